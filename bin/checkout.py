@@ -75,7 +75,7 @@ def environment(extra: str = "") -> Path:
         SystemExit: It cannot be made; what pip or venv said stands above. Or Ctrl-C ended it.
     """
     try:
-        with _locked(ROOT):
+        with locked(ROOT):
             return _made(extra)
     except KeyboardInterrupt:
         sys.exit(128 + signal.SIGINT)
@@ -110,7 +110,7 @@ def _made(extra: str) -> Path:
 
 
 @contextmanager
-def _locked(directory: Path) -> Iterator[None]:
+def locked(directory: Path) -> Iterator[None]:
     """Keep a directory to ourselves; the system ends that with the process at the latest."""
     handle = os.open(directory, os.O_RDONLY)
     try:

@@ -20,7 +20,9 @@ const FAILURES_SHOWN_MAX = 20;
 export function actionButton(context, name, rows, props = {}) {
   const action = ACTIONS[name];
   const node = button(action.title, {
-    icon: action.icon, kind: name === "remove" ? "grave" : "plain", ...props,
+    icon: action.icon,
+    kind: name === "remove" ? "grave" : "plain",
+    ...props,
     run: () => {
       const refusal = actionRefusal(context, name, rows());
       if (refusal) return toast(refusal, { kind: "warn" });
@@ -62,7 +64,12 @@ async function asked(context, name, rows, isSure) {
   const isOne = rows.length === 1;
   const isMeant = await confirm({
     title: `${title} ${isOne ? rows[0].name : plural(rows.length, "instance")}?`,
-    body: h("div", {}, h("p", {}, WARNINGS[name][isOne ? 0 : 1]), !isOne && h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name)))),
+    body: h(
+      "div",
+      {},
+      h("p", {}, WARNINGS[name][isOne ? 0 : 1]),
+      !isOne && h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),
+    ),
     action: title,
     danger: name === "stop",
   });
@@ -74,18 +81,30 @@ const WARNINGS = {
     "Its worker finishes what it does and ends. It stays stopped until it is started again.",
     "Their workers finish what they do and end; they stay stopped until they are started again.",
   ],
-  restart: ["Its worker finishes what it does, ends, and is started again.", "Their workers finish what they do, end, and are started again."],
+  restart: [
+    "Its worker finishes what it does, ends, and is started again.",
+    "Their workers finish what they do, end, and are started again.",
+  ],
 };
 
 function confirmRemoval(rows) {
   const isOne = rows.length === 1;
   return confirm({
     title: isOne ? `Delete ${rows[0].name}?` : `Delete ${rows.length} instances?`,
-    body: h("div", {},
-      h("p", {}, isOne
-        ? "Its worker finishes what it does and ends. Its settings and its history are gone; its queues and their messages stay."
-        : "Their workers finish what they do and end. Their settings and histories are gone; their queues and the messages stay."),
-      isOne ? null : h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name)))),
+    body: h(
+      "div",
+      {},
+      h(
+        "p",
+        {},
+        isOne
+          ? "Its worker finishes what it does and ends. Its settings and its history are gone; " +
+              "its queues and their messages stay."
+          : "Their workers finish what they do and end. Their settings and histories are gone; " +
+              "their queues and the messages stay.",
+      ),
+      isOne ? null : h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),
+    ),
     action: "Delete",
     danger: true,
     typed: rows.length >= TYPED_FROM ? `delete ${rows.length}` : "",
@@ -96,14 +115,27 @@ async function askWhere({ live }, rows) {
   const here = rows.length === 1 ? rows[0].branch : null;
   const branches = live.branches.all().filter((row) => row.state === "alive" && !row.drained && row.id !== here);
   const where = field({
-    name: "branch", label: "Branch", type: "select",
-    options: [["", "Any other branch that is fit"], ...branches.map((row) => [row.id, `${row.id} (${plural(row.instances, "instance")})`])],
+    name: "branch",
+    label: "Branch",
+    type: "select",
+    options: [
+      ["", "Any other branch that is fit"],
+      ...branches.map((row) => [row.id, `${row.id} (${plural(row.instances, "instance")})`]),
+    ],
     hint: "The worker runs there before it ends here.",
   });
   const opened = openDialog({
     title: rows.length === 1 ? `Move ${rows[0].name}` : `Move ${plural(rows.length, "instance")}`,
     size: "small",
-    body: branches.length ? where.node : h("p", {}, "There is no other branch that is alive and takes instances. Start one on another machine with ", h("code", { class: "unbroken" }, "cyme-branch --join"), "."),
+    body: branches.length
+      ? where.node
+      : h(
+          "p",
+          {},
+          "There is no other branch that is alive and takes instances. Start one on another machine with ",
+          h("code", { class: "unbroken" }, "cyme-branch --join"),
+          ".",
+        ),
     actions: branches.length
       ? [{ label: "Cancel" }, { label: "Move", kind: "primary", run: () => ({ branch: where.value() }) }]
       : [{ label: "Close" }],
@@ -160,9 +192,13 @@ async function many({ api, live }, action, rows, options) {
 
 function showFailures(opened, list, { failed, left }) {
   if (!opened.node.open) return;
-  fill(list, failed.slice(0, FAILURES_SHOWN_MAX).map(({ item, error }) => h("li", {},
-    h("strong", {}, item.name), " ", error.detail ?? error.message)),
-  failed.length > FAILURES_SHOWN_MAX ? h("li", {}, `and ${failed.length - FAILURES_SHOWN_MAX} more`) : null,
-  left.length ? h("li", {}, `${plural(left.length, "instance")} left as they were.`) : null);
+  fill(
+    list,
+    failed
+      .slice(0, FAILURES_SHOWN_MAX)
+      .map(({ item, error }) => h("li", {}, h("strong", {}, item.name), " ", error.detail ?? error.message)),
+    failed.length > FAILURES_SHOWN_MAX ? h("li", {}, `and ${failed.length - FAILURES_SHOWN_MAX} more`) : null,
+    left.length ? h("li", {}, `${plural(left.length, "instance")} left as they were.`) : null,
+  );
   write(opened.node.querySelector(".dialog-foot .button"), "Close");
 }

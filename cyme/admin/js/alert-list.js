@@ -14,22 +14,34 @@ const ADVICE = {
   "instance-disabled": {
     title: "Instance fails",
     advice: "Its log tells why; mend that. One that failed too often is left alone until it is started again.",
-    places: ({ subject }, href) => [["Open the instance", href("instances", subject)], ["Read its log", href("logs", { instance: subject })]],
+    places: ({ subject }, href) => [
+      ["Open the instance", href("instances", subject)],
+      ["Read its log", href("logs", { instance: subject })],
+    ],
   },
   "instance-unresponsive": {
     title: "Instance unresponsive",
     advice: "Its worker runs and does not answer: a task may hold it, or its broker. It is restarted if it stays so.",
-    places: ({ subject }, href) => [["Open the instance", href("instances", subject)], ["Read its log", href("logs", { instance: subject })]],
+    places: ({ subject }, href) => [
+      ["Open the instance", href("instances", subject)],
+      ["Read its log", href("logs", { instance: subject })],
+    ],
   },
   "branch-failed": {
     title: "Branch failed",
     advice: "Nobody hears of it. Its instances go to other branches unless they are pinned; look at the machine.",
-    places: ({ subject }, href) => [["Open the branch", href("branches", subject)], ["Its instances", href("instances", { branch: subject })]],
+    places: ({ subject }, href) => [
+      ["Open the branch", href("branches", subject)],
+      ["Its instances", href("instances", { branch: subject })],
+    ],
   },
   "queue-deep": {
     title: "Queue deep",
     advice: "More comes in than is worked off. Add instances that consume it, or raise their concurrency.",
-    places: ({ app, subject }, href) => [["Open the queue", queueAddress(app, subject, href)], ["Instances", href("instances", { app })]],
+    places: ({ app, subject }, href) => [
+      ["Open the queue", queueAddress(app, subject, href)],
+      ["Instances", href("instances", { app })],
+    ],
   },
   "queue-unconsumed": {
     title: "Nobody consumes this queue",
@@ -38,7 +50,8 @@ const ADVICE = {
   },
   "schedule-late": {
     title: "Schedule late",
-    advice: "Its last run was not begun. Look whether a worker consumes from its queue, and whether its broker is there.",
+    advice:
+      "Its last run was not begun. Look whether a worker consumes from its queue, and whether its broker is there.",
     places: ({ app, subject }, href) => [["Open the schedule", href("schedules", app, subject)]],
   },
   "schedule-failing": {
@@ -53,7 +66,9 @@ const ADVICE = {
   },
   "clock-differs": {
     title: "Clock differs",
-    advice: "What is to happen at a moment happens at another one there. Have the machine take its time from a server (chrony, systemd-timesyncd).",
+    advice:
+      "What is to happen at a moment happens at another one there. " +
+      "Have the machine take its time from a server (chrony, systemd-timesyncd).",
     places: ({ subject }, href) => [["Open the branch", href("branches", subject)]],
   },
   "broker-lost": {
@@ -63,7 +78,9 @@ const ADVICE = {
   },
   "database-lost": {
     title: "Database lost",
-    advice: "Its branch takes no changes until it is back; workers run on. Look at the database's server, or make room on the disk.",
+    advice:
+      "Its branch takes no changes until it is back; workers run on. " +
+      "Look at the database's server, or make room on the disk.",
     places: ({ subject }, href) => [["Open the branch", href("branches", subject)]],
   },
 };
@@ -72,7 +89,10 @@ const UNKNOWN = { title: "Look at this", advice: "", places: () => [] };
 
 export function alertList(context) {
   const node = h("ul", { class: "alert-list" });
-  return { node, update: (alerts) => refill(node, alerts, () => alerts.map((alert) => h("li", {}, alertRow(alert, context)))) };
+  return {
+    node,
+    update: (alerts) => refill(node, alerts, () => alerts.map((alert) => h("li", {}, alertRow(alert, context)))),
+  };
 }
 
 function alertRow(alert, context) {
@@ -86,13 +106,24 @@ function alertRow(alert, context) {
     h(
       "div",
       { class: "alert-text" },
-      h("p", {}, h("strong", {}, `${title}: ${alert.subject}`), " ", h("span", { class: "quiet" }, time(alert.since, "ago"))),
+      h(
+        "p",
+        {},
+        h("strong", {}, `${title}: ${alert.subject}`),
+        " ",
+        h("span", { class: "quiet" }, time(alert.since, "ago")),
+      ),
       alert.reason && h("p", { class: "alert-reason" }, alert.reason),
       advice && h("p", { class: "quiet" }, advice),
     ),
-    h("div", { class: "alert-places" },
-      DIAGNOSED.test(alert.kind) ? button("Why?", { small: true, run: () => void openDiagnosis(context, alert.subject) }) : null,
-      places(alert, href).map(([label, address]) => link(label, address, { class: "button small" }))),
+    h(
+      "div",
+      { class: "alert-places" },
+      DIAGNOSED.test(alert.kind)
+        ? button("Why?", { small: true, run: () => void openDiagnosis(context, alert.subject) })
+        : null,
+      places(alert, href).map(([label, address]) => link(label, address, { class: "button small" })),
+    ),
   );
 }
 

@@ -99,13 +99,20 @@ class Api {
     let response;
     try {
       response = await fetch(this.url(path, query), {
-        method, body: content, headers: sent, signal, credentials: "same-origin", cache: "no-store",
+        method,
+        body: content,
+        headers: sent,
+        signal,
+        credentials: "same-origin",
+        cache: "no-store",
       });
     } catch (error) {
       if (error.name === "AbortError" || signal?.aborted) throw error;
       throw new Problem({
         title: "The branch cannot be reached",
-        detail: "The branch that serves this page does not answer. It may be restarting; this page goes on by itself once it is back.",
+        detail:
+          "The branch that serves this page does not answer. It may be restarting; " +
+          "this page goes on by itself once it is back.",
       });
     }
     if (response.ok) return response;

@@ -9,7 +9,13 @@ import { nameFault } from "./worker-fields.js";
 import { WorkerForm } from "./worker-form.js";
 
 export function createApp({ api, live, session }) {
-  const name = field({ name: "name", label: "Name", required: true, placeholder: "shop", hint: "Letters, digits, '.', '_' and '-'." });
+  const name = field({
+    name: "name",
+    label: "Name",
+    required: true,
+    placeholder: "shop",
+    hint: "Letters, digits, '.', '_' and '-'.",
+  });
   const form = new WorkerForm({ noun: "app", before: {}, role: session.role, lead: [name.node] });
   const create = async () => {
     const wanted = name.value().trim();
@@ -23,10 +29,19 @@ export function createApp({ api, live, session }) {
   return openDialog({
     title: "Create an app",
     size: "large",
-    body: [h("p", { class: "lead" }, "What you say here is the default of its instances. All but the name may stay empty."), form.element],
-    actions: [{ label: "Cancel" }, {
-      label: "Create", kind: "primary", run: create,
-      fields: { name, ...form.fields }, taken: "There is an app of this name already: choose another.",
-    }],
+    body: [
+      h("p", { class: "lead" }, "What you say here is the default of its instances. All but the name may stay empty."),
+      form.element,
+    ],
+    actions: [
+      { label: "Cancel" },
+      {
+        label: "Create",
+        kind: "primary",
+        run: create,
+        fields: { name, ...form.fields },
+        taken: "There is an app of this name already: choose another.",
+      },
+    ],
   }).done;
 }

@@ -42,7 +42,18 @@ export function themeSwitch() {
     "div",
     { class: "theme-switch", role: "group", aria: { label: "Colours" } },
     CHOICES.map(([theme, label, symbol]) =>
-      h("button", { type: "button", class: "theme-choice", title: label, dataset: { theme }, aria: { label, pressed: String(theme === chosen()) }, onclick: () => choose(theme) }, icon(symbol)),
+      h(
+        "button",
+        {
+          type: "button",
+          class: "theme-choice",
+          title: label,
+          dataset: { theme },
+          aria: { label, pressed: String(theme === chosen()) },
+          onclick: () => choose(theme),
+        },
+        icon(symbol),
+      ),
     ),
   );
 }

@@ -30,9 +30,17 @@ function view(told, load) {
     told.error ? notice({ kind: "error", title: "It cannot be loaded", body: told.error }) : null,
     told.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
     facts([
-      ...told.settings.filter(({ value }) => value !== null).map(({ name, value, origin }) => [
-        name, h("span", { class: "setting-value" }, breakable(value), h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`)),
-      ]),
+      ...told.settings
+        .filter(({ value }) => value !== null)
+        .map(({ name, value, origin }) => [
+          name,
+          h(
+            "span",
+            { class: "setting-value" },
+            breakable(value),
+            h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`),
+          ),
+        ]),
       told.celery && ["Celery", told.celery],
       told.consumed.length > 0 && ["Queues by default", told.consumed.join(", ")],
       told.worker_options.length > 0 && ["Options of its own", told.worker_options.join(", ")],

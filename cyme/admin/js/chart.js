@@ -20,13 +20,22 @@ const BOTTOM = 22;
 const TOP = 8;
 
 export function seriesChart({ label, series, unit = "", height = 180 }) {
-  const drawing = svg("svg", { viewBox: `0 0 ${WIDTH} ${height}`, class: "chart-drawing", aria: { hidden: "true" }, preserveAspectRatio: "none" });
+  const drawing = svg("svg", {
+    viewBox: `0 0 ${WIDTH} ${height}`,
+    class: "chart-drawing",
+    aria: { hidden: "true" },
+    preserveAspectRatio: "none",
+  });
   const axis = h("div", { class: "chart-axis", aria: { hidden: "true" } });
   const feet = h("div", { class: "chart-feet", aria: { hidden: "true" } });
   const tip = h("div", { class: "chart-tip", hidden: true });
   const words = h("p", { class: "hidden", role: "status" });
   const plot = h("div", { class: "chart-plot", tabindex: "0", role: "img", aria: { label } }, drawing, axis, tip);
-  const legend = h("ul", { class: "legend" }, series.map((each) => h("li", {}, h("span", { class: "swatch", dataset: { tone: each.tone } }), each.name)));
+  const legend = h(
+    "ul",
+    { class: "legend" },
+    series.map((each) => h("li", {}, h("span", { class: "swatch", dataset: { tone: each.tone } }), each.name)),
+  );
   const node = h("figure", { class: "chart" }, plot, feet, words, legend);
   plot.style.setProperty("--chart-height", `${height}px`);
   let points = [];
@@ -43,8 +52,23 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
     const part = points.length > 1 ? index / (points.length - 1) : 0;
     tip.style.setProperty("--at", String(part));
     tip.dataset.side = part > 0.6 ? "left" : "right";
-    fill(tip, h("strong", {}, clock(point[0])), series.map((each, nth) => h("span", {}, h("span", { class: "swatch", dataset: { tone: each.tone } }), `${each.name} ${figure(point[nth + 1])}${unit}`)));
-    if (aloud) write(words, `${clock(point[0])}: ${series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`).join(", ")}`);
+    fill(
+      tip,
+      h("strong", {}, clock(point[0])),
+      series.map((each, nth) =>
+        h(
+          "span",
+          {},
+          h("span", { class: "swatch", dataset: { tone: each.tone } }),
+          `${each.name} ${figure(point[nth + 1])}${unit}`,
+        ),
+      ),
+    );
+    if (aloud)
+      write(
+        words,
+        `${clock(point[0])}: ${series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`).join(", ")}`,
+      );
   };
   plot.addEventListener("pointermove", (event) => {
     const box = plot.getBoundingClientRect();
@@ -67,7 +91,9 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
     const room = height - TOP - BOTTOM;
     const x = (index) => (points.length > 1 ? (index / (points.length - 1)) * WIDTH : 0);
     const y = (value) => TOP + room - (most ? (value / most) * room : 0);
-    const lines = [0, 0.5, 1].map((part) => svg("line", { x1: 0, x2: WIDTH, y1: y(most * part), y2: y(most * part), class: "grid" }));
+    const lines = [0, 0.5, 1].map((part) =>
+      svg("line", { x1: 0, x2: WIDTH, y1: y(most * part), y2: y(most * part), class: "grid" }),
+    );
     const floors = points.map(() => 0);
     const areas = series.map((each, nth) => {
       const roofs = points.map((point, index) => floors[index] + (point[nth + 1] ?? 0));
@@ -83,11 +109,23 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
       ];
     });
     fill(drawing, lines, areas);
-    fill(axis, [1, 0.5, 0].map((part) => h("span", { style: { "--top": `${y(most * part)}px` } }, `${figure(most * part)}${part === 1 ? unit : ""}`)));
-    const marks = points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
-    fill(feet, marks.map((each, index) => h("span", {}, index === marks.length - 1 ? "now" : clock(each).slice(0, 5))));
+    fill(
+      axis,
+      [1, 0.5, 0].map((part) =>
+        h("span", { style: { "--top": `${y(most * part)}px` } }, `${figure(most * part)}${part === 1 ? unit : ""}`),
+      ),
+    );
+    const marks =
+      points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
+    fill(
+      feet,
+      marks.map((each, index) => h("span", {}, index === marks.length - 1 ? "now" : clock(each).slice(0, 5))),
+    );
     const totals = series.map((each, nth) => `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} now`);
-    plot.setAttribute("aria-label", `${label}: ${totals.join(", ")}. Arrow keys walk through the last ${points.length} points.`);
+    plot.setAttribute(
+      "aria-label",
+      `${label}: ${totals.join(", ")}. Arrow keys walk through the last ${points.length} points.`,
+    );
     if (at !== null) tell(Math.min(at, points.length - 1), false);
   };
   return { node, update };
@@ -102,12 +140,30 @@ function share(label, parts) {
   const told = parts.map((part) => `${part.text ?? part.value} ${part.name}`).join(", ");
   const shown = parts.filter((part) => part.value > 0);
   return [
-    h("div", { class: "share-bar", role: "img", aria: { label: `${label}: ${told}` }, dataset: { empty: String(!shown.length) } },
-      shown.map((part) => h("span", { class: "share-part", dataset: { tone: part.tone }, style: { "flex-grow": part.value } }))),
-    h("ul", { class: "legend wide" }, parts.map((part) => {
-      const inside = [h("span", { class: "swatch", dataset: { tone: part.tone } }), h("span", {}, part.name), h("strong", {}, part.text ?? count(part.value))];
-      return h("li", {}, part.href ? h("a", { href: part.href, class: "legend-link" }, inside) : inside);
-    })),
+    h(
+      "div",
+      {
+        class: "share-bar",
+        role: "img",
+        aria: { label: `${label}: ${told}` },
+        dataset: { empty: String(!shown.length) },
+      },
+      shown.map((part) =>
+        h("span", { class: "share-part", dataset: { tone: part.tone }, style: { "flex-grow": part.value } }),
+      ),
+    ),
+    h(
+      "ul",
+      { class: "legend wide" },
+      parts.map((part) => {
+        const inside = [
+          h("span", { class: "swatch", dataset: { tone: part.tone } }),
+          h("span", {}, part.name),
+          h("strong", {}, part.text ?? count(part.value)),
+        ];
+        return h("li", {}, part.href ? h("a", { href: part.href, class: "legend-link" }, inside) : inside);
+      }),
+    ),
   ];
 }
 

@@ -19,63 +19,148 @@ export function addEverything({ session, actions, help }) {
   const removers = [
     addCommands("screens", () =>
       SCREENS.map((screen) => ({
-        title: screen.label, group: "Screens", icon: screen.icon, hint: shown(`g ${screen.key}`),
-        href: href(screen.name === "overview" ? "" : screen.name), rank: -1,
+        title: screen.label,
+        group: "Screens",
+        icon: screen.icon,
+        hint: shown(`g ${screen.key}`),
+        href: href(screen.name === "overview" ? "" : screen.name),
+        rank: -1,
       })),
     ),
     addCommands("apps", () => rows("apps", "Apps", "apps", (row) => [row.name, href("apps", row.name), ""])),
-    addCommands("instances", () => rows("instances", "Instances", "instances", (row) => [row.name, href("instances", row.name), `${row.app} · ${row.branch} · ${row.state}`])),
-    addCommands("queues", () => rows("queues", "Queues", "queues", (row) => [row.name, href("queues", row.app, row.name), row.app])),
-    addCommands("schedules", () => rows("schedules", "Schedules", "schedules", (row) => [row.name, href("schedules", row.app, row.name), `${row.app} · ${row.task}`])),
-    addCommands("branches", () => rows("branches", "Branches", "branches", (row) => [row.id, href("branches", row.id), row.state])),
-    addCommands("logs", () => live.instances.all().map((row) => ({
-      title: `Log of ${row.name}`, group: "Logs", icon: "logs", hint: row.app, keywords: "read follow", href: href("logs", { instance: row.name }), rank: 1,
-    }))),
+    addCommands("instances", () =>
+      rows("instances", "Instances", "instances", (row) => [
+        row.name,
+        href("instances", row.name),
+        `${row.app} · ${row.branch} · ${row.state}`,
+      ]),
+    ),
+    addCommands("queues", () =>
+      rows("queues", "Queues", "queues", (row) => [row.name, href("queues", row.app, row.name), row.app]),
+    ),
+    addCommands("schedules", () =>
+      rows("schedules", "Schedules", "schedules", (row) => [
+        row.name,
+        href("schedules", row.app, row.name),
+        `${row.app} · ${row.task}`,
+      ]),
+    ),
+    addCommands("branches", () =>
+      rows("branches", "Branches", "branches", (row) => [row.id, href("branches", row.id), row.state]),
+    ),
+    addCommands("logs", () =>
+      live.instances.all().map((row) => ({
+        title: `Log of ${row.name}`,
+        group: "Logs",
+        icon: "logs",
+        hint: row.app,
+        keywords: "read follow",
+        href: href("logs", { instance: row.name }),
+        rank: 1,
+      })),
+    ),
     addCommands("making", () => (session.may("operator") ? MAKING : [])),
     addCommands("actions", () => (session.may("operator") ? instanceActions(session) : [])),
     addCommands("runs", () => (session.may("operator") ? live.schedules.all().flatMap(scheduleActions) : [])),
     addCommands("shell", () => [
-      { title: "Switch between light and dark", group: "This page", icon: "moon", keywords: "theme colours", run: () => nextTheme(), rank: 1 },
+      {
+        title: "Switch between light and dark",
+        group: "This page",
+        icon: "moon",
+        keywords: "theme colours",
+        run: () => nextTheme(),
+        rank: 1,
+      },
       { title: "Show the keys", group: "This page", icon: "keyboard", keywords: "shortcuts help", run: help, rank: 1 },
       session.isLoggedIn
         ? { title: "Log out", group: "This page", icon: "out", run: () => actions.onLogOut(), rank: 1 }
-        : { title: "Log in with a token", group: "This page", icon: "tokens", run: () => actions.onLogIn({ canGoBack: true }), rank: 1 },
+        : {
+            title: "Log in with a token",
+            group: "This page",
+            icon: "tokens",
+            run: () => actions.onLogIn({ canGoBack: true }),
+            rank: 1,
+          },
     ]),
   ];
   return () => removers.forEach((remove) => remove());
 }
 
 const MAKING = [
-  { title: "Create an app", group: "Make", icon: "plus", keywords: "new add", href: href("apps", { create: 1 }), rank: 1 },
-  { title: "Create an instance", group: "Make", icon: "plus", keywords: "new add worker", href: href("instances", { create: 1 }), rank: 1 },
-  { title: "Create a schedule", group: "Make", icon: "plus", keywords: "new add periodic cron beat", href: href("schedules", { create: 1 }), rank: 1 },
-  { title: "Declare a queue", group: "Make", icon: "plus", keywords: "new add create", href: href("queues", { create: 1 }), rank: 1 },
+  {
+    title: "Create an app",
+    group: "Make",
+    icon: "plus",
+    keywords: "new add",
+    href: href("apps", { create: 1 }),
+    rank: 1,
+  },
+  {
+    title: "Create an instance",
+    group: "Make",
+    icon: "plus",
+    keywords: "new add worker",
+    href: href("instances", { create: 1 }),
+    rank: 1,
+  },
+  {
+    title: "Create a schedule",
+    group: "Make",
+    icon: "plus",
+    keywords: "new add periodic cron beat",
+    href: href("schedules", { create: 1 }),
+    rank: 1,
+  },
+  {
+    title: "Declare a queue",
+    group: "Make",
+    icon: "plus",
+    keywords: "new add create",
+    href: href("queues", { create: 1 }),
+    rank: 1,
+  },
 ];
 
 /** What makes sense for each instance as it is. */
 function instanceActions(session) {
   return live.instances.all().flatMap((row) =>
-    ["restart", "stop", "start", "move"].filter((name) => !ACTIONS[name].refusal(row)).map((name) => ({
-      title: `${ACTIONS[name].title} ${row.name}`, group: "Do", icon: ACTIONS[name].icon, hint: `${row.app} · ${row.state}`, rank: 1,
-      // A few letters and Enter must end no worker by mistake.
-      run: () => doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false }),
-    })),
+    ["restart", "stop", "start", "move"]
+      .filter((name) => !ACTIONS[name].refusal(row))
+      .map((name) => ({
+        title: `${ACTIONS[name].title} ${row.name}`,
+        group: "Do",
+        icon: ACTIONS[name].icon,
+        hint: `${row.app} · ${row.state}`,
+        rank: 1,
+        // A few letters and Enter must end no worker by mistake.
+        run: () => doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false }),
+      })),
   );
 }
 
 function scheduleActions(row) {
-  const command = (title, icon, what) => ({ title: `${title} ${row.name}`, group: "Do", icon, hint: `${row.app} · schedule`, rank: 1, ...what });
+  const command = (title, icon, what) => ({
+    title: `${title} ${row.name}`,
+    group: "Do",
+    icon,
+    hint: `${row.app} · schedule`,
+    rank: 1,
+    ...what,
+  });
   return [
     command("Run", "play", { run: () => performRun(row), keywords: "now send" }),
-    !isPausedHere(row) ? null : row.is_enabled
-      ? command("Pause", "pause", { run: () => performPause(row, true) })
-      : command("Resume", "play", { run: () => performPause(row, false) }),
+    !isPausedHere(row)
+      ? null
+      : row.is_enabled
+        ? command("Pause", "pause", { run: () => performPause(row, true) })
+        : command("Resume", "play", { run: () => performPause(row, false) }),
     command("Edit", "edit", { href: href("schedules", row.app, row.name, { edit: 1 }), keywords: "change" }),
   ].filter(Boolean);
 }
 
 async function performRun(row) {
-  if (!(await confirm({ title: `Run ${row.name} now?`, body: `${row.task} is sent once more.`, action: "Run now" }))) return;
+  if (!(await confirm({ title: `Run ${row.name} now?`, body: `${row.task} is sent once more.`, action: "Run now" })))
+    return;
   await runNow({ api }, row);
 }
 

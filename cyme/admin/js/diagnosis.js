@@ -20,7 +20,11 @@ export function diagnosisView({ api, href, signal }) {
     try {
       fill(node, told(await api.get("/cluster/why/", { query: { subject }, signal }), href));
     } catch (error) {
-      if (error.name !== "AbortError") fill(node, failed(error, () => ask(subject)));
+      if (error.name !== "AbortError")
+        fill(
+          node,
+          failed(error, () => ask(subject)),
+        );
     }
   };
   return { node, ask };
@@ -29,8 +33,13 @@ export function diagnosisView({ api, href, signal }) {
 export function openDiagnosis(context, subject) {
   const view = diagnosisView(context);
   const opened = openDialog({
-    title: `Why is ${subject} stuck?`, size: "large", body: view.node,
-    actions: [{ label: "Ask again", run: async () => (await view.ask(subject), false) }, { label: "Close", kind: "primary" }],
+    title: `Why is ${subject} stuck?`,
+    size: "large",
+    body: view.node,
+    actions: [
+      { label: "Ask again", run: async () => (await view.ask(subject), false) },
+      { label: "Close", kind: "primary" },
+    ],
   });
   void view.ask(subject);
   return opened.done;
@@ -39,7 +48,11 @@ export function openDiagnosis(context, subject) {
 function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, href) {
   return [
     findings.length
-      ? h("ol", { class: "findings" }, findings.map((finding) => h("li", {}, findingView(finding, href))))
+      ? h(
+          "ol",
+          { class: "findings" },
+          findings.map((finding) => h("li", {}, findingView(finding, href))),
+        )
       : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     textList("What cannot be known", unknown, true),
     textList("What it is not", ruledOut, false),
@@ -48,8 +61,19 @@ function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unkno
 
 function findingView(finding, href) {
   return [
-    h("p", { class: "finding-reason" }, finding.reason, finding.is_certain ? null : [" ", badge("likely", "warn", "Concluded from what is seen, and not seen itself")]),
-    finding.evidence.length ? h("ul", { class: "evidence" }, finding.evidence.map((each) => h("li", {}, each.text, age(each)))) : null,
+    h(
+      "p",
+      { class: "finding-reason" },
+      finding.reason,
+      finding.is_certain ? null : [" ", badge("likely", "warn", "Concluded from what is seen, and not seen itself")],
+    ),
+    finding.evidence.length
+      ? h(
+          "ul",
+          { class: "evidence" },
+          finding.evidence.map((each) => h("li", {}, each.text, age(each))),
+        )
+      : null,
     finding.command ? code(finding.command, { copy: true }) : null,
     finding.advice ? h("p", { class: "quiet" }, finding.advice) : null,
     placesOf(finding, href),
@@ -66,10 +90,25 @@ function placesOf({ app, queue, instances, tasks }, href) {
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
     ...tasks.slice(0, 1).map((uuid) => ["The task", href("tasks", app || "-", uuid)]),
   ];
-  return places.length ? h("p", { class: "finding-places" }, places.map(([label, address]) => link(label, address, { class: "button small" }))) : null;
+  return places.length
+    ? h(
+        "p",
+        { class: "finding-places" },
+        places.map(([label, address]) => link(label, address, { class: "button small" })),
+      )
+    : null;
 }
 
 function textList(title, texts, isOpen) {
   if (!texts.length) return null;
-  return h("details", { open: isOpen }, h("summary", {}, title), h("ul", { class: "evidence" }, texts.map((text) => h("li", {}, text))));
+  return h(
+    "details",
+    { open: isOpen },
+    h("summary", {}, title),
+    h(
+      "ul",
+      { class: "evidence" },
+      texts.map((text) => h("li", {}, text)),
+    ),
+  );
 }

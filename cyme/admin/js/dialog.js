@@ -54,11 +54,22 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
       if (busy) setBusy(foot, button, false);
     }
   };
-  const foot = h("div", { class: "dialog-foot" }, actions.map((action) => h(
-    "button",
-    { class: `button ${action.kind ?? "plain"}`, type: "button", disabled: action.disabled, onclick: ({ currentTarget }) => void perform(action, currentTarget) },
-    h("span", { class: "button-label" }, action.label),
-  )));
+  const foot = h(
+    "div",
+    { class: "dialog-foot" },
+    actions.map((action) =>
+      h(
+        "button",
+        {
+          class: `button ${action.kind ?? "plain"}`,
+          type: "button",
+          disabled: action.disabled,
+          onclick: ({ currentTarget }) => void perform(action, currentTarget),
+        },
+        h("span", { class: "button-label" }, action.label),
+      ),
+    ),
+  );
   const node = h(
     "dialog",
     { class: `dialog ${size}`, aria: { labelledby: heading }, closedby: once ? "none" : "closerequest" },
@@ -66,7 +77,11 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
       "div",
       { class: "dialog-head" },
       h("h2", { id: heading }, title),
-      h("button", { class: "icon-button", type: "button", aria: { label: "Close" }, onclick: () => close() }, icon("close")),
+      h(
+        "button",
+        { class: "icon-button", type: "button", aria: { label: "Close" }, onclick: () => close() },
+        icon("close"),
+      ),
     ),
     h("div", { class: "dialog-body" }, body, trouble),
     actions.length > 0 && foot,
@@ -117,18 +132,31 @@ function tellFaults({ status, errors = [] }, { fields = {}, taken }) {
 }
 
 export function check(faults) {
-  const errors = Object.entries(faults).filter(([, detail]) => detail).map(([parameter, detail]) => ({ parameter, detail }));
+  const errors = Object.entries(faults)
+    .filter(([, detail]) => detail)
+    .map(([parameter, detail]) => ({ parameter, detail }));
   if (errors.length) throw new Problem({ errors });
 }
 
 export async function confirm({ title, body, action = "Continue", danger = false, typed = "", size = "small" }) {
-  const input = h("input", { type: "text", class: "input", autocomplete: "off", spellcheck: "false", id: uniqueId("typed") });
+  const input = h("input", {
+    type: "text",
+    class: "input",
+    autocomplete: "off",
+    spellcheck: "false",
+    id: uniqueId("typed"),
+  });
   const say = typeof body === "string" ? h("p", {}, body) : body;
   const opened = openDialog({
     title,
-    body: typed ? [say, h("label", { for: input.id, class: "field-label" }, "Type ", h("code", {}, typed), " to confirm"), input] : say,
+    body: typed
+      ? [say, h("label", { for: input.id, class: "field-label" }, "Type ", h("code", {}, typed), " to confirm"), input]
+      : say,
     size,
-    actions: [{ label: "Cancel" }, { label: action, kind: danger ? "danger" : "primary", run: () => true, disabled: Boolean(typed) }],
+    actions: [
+      { label: "Cancel" },
+      { label: action, kind: danger ? "danger" : "primary", run: () => true, disabled: Boolean(typed) },
+    ],
   });
   const button = opened.node.querySelector(".dialog-foot .button:last-child");
   input.addEventListener("input", () => {
@@ -138,17 +166,39 @@ export async function confirm({ title, body, action = "Continue", danger = false
   return (await opened.done) === true;
 }
 
-export function field({ name, label, type = "text", value = "", hint = "", required = false, options = [], placeholder, rows = 4, attributes = {} }) {
+export function field({
+  name,
+  label,
+  type = "text",
+  value = "",
+  hint = "",
+  required = false,
+  options = [],
+  placeholder,
+  rows = 4,
+  attributes = {},
+}) {
   const id = uniqueId(name);
   const given = { id, name, required, placeholder, aria: { describedby: `${id}-hint ${id}-fault` }, ...attributes };
   const input = inputOf(type, given, value, options, rows);
   const hintNode = hint && h("p", { class: "field-hint", id: `${id}-hint` }, hint);
   const fault = h("p", { class: "field-fault", id: `${id}-fault`, role: "alert" });
-  const labelNode = h("label", { for: id, class: "field-label" }, label, required && h("span", { class: "required", aria: { hidden: "true" } }, " *"));
+  const labelNode = h(
+    "label",
+    { for: id, class: "field-label" },
+    label,
+    required && h("span", { class: "required", aria: { hidden: "true" } }, " *"),
+  );
   const isBox = type === "checkbox";
   return {
     name,
-    node: h("div", { class: isBox ? "field check" : "field" }, isBox ? [input, labelNode] : [labelNode, input], hintNode, fault),
+    node: h(
+      "div",
+      { class: isBox ? "field check" : "field" },
+      isBox ? [input, labelNode] : [labelNode, input],
+      hintNode,
+      fault,
+    ),
     input,
     value: () => {
       if (isBox) return input.checked;
@@ -194,7 +244,11 @@ export function problemBox(error) {
       {},
       h("strong", {}, error.title || "That did not work"),
       errors.length
-        ? h("ul", {}, errors.map((each) => h("li", {}, h("code", {}, each.parameter), ` ${each.detail}`)))
+        ? h(
+            "ul",
+            {},
+            errors.map((each) => h("li", {}, h("code", {}, each.parameter), ` ${each.detail}`)),
+          )
         : h("p", {}, error.detail || error.message),
     ),
   );

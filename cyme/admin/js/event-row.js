@@ -9,14 +9,15 @@
 import { h } from "./dom.js";
 import { badge, link, time } from "./parts.js";
 
-const BAD = /\.(disabled|failed|lost|unresponsive|rejected|refused)$|alert/;
-/** Whoever logs out, or is away for long, is in no trouble. */
-const WARN = /(?<!^session)\.(suspect|backoff|ended|killed|exited|retried|requeued|revoked|forgotten|left|drained|orphan-ended|skipped|unknown)$/;
+const BAD = /\.(disabled|failed|lost|unresponsive|rejected|refused)$|^alert\.(?!resolved$)/;
+const WARNINGS = "suspect backoff ended killed exited retried requeued revoked forgotten left drained orphan-ended";
+/** A session that ends is no trouble. */
+const WARN = new RegExp(`(?<!^session)\\.(${WARNINGS.replaceAll(" ", "|")}|skipped|unknown)$`);
 /** Kinds that are about somebody, whatever branch they name. */
 const NAMED = /^(token|session)\./;
 /** Kinds that are about the branch on which they happened. */
 const OF_BRANCH = /^(branch|schedules)\./;
-const GOOD = /\.(running|started|revived|joined|succeeded|created|adopted|alive|cleared)$/;
+const GOOD = /\.(running|started|revived|joined|succeeded|created|adopted|alive|cleared|resolved)$/;
 
 export function toneOfKind(kind) {
   if (BAD.test(kind)) return "bad";

@@ -42,7 +42,9 @@ function stepsOf(live, href, session) {
   return [
     {
       title: "Create an app",
-      words: "An app is a broker and what its workers have in common. Without a broker it takes the one that this branch brings along.",
+      words:
+        "An app is a broker and what its workers have in common. " +
+        "Without a broker it takes the one that this branch brings along.",
       command: `curl -X PUT ${location.origin}/shop/`,
       isDone: live.apps.size > 0,
       place: ["Create an app", href("apps", { create: 1 })],

@@ -23,13 +23,21 @@ export const NOTHING = "–";
 
 const counts = new Intl.NumberFormat("en");
 const WHOLE = {
-  day: "numeric", month: "short", year: "numeric",
-  hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false,
+  day: "numeric",
+  month: "short",
+  year: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hour12: false,
 };
 const dates = new Intl.DateTimeFormat("en-GB", WHOLE);
 const zoned = new Intl.DateTimeFormat("en-GB", { ...WHOLE, timeZoneName: "short" });
 const clocks = new Intl.DateTimeFormat("en-GB", {
-  hour: "2-digit", minute: "2-digit", second: "2-digit", hour12: false,
+  hour: "2-digit",
+  minute: "2-digit",
+  second: "2-digit",
+  hour12: false,
 });
 
 const missing = (value) => value === null || value === undefined || Number.isNaN(value);
@@ -145,7 +153,15 @@ export function dayIn(at, zone) {
 
 /** A zone that the browser does not know is taken for the reader's. */
 function dayFormat(timeZone, more) {
-  const shown = { weekday: "short", day: "numeric", month: "short", hour: "2-digit", minute: "2-digit", hour12: false, ...more };
+  const shown = {
+    weekday: "short",
+    day: "numeric",
+    month: "short",
+    hour: "2-digit",
+    minute: "2-digit",
+    hour12: false,
+    ...more,
+  };
   try {
     return new Intl.DateTimeFormat("en-GB", { ...shown, timeZone });
   } catch {

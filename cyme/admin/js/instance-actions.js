@@ -27,8 +27,7 @@ export const ACTIONS = {
     done: "asked to start",
     refusal: (row) => (row.is_enabled && row.state !== "disabled" ? "It is started already." : ""),
     // What the restart budget took out of service gets a new budget by a restart.
-    run: (api, row) =>
-      row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api),
+    run: (api, row) => (row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api)),
   },
   stop: {
     title: "Stop",

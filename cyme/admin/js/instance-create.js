@@ -14,15 +14,21 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
   const apps = appNames(live);
   const lead = leadFields(live, session, apps, app);
   const queues = live.queues.ofApp(app || apps[0]).map((row) => row.name);
-  const form = new WorkerForm({ noun: "instance", before: {}, role: session.role, queues, lead: Object.values(lead).map((each) => each.node) });
+  const form = new WorkerForm({
+    noun: "instance",
+    before: {},
+    role: session.role,
+    queues,
+    lead: Object.values(lead).map((each) => each.node),
+  });
   const create = async () => {
     const [home, name] = [lead.app.value().trim(), lead.name.value().trim()];
     const { values, faults } = form.read();
     check({ app: nameFault(home), name: name && nameFault(name), ...faults });
     const body = { ...values, pinned: lead.pinned.value(), branch: lead.branch.value() || undefined };
     const row = name
-      // What exists must not be changed by somebody who means to create.
-      ? await api.put(api.path(home, "instances", name), { body, headers: { "If-None-Match": "*" } })
+      ? // What exists must not be changed by somebody who means to create.
+        await api.put(api.path(home, "instances", name), { body, headers: { "If-None-Match": "*" } })
       : await api.post(api.path(home, "instances"), { body });
     live.instances.put(row);
     toast(`${row.name} was created on ${row.branch}`);
@@ -31,18 +37,31 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
   return openDialog({
     title: "Create an instance",
     size: "large",
-    body: [h("p", { class: "lead" }, "One Celery worker that Cyme keeps running. What you leave empty is as its app says."), form.element],
-    actions: [{ label: "Cancel" }, {
-      label: "Create", kind: "primary", run: create,
-      fields: { ...lead, ...form.fields }, taken: "There is an instance of this name already: choose another.",
-    }],
+    body: [
+      h("p", { class: "lead" }, "One Celery worker that Cyme keeps running. What you leave empty is as its app says."),
+      form.element,
+    ],
+    actions: [
+      { label: "Cancel" },
+      {
+        label: "Create",
+        kind: "primary",
+        run: create,
+        fields: { ...lead, ...form.fields },
+        taken: "There is an instance of this name already: choose another.",
+      },
+    ],
   }).done;
 }
 
 function leadFields(live, session, apps, app) {
   const home = field({
-    name: "app", label: "App", value: app || (apps.length === 1 ? apps[0] : ""), required: true,
-    hint: "One that exists, or a new name.", attributes: { list: "known-apps" },
+    name: "app",
+    label: "App",
+    value: app || (apps.length === 1 ? apps[0] : ""),
+    required: true,
+    hint: "One that exists, or a new name.",
+    attributes: { list: "known-apps" },
   });
   home.node.append(h("datalist", { id: "known-apps" }, optionNodes(apps)));
   const branches = live.branches.all().filter((row) => row.state === "alive" && !row.drained);
@@ -50,9 +69,19 @@ function leadFields(live, session, apps, app) {
     app: home,
     name: field({ name: "name", label: "Name", hint: "Unique in the cluster. Empty: a random one." }),
     branch: field({
-      name: "branch", label: "Branch", type: "select",
-      options: [["", "Wherever it fits best"], ...branches.map(({ id }) => [id, id === session.branch ? `${id} (this one)` : id])],
+      name: "branch",
+      label: "Branch",
+      type: "select",
+      options: [
+        ["", "Wherever it fits best"],
+        ...branches.map(({ id }) => [id, id === session.branch ? `${id} (this one)` : id]),
+      ],
     }),
-    pinned: field({ name: "pinned", label: "Pin it", type: "checkbox", hint: "It stays on its branch then, also when that is drained or fails." }),
+    pinned: field({
+      name: "pinned",
+      label: "Pin it",
+      type: "checkbox",
+      hint: "It stays on its branch then, also when that is drained or fails.",
+    }),
   };
 }

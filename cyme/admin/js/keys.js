@@ -33,7 +33,11 @@ export function keysInUse() {
 export function shown(keys) {
   return keys
     .split(" ")
-    .map((each) => each.replace("mod+", isMac ? "⌘ " : "Ctrl ").replace(/(^|\s)([a-z])$/, (_, gap, key) => gap + (each.includes("+") ? key.toUpperCase() : key)))
+    .map((each) =>
+      each
+        .replace("mod+", isMac ? "⌘ " : "Ctrl ")
+        .replace(/(^|\s)([a-z])$/, (_, gap, key) => gap + (each.includes("+") ? key.toUpperCase() : key)),
+    )
     .join(" then ");
 }
 
@@ -74,5 +78,8 @@ function forget() {
 }
 
 function isTyping(target) {
-  return target.isContentEditable || target.matches?.("textarea, select, input:not([type=checkbox], [type=radio], [type=button])");
+  return (
+    target.isContentEditable ||
+    target.matches?.("textarea, select, input:not([type=checkbox], [type=radio], [type=button])")
+  );
 }

@@ -112,7 +112,9 @@ class Store extends Told {
   }
 
   ofApp(app) {
-    return this.all().filter((row) => row.app === app).sort((a, b) => (a.name < b.name ? -1 : 1));
+    return this.all()
+      .filter((row) => row.app === app)
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
   }
 
   put(row) {
@@ -322,7 +324,9 @@ class Live {
       list("apps", "/?details=1", (rows) => this.apps.replace(rows)),
       list("instances", "/instances/?details=1", (rows) => this.instances.replace(rows)),
       list("queues", "/queues/?details=1", (rows) => this.queues.replace([...rows, ...this.#ownQueuesBut(rows)])),
-      list("schedules", "/cluster/schedules/?runs=0", (rows) => this.schedules.replace(rows.map((row) => this.#withRuns(row)))),
+      list("schedules", "/cluster/schedules/?runs=0", (rows) =>
+        this.schedules.replace(rows.map((row) => this.#withRuns(row))),
+      ),
       list("vitals", "/cluster/vitals/", (vitals) => this.vitals.set(vitals)),
       list("events", "/events/?follow=0&limit=100", (events) => this.events.add(events)),
     ]);
@@ -338,7 +342,8 @@ class Live {
     this.#index();
     if (!this.queues.loaded) return;
     for (const [key, { app, name }] of this.#queueUsage) {
-      if (this.apps.get(app) && !this.queues.get(key) && !this.#deletedQueues.has(key)) this.queues.put({ app, name, is_own: true });
+      if (this.apps.get(app) && !this.queues.get(key) && !this.#deletedQueues.has(key))
+        this.queues.put({ app, name, is_own: true });
     }
   }
 
@@ -364,7 +369,8 @@ class Live {
     on("app", (row) => this.apps.put(row));
     on("app-gone", ({ name }) => {
       this.apps.drop(name);
-      for (const store of [this.queues, this.schedules]) for (const row of store.ofApp(name)) store.drop(store.key(row));
+      for (const store of [this.queues, this.schedules])
+        for (const row of store.ofApp(name)) store.drop(store.key(row));
     });
     on("branch", (row) => this.branches.put(heardAt(row)));
     on("branch-gone", ({ name }) => this.branches.drop(name));
@@ -453,7 +459,8 @@ class Live {
   /** Runs that were asked for already are those of a schedule that has not changed. */
   #withRuns(row) {
     const before = this.schedules.get(this.schedules.key(row));
-    const isSame = before && JSON.stringify({ ...before, next_runs: [], last_runs: [], runs_at: undefined }) === JSON.stringify(row);
+    const isSame =
+      before && JSON.stringify({ ...before, next_runs: [], last_runs: [], runs_at: undefined }) === JSON.stringify(row);
     return isSame ? before : row;
   }
 

@@ -1,8 +1,15 @@
 /* Lines of a worker's log: cut from a stream, known by their level, kept up to a bound. */
 
 const LEVEL = /\b(CRITICAL|FATAL|ERROR|WARNING|WARN|INFO|DEBUG)\b/;
-const LEVELS = { CRITICAL: "error", FATAL: "error", ERROR: "error", WARNING: "warning",
-  WARN: "warning", INFO: "info", DEBUG: "debug" };
+const LEVELS = {
+  CRITICAL: "error",
+  FATAL: "error",
+  ERROR: "error",
+  WARNING: "warning",
+  WARN: "warning",
+  INFO: "info",
+  DEBUG: "debug",
+};
 const BEGINNING = /^\[?\d{4}-\d{2}-\d{2}[T ]/;
 const LEVEL_CHARS = 64;
 const LINE_CHARS_MAX = 10_000;
@@ -92,7 +99,7 @@ export class LogBuffer {
   /** Adds lines of a source; returns them as they are kept. */
   add(source, texts) {
     const added = texts.map((text) => {
-      const level = levelOf(text) || (BEGINNING.test(text) ? "info" : this.levels.get(source) ?? "");
+      const level = levelOf(text) || (BEGINNING.test(text) ? "info" : (this.levels.get(source) ?? ""));
       this.levels.set(source, level);
       return { number: this.next++, source, text, level };
     });

@@ -18,13 +18,15 @@ const LINES_WAITING_MAX = 10_000;
 const LOAD_MS_MAX = 15_000;
 const SEARCH_MS_MAX = 2_000;
 
-const TOO_SLOW = "This pattern takes too long, so all lines are shown. Make it simpler: a repetition "
-  + "within a repetition, as in (a+)+, is what makes patterns slow.";
+const TOO_SLOW =
+  "This pattern takes too long, so all lines are shown. Make it simpler: a repetition " +
+  "within a repetition, as in (a+)+, is what makes patterns slow.";
 const NOT_LOADED = "The search for patterns could not be loaded. Look for a text, or reload the page.";
 
 export function queryOf(query) {
   const shaped = /^\/(.+)\/(i?)$/.exec(query);
-  if (!shaped) return { source: query.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), flags: "gi", isPattern: false, fault: "" };
+  if (!shaped)
+    return { source: query.replace(/[.*+?^${}()|[\]\\]/g, "\\$&"), flags: "gi", isPattern: false, fault: "" };
   const [, source, flags] = shaped;
   return { source, flags: `g${flags}`, isPattern: true, fault: faultOf(source) };
 }

@@ -42,7 +42,9 @@ export class LogStream {
     const from = this.#last === null ? { lines, since } : { lines: CATCH_UP_LINES };
     try {
       const response = await api.open(api.path(app, "instances", instance, "log"), {
-        query: { ...from, follow: 1 }, headers: { Accept: "text/plain, application/problem+json" }, signal,
+        query: { ...from, follow: 1 },
+        headers: { Accept: "text/plain, application/problem+json" },
+        signal,
       });
       told("following");
       await this.#take(response.body.getReader(), signal);

@@ -32,10 +32,17 @@ export class LogView {
     this.frame = 0;
     this.undrawn = [];
     this.list = h("ol", { class: "log-lines" });
-    this.element = h("div", {
-      class: "log-view", role: "log", tabindex: "0", "aria-label": "Lines of the log",
-      "aria-live": "off",
-    }, this.list);
+    this.element = h(
+      "div",
+      {
+        class: "log-view",
+        role: "log",
+        tabindex: "0",
+        "aria-label": "Lines of the log",
+        "aria-live": "off",
+      },
+      this.list,
+    );
     this.element.addEventListener("scroll", () => this.#scrolled(), { passive: true });
     this.lastTop = 0;
     // A telephone that is turned, and a window that is drawn smaller, still show the end.
@@ -130,9 +137,7 @@ export class LogView {
   /** All lines that are kept, as a file has them. */
   text() {
     const lines = [...this.shownLines.lines, ...this.waiting.lines];
-    return lines
-      .map((line) => (this.showsSources ? `${line.source}: ${line.text}` : line.text))
-      .join("\n");
+    return lines.map((line) => (this.showsSources ? `${line.source}: ${line.text}` : line.text)).join("\n");
   }
 
   close() {
@@ -189,8 +194,12 @@ export class LogView {
     const source = this.showsSources
       ? h("span", { class: `log-source hue-${this.hues.get(line.source) ?? 0}` }, line.source)
       : null;
-    const row = h("li", { class: line.level ? `log-line log-${line.level}` : "log-line" },
-      source, marked(line.text, ranges));
+    const row = h(
+      "li",
+      { class: line.level ? `log-line log-${line.level}` : "log-line" },
+      source,
+      marked(line.text, ranges),
+    );
     row.dataset.number = line.number;
     return row;
   }

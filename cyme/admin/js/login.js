@@ -15,12 +15,26 @@ export function mark() {
 export function loginView(root, { done, back, canGoBack }) {
   const fault = h("p", { class: "field-fault", id: "token-fault", role: "alert" });
   const input = h("input", {
-    type: "password", class: "input", id: "token", name: "token", required: true,
-    autocomplete: "current-password", spellcheck: "false",
+    type: "password",
+    class: "input",
+    id: "token",
+    name: "token",
+    required: true,
+    autocomplete: "current-password",
+    spellcheck: "false",
     aria: { describedby: "token-hint token-fault" },
   });
   // Browsers offer to keep a password only beside a name.
-  const name = h("input", { type: "text", name: "username", value: "cyme", autocomplete: "username", class: "hidden", tabindex: "-1", aria: { hidden: "true" }, readonly: true });
+  const name = h("input", {
+    type: "text",
+    name: "username",
+    value: "cyme",
+    autocomplete: "username",
+    class: "hidden",
+    tabindex: "-1",
+    aria: { hidden: "true" },
+    readonly: true,
+  });
   const submit = button("Log in", { kind: "primary", type: "submit" });
   const say = (trouble) => {
     tellFault(input, fault, trouble);
@@ -30,7 +44,14 @@ export function loginView(root, { done, back, canGoBack }) {
     "form",
     { class: "form", novalidate: true },
     name,
-    h("div", { class: "field" }, h("label", { for: "token", class: "field-label" }, "Token"), input, h("p", { class: "field-hint", id: "token-hint" }, "It begins with cyme_ and was shown once, when it was made."), fault),
+    h(
+      "div",
+      { class: "field" },
+      h("label", { for: "token", class: "field-label" }, "Token"),
+      input,
+      h("p", { class: "field-hint", id: "token-hint" }, "It begins with cyme_ and was shown once, when it was made."),
+      fault,
+    ),
     submit,
     canGoBack && button("Back", { kind: "quiet", run: back }),
   );
@@ -64,7 +85,13 @@ export function loginView(root, { done, back, canGoBack }) {
           "details",
           { class: "login-help" },
           h("summary", {}, icon("about"), "Where do I get a token?"),
-          h("p", {}, "The first start of a branch wrote an administrator's token into ", h("code", {}, "admin.token"), " in the branch's directory."),
+          h(
+            "p",
+            {},
+            "The first start of a branch wrote an administrator's token into ",
+            h("code", {}, "admin.token"),
+            " in the branch's directory.",
+          ),
           h("p", {}, "Whoever looks after the branch makes others:"),
           h("pre", {}, h("code", {}, "cyme-branch token create NAME --role operator")),
           h("p", {}, "Roles: viewer looks, operator changes, admin also chooses what code runs and makes tokens."),

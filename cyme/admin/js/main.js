@@ -17,7 +17,9 @@ let shell = null;
 
 async function start() {
   // What the screen is made of comes while the branch is asked who is there.
-  screenNamed(current().screen)?.load().catch(() => {});
+  screenNamed(current().screen)
+    ?.load()
+    .catch(() => {});
   document.body.append(toastRegions());
   startKeys();
   api.onLoggedOut = loggedOut;
@@ -33,7 +35,16 @@ async function enter() {
     await session.load();
   } catch (error) {
     if (error.status === 401) askForToken();
-    else fill(app, h("main", { class: "alone" }, h("h1", {}, "Cyme"), failed(error, () => void enter())));
+    else
+      fill(
+        app,
+        h(
+          "main",
+          { class: "alone" },
+          h("h1", {}, "Cyme"),
+          failed(error, () => void enter()),
+        ),
+      );
     return;
   }
   shell = new Shell(app, { onLogIn: askForToken, onLogOut: () => void logOut() });
@@ -55,7 +66,10 @@ function askForToken({ canGoBack = false } = {}) {
 function loggedOut() {
   if (!shell) return;
   askForToken();
-  toast("Your session has ended", { kind: "warn", detail: "It was idle for too long, or its token was revoked. Log in again; you come back to where you were." });
+  toast("Your session has ended", {
+    kind: "warn",
+    detail: "It was idle for too long, or its token was revoked. Log in again; you come back to where you were.",
+  });
 }
 
 async function logOut() {
@@ -74,5 +88,14 @@ function leave() {
 
 start().catch((error) => {
   console.error("The page could not start", error);
-  fill(app, h("main", { class: "alone" }, h("h1", {}, "Cyme"), h("p", {}, "The page could not start."), button("Load it again", { kind: "primary", run: () => location.reload() })));
+  fill(
+    app,
+    h(
+      "main",
+      { class: "alone" },
+      h("h1", {}, "Cyme"),
+      h("p", {}, "The page could not start."),
+      button("Load it again", { kind: "primary", run: () => location.reload() }),
+    ),
+  );
 });

@@ -26,8 +26,13 @@ export function openPalette(text = "") {
   const commands = [...sources.values()].flatMap((source) => source());
   const listId = uniqueId("palette");
   const input = h("input", {
-    type: "text", class: "palette-input", placeholder: "Go to a screen, an instance, a queue, or do something …",
-    value: text, autocomplete: "off", spellcheck: "false", role: "combobox",
+    type: "text",
+    class: "palette-input",
+    placeholder: "Go to a screen, an instance, a queue, or do something …",
+    value: text,
+    autocomplete: "off",
+    spellcheck: "false",
+    role: "combobox",
     aria: { label: "Find anything", expanded: "true", controls: listId, autocomplete: "list" },
   });
   const list = h("ul", { class: "palette-list", role: "listbox", id: listId, aria: { label: "Matches" } });
@@ -54,7 +59,10 @@ export function openPalette(text = "") {
   const choose = (command) => {
     node.close();
     if (command.href) go(command.href);
-    else void Promise.resolve().then(command.run).catch((error) => toast.problem(error));
+    else
+      void Promise.resolve()
+        .then(command.run)
+        .catch((error) => toast.problem(error));
   };
   const find = () => {
     matches = [...found(commands, input.value), ...tasksWith(input.value.trim())];
@@ -63,13 +71,21 @@ export function openPalette(text = "") {
     fill(
       list,
       matches.map((command) => {
-        const head = command.group !== group && h("li", { class: "palette-group", role: "presentation" }, command.group);
+        const head =
+          command.group !== group && h("li", { class: "palette-group", role: "presentation" }, command.group);
         group = command.group;
         return [
           head,
           h(
             "li",
-            { class: "palette-option", role: "option", id: uniqueId("option"), aria: { selected: "false" }, onclick: () => choose(command), onpointermove: () => point(command) },
+            {
+              class: "palette-option",
+              role: "option",
+              id: uniqueId("option"),
+              aria: { selected: "false" },
+              onclick: () => choose(command),
+              onpointermove: () => point(command),
+            },
             icon(command.icon ?? "chevron"),
             h("span", { class: "palette-title" }, command.title),
             command.hint && h("span", { class: "palette-hint" }, command.hint),
@@ -112,7 +128,9 @@ export function openPalette(text = "") {
 
 /** There are too many tasks to be known here, so their own screen looks for them. */
 function tasksWith(text) {
-  return text ? [{ title: `Tasks with “${text}”`, group: "Tasks", icon: "tasks", href: href("tasks", { q: text, hours: "24" }) }] : [];
+  return text
+    ? [{ title: `Tasks with “${text}”`, group: "Tasks", icon: "tasks", href: href("tasks", { q: text, hours: "24" }) }]
+    : [];
 }
 
 function found(commands, text) {

@@ -33,11 +33,30 @@ import { problemBox } from "./dialog.js";
 const COPIED_MS = 2000;
 
 const TONES = {
-  running: "ok", alive: "ok", success: "ok", succeeded: "ok",
-  starting: "info", pending: "info", stopping: "info", received: "info", started: "info", sent: "info", leaving: "info",
-  unresponsive: "warn", backoff: "warn", suspect: "warn", unknown: "warn", retried: "warn", retry: "warn",
-  disabled: "bad", failed: "bad", failure: "bad", rejected: "bad",
-  stopped: "idle", left: "idle", revoked: "idle",
+  running: "ok",
+  alive: "ok",
+  success: "ok",
+  succeeded: "ok",
+  starting: "info",
+  pending: "info",
+  stopping: "info",
+  received: "info",
+  started: "info",
+  sent: "info",
+  leaving: "info",
+  unresponsive: "warn",
+  backoff: "warn",
+  suspect: "warn",
+  unknown: "warn",
+  retried: "warn",
+  retry: "warn",
+  disabled: "bad",
+  failed: "bad",
+  failure: "bad",
+  rejected: "bad",
+  stopped: "idle",
+  left: "idle",
+  revoked: "idle",
 };
 
 export function toneOf(state) {
@@ -76,11 +95,18 @@ export function panel({ title, actions = [], note = "", flush = false, id, level
   );
 }
 
-export function button(label, { kind = "plain", icon: symbol, run, small = false, title, disabled, type = "button", pressed, id } = {}) {
+export function button(
+  label,
+  { kind = "plain", icon: symbol, run, small = false, title, disabled, type = "button", pressed, id } = {},
+) {
   const node = h(
     "button",
     {
-      class: `button ${kind}${small ? " small" : ""}`, type, title, disabled, id,
+      class: `button ${kind}${small ? " small" : ""}`,
+      type,
+      title,
+      disabled,
+      id,
       aria: pressed === undefined ? {} : { pressed: String(pressed) },
     },
     symbol && icon(symbol),
@@ -91,7 +117,11 @@ export function button(label, { kind = "plain", icon: symbol, run, small = false
 }
 
 export function iconButton(label, symbol, run, props = {}) {
-  const node = h("button", { class: "icon-button", type: "button", title: label, aria: { label }, ...props }, icon(symbol));
+  const node = h(
+    "button",
+    { class: "icon-button", type: "button", title: label, aria: { label }, ...props },
+    icon(symbol),
+  );
   if (run) node.addEventListener("click", (event) => void busyWhile(node, () => run(event)));
   return node;
 }
@@ -118,11 +148,22 @@ export function link(label, href, props = {}) {
 
 /** A link to another server: a new tab that knows nothing of this one. */
 export function outside(label, url, props = {}) {
-  return h("a", { href: url, target: "_blank", rel: "noopener noreferrer", ...props }, label, icon("outside", { class: "after" }), h("span", { class: "hidden" }, " (opens in a new tab)"));
+  return h(
+    "a",
+    { href: url, target: "_blank", rel: "noopener noreferrer", ...props },
+    label,
+    icon("outside", { class: "after" }),
+    h("span", { class: "hidden" }, " (opens in a new tab)"),
+  );
 }
 
 export function badge(word, tone = "idle", title = "") {
-  return h("span", { class: "badge", dataset: { tone }, title: title || null }, h("span", { class: "dot", aria: { hidden: "true" } }), word);
+  return h(
+    "span",
+    { class: "badge", dataset: { tone }, title: title || null },
+    h("span", { class: "dot", aria: { hidden: "true" } }),
+    word,
+  );
 }
 
 export function stateBadge(state, reason = "") {
@@ -135,7 +176,12 @@ export function notice({ kind = "info", title, body, actions = [] }) {
     "div",
     { class: "notice", dataset: { kind }, role: kind === "error" ? "alert" : null },
     icon(symbol),
-    h("div", { class: "notice-text" }, title && h("strong", {}, title), typeof body === "string" ? h("p", {}, body) : body),
+    h(
+      "div",
+      { class: "notice-text" },
+      title && h("strong", {}, title),
+      typeof body === "string" ? h("p", {}, body) : body,
+    ),
     actions.length > 0 && h("div", { class: "notice-actions" }, actions),
   );
 }
@@ -152,7 +198,12 @@ export function empty({ icon: symbol = "about", title, body = "", actions = [] }
 }
 
 export function failed(error, retry) {
-  return h("div", { class: "failed" }, problemBox(error), retry && button("Try again", { icon: "restart", run: retry }));
+  return h(
+    "div",
+    { class: "failed" },
+    problemBox(error),
+    retry && button("Try again", { icon: "restart", run: retry }),
+  );
 }
 
 export function facts(pairs) {
@@ -164,8 +215,14 @@ export function facts(pairs) {
 }
 
 export function liveFacts(pairs) {
-  const kept = pairs.filter(Boolean).map(([name, value, markOf = value]) => ({ value, markOf, mark: null, place: h("dd"), name }));
-  const node = h("dl", { class: "facts" }, kept.map((each) => h("div", {}, h("dt", {}, each.name), each.place)));
+  const kept = pairs
+    .filter(Boolean)
+    .map(([name, value, markOf = value]) => ({ value, markOf, mark: null, place: h("dd"), name }));
+  const node = h(
+    "dl",
+    { class: "facts" },
+    kept.map((each) => h("div", {}, h("dt", {}, each.name), each.place)),
+  );
   const update = () => {
     for (const each of kept) {
       const mark = String(each.markOf());
@@ -194,8 +251,14 @@ export function meter(value, max, label) {
 
 export function searchBox({ label = "Search", value = "", placeholder = "Search", run, ms = 80 }) {
   const input = h("input", {
-    type: "search", class: "input", value, placeholder, autocomplete: "off", spellcheck: "false",
-    aria: { label, keyshortcuts: "/" }, dataset: { search: "" },
+    type: "search",
+    class: "input",
+    value,
+    placeholder,
+    autocomplete: "off",
+    spellcheck: "false",
+    aria: { label, keyshortcuts: "/" },
+    dataset: { search: "" },
   });
   const later = debounce(() => run(input.value.trim()), ms);
   input.addEventListener("input", later);
@@ -233,8 +296,13 @@ export function tabs({ label, value, options, run }) {
   const mark = (wanted) => {
     for (const tab of node.children) tab.setAttribute("aria-pressed", String(tab.value === wanted));
   };
-  const node = h("div", { class: "tabs", role: "group", aria: { label } }, options.map(([each, words]) =>
-    h("button", { type: "button", class: "tab", value: each, onclick: () => (mark(each), run(each)) }, words)));
+  const node = h(
+    "div",
+    { class: "tabs", role: "group", aria: { label } },
+    options.map(([each, words]) =>
+      h("button", { type: "button", class: "tab", value: each, onclick: () => (mark(each), run(each)) }, words),
+    ),
+  );
   node.mark = mark;
   mark(value);
   return node;
@@ -243,7 +311,8 @@ export function tabs({ label, value, options, run }) {
 export function copyButton(text, label = "Copy") {
   // Said on the button itself: messages in the corner are behind a dialog.
   const node = button(label, {
-    icon: "copy", small: true,
+    icon: "copy",
+    small: true,
     run: async () => {
       await copy(typeof text === "function" ? text() : text);
       write(words, "Copied");

@@ -34,18 +34,43 @@ export async function declareQueue({ api, live }, { app = "", before = null, tag
   return openDialog({
     title: before ? `Change ${before.name}` : "Declare a queue",
     body: [
-      h("p", { class: "lead" }, before
-        ? "Workers that consume from it restart to take a change: a worker keeps to the first declaration that it was told."
-        : "For most queues the name is enough: exchange, type and routing key follow from it."),
-      h("div", { class: "form" },
+      h(
+        "p",
+        { class: "lead" },
+        before
+          ? "Workers that consume from it restart to take a change: " +
+              "a worker keeps to the first declaration that it was told."
+          : "For most queues the name is enough: exchange, type and routing key follow from it.",
+      ),
+      h(
+        "div",
+        { class: "form" },
         !before && [fields.app.node, fields.name.node],
-        h("details", { open: Boolean(before) }, h("summary", {}, "Exchange, routing and options"),
-          h("div", { class: "form" }, fields.exchange.node, fields.exchange_type.node, fields.routing_key.node, fields.options.node))),
+        h(
+          "details",
+          { open: Boolean(before) },
+          h("summary", {}, "Exchange, routing and options"),
+          h(
+            "div",
+            { class: "form" },
+            fields.exchange.node,
+            fields.exchange_type.node,
+            fields.routing_key.node,
+            fields.options.node,
+          ),
+        ),
+      ),
     ],
-    actions: [{ label: "Cancel" }, {
-      label: before ? "Change" : "Declare", kind: "primary", run: declare,
-      fields, taken: !before && "There is a queue of this name in the app already: choose another.",
-    }],
+    actions: [
+      { label: "Cancel" },
+      {
+        label: before ? "Change" : "Declare",
+        kind: "primary",
+        run: declare,
+        fields,
+        taken: !before && "There is a queue of this name in the app already: choose another.",
+      },
+    ],
   }).done;
 }
 
@@ -56,15 +81,27 @@ function declarationFields(live, app, before) {
     name: field({ name: "name", label: "Name", required: true, placeholder: "orders", hint: "Unique in its app." }),
     exchange: field({ name: "exchange", label: "Exchange", value: before?.exchange ?? "", placeholder: "as the name" }),
     exchange_type: field({
-      name: "exchange_type", label: "Exchange type", type: "select", value: before?.exchange_type ?? "",
+      name: "exchange_type",
+      label: "Exchange type",
+      type: "select",
+      value: before?.exchange_type ?? "",
       // Plugins of RabbitMQ bring others.
       options: [["", "Usual: direct"], ...new Set([...TYPES, before?.exchange_type].filter(Boolean))],
     }),
-    routing_key: field({ name: "routing_key", label: "Routing key", value: before?.routing_key ?? "", placeholder: "as the name" }),
+    routing_key: field({
+      name: "routing_key",
+      label: "Routing key",
+      value: before?.routing_key ?? "",
+      placeholder: "as the name",
+    }),
     options: field({
-      name: "options", label: "Options, as JSON", type: "textarea", rows: 3,
+      name: "options",
+      label: "Options, as JSON",
+      type: "textarea",
+      rows: 3,
       value: before?.options ? JSON.stringify(before.options, null, 2) : "",
-      placeholder: '{"durable": true, "max_priority": 9}', hint: "Such as durable, auto_delete, expires, message_ttl, max_length, max_priority.",
+      placeholder: '{"durable": true, "max_priority": 9}',
+      hint: "Such as durable, auto_delete, expires, message_ttl, max_length, max_priority.",
     }),
   };
 }
@@ -89,15 +126,26 @@ export async function purgeQueue({ api }, { app, name }) {
     return undefined;
   }
   if (!now.depth) {
-    toast(`No message waits in ${name}`, { kind: "info", detail: "There is nothing to purge. What workers have taken already is theirs." });
+    toast(`No message waits in ${name}`, {
+      kind: "info",
+      detail: "There is nothing to purge. What workers have taken already is theirs.",
+    });
     return undefined;
   }
   const isSure = await confirm({
     title: `Purge ${plural(now.depth, "message")} from ${name}?`,
-    body: h("div", {},
-      h("p", {}, h("strong", {}, plural(now.depth, "message")), ` ${now.depth === 1 ? "waits" : "wait"} in it at this moment`,
+    body: h(
+      "div",
+      {},
+      h(
+        "p",
+        {},
+        h("strong", {}, plural(now.depth, "message")),
+        ` ${now.depth === 1 ? "waits" : "wait"} in it at this moment`,
         now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
-        "They are gone for good. What workers have taken already goes on.")),
+        "They are gone for good. What workers have taken already goes on.",
+      ),
+    ),
     action: `Purge ${count(now.depth)}`,
     danger: true,
     typed: name,
@@ -108,7 +156,10 @@ export async function purgeQueue({ api }, { app, name }) {
     toast(`${plural(purged, "message")} purged from ${name}`);
     return purged;
   } catch (error) {
-    toast.problem(error, error.status === CONFLICT ? "Nothing was purged: the queue grew meanwhile" : `${name} was not purged`);
+    toast.problem(
+      error,
+      error.status === CONFLICT ? "Nothing was purged: the queue grew meanwhile" : `${name} was not purged`,
+    );
     return undefined;
   }
 }
@@ -117,9 +168,19 @@ export async function removeQueue({ api, live }, { app, name }) {
   const consumers = live.instances.ofApp(app).filter((row) => row.queues.includes(name));
   const isSure = await confirm({
     title: `Delete the queue ${name}?`,
-    body: h("div", {},
+    body: h(
+      "div",
+      {},
       h("p", {}, `Its declaration in the app ${app} is deleted. Messages that wait in the broker stay there.`),
-      consumers.length ? h("p", {}, `${plural(consumers.length, "instance stops", "instances stop")} consuming from it: ${namesTold(consumers.map((row) => row.name))}.`) : null),
+      consumers.length
+        ? h(
+            "p",
+            {},
+            `${plural(consumers.length, "instance stops", "instances stop")} consuming from it: ` +
+              `${namesTold(consumers.map((row) => row.name))}.`,
+          )
+        : null,
+    ),
     action: "Delete",
     danger: true,
     typed: consumers.length ? name : "",

@@ -18,7 +18,10 @@ let onRoute = () => {};
 
 export function href(screen = "", ...parts) {
   const query = typeof parts.at(-1) === "object" && parts.at(-1) !== null ? parts.pop() : {};
-  const path = [screen, ...parts].filter((each) => each !== "").map(encodeURIComponent).join("/");
+  const path = [screen, ...parts]
+    .filter((each) => each !== "")
+    .map(encodeURIComponent)
+    .join("/");
   return `${ROOT}${path}${textOf(query)}`;
 }
 

@@ -34,10 +34,21 @@ export async function setPaused({ api, live }, row, isPaused) {
 export async function removeSchedule({ api, live }, row) {
   const isSure = await confirm({
     title: `Delete the schedule ${row.name}?`,
-    body: h("div", {},
+    body: h(
+      "div",
+      {},
       h("p", {}, `${row.task} is not sent any more. What was sent already goes on.`),
-      row.source ? h("p", {}, `It comes back when the application is read again: delete it there${isPausedHere(row) ? ", or pause it here" : ""}.`) : null),
-    action: "Delete", danger: true,
+      row.source
+        ? h(
+            "p",
+            {},
+            "It comes back when the application is read again: " +
+              `delete it there${isPausedHere(row) ? ", or pause it here" : ""}.`,
+          )
+        : null,
+    ),
+    action: "Delete",
+    danger: true,
   });
   if (!isSure) return false;
   await api.delete(pathOf(api, row));

@@ -12,15 +12,32 @@ import { cronTold, unitOf, UNITS } from "./schedule-words.js";
 import { toast } from "./toast.js";
 import { nameFault } from "./worker-fields.js";
 
-const KINDS = [["cron", "By the clock"], ["every", "At intervals"], ["solar", "By the sun"], ["at", "Once"]];
+const KINDS = [
+  ["cron", "By the clock"],
+  ["every", "At intervals"],
+  ["solar", "By the sun"],
+  ["at", "Once"],
+];
 const CRON_HINT = "Minute, hour, day of the month, month and day of the week.";
 const SUN = [
-  ["sunrise", "Sunrise"], ["solar_noon", "Solar noon"], ["sunset", "Sunset"],
-  ["dawn_civil", "Civil dawn"], ["dawn_nautical", "Nautical dawn"], ["dawn_astronomical", "Astronomical dawn"],
-  ["dusk_civil", "Civil dusk"], ["dusk_nautical", "Nautical dusk"], ["dusk_astronomical", "Astronomical dusk"],
+  ["sunrise", "Sunrise"],
+  ["solar_noon", "Solar noon"],
+  ["sunset", "Sunset"],
+  ["dawn_civil", "Civil dawn"],
+  ["dawn_nautical", "Nautical dawn"],
+  ["dawn_astronomical", "Astronomical dawn"],
+  ["dusk_civil", "Civil dusk"],
+  ["dusk_nautical", "Nautical dusk"],
+  ["dusk_astronomical", "Astronomical dusk"],
 ];
-const MISSED = [["once", "Make up for the latest"], ["skip", "Leave them out"]];
-const OVERLAP = [["allow", "Run beside it"], ["skip", "Leave the new one out"]];
+const MISSED = [
+  ["once", "Make up for the latest"],
+  ["skip", "Leave them out"],
+];
+const OVERLAP = [
+  ["allow", "Run beside it"],
+  ["skip", "Leave the new one out"],
+];
 
 export async function editSchedule(context, { app = "", before = null, tag = null } = {}) {
   const { api, live } = context;
@@ -29,7 +46,9 @@ export async function editSchedule(context, { app = "", before = null, tag = nul
   const save = async () => {
     const { values, faults } = form.read();
     check(faults);
-    const [home, name] = before ? [before.app, before.name] : [form.fields.app.value(), form.fields.name.value().trim()];
+    const [home, name] = before
+      ? [before.app, before.name]
+      : [form.fields.app.value(), form.fields.name.value().trim()];
     const headers = before ? { "If-Match": tag } : { "If-None-Match": "*" };
     const row = await api.put(api.path(home, "schedules", name), { body: changed(values, before), headers });
     live.schedules.put(row);
@@ -39,10 +58,16 @@ export async function editSchedule(context, { app = "", before = null, tag = nul
   return openDialog({
     title: before ? `Change ${before.name}` : "Create a schedule",
     body: form.node,
-    actions: [{ label: "Cancel" }, {
-      label: before ? "Save" : "Create", kind: "primary", run: save, fields: form.fields,
-      taken: !before && "There is a schedule of this name in the app already: choose another.",
-    }],
+    actions: [
+      { label: "Cancel" },
+      {
+        label: before ? "Save" : "Create",
+        kind: "primary",
+        run: save,
+        fields: form.fields,
+        taken: !before && "There is a schedule of this name in the app already: choose another.",
+      },
+    ],
   }).done;
 }
 
@@ -53,11 +78,29 @@ function scheduleForm({ api, live }, wantedApp, before) {
   const fields = {
     app: field({ name: "app", label: "App", type: "select", options: apps, value: wantedApp || apps[0] || "" }),
     task: taskField({ name: "task", value: before?.task }),
-    name: field({ name: "name", label: "Name", required: true, placeholder: "nightly-report", hint: "Unique in its app." }),
+    name: field({
+      name: "name",
+      label: "Name",
+      required: true,
+      placeholder: "nightly-report",
+      hint: "Unique in its app.",
+    }),
     ...when.fields,
     ...argumentFields(before ?? {}),
-    queue: field({ name: "queue", label: "Queue", value: before?.queue ?? "", placeholder: "as the application routes it", attributes: { list: queues.id } }),
-    priority: field({ name: "priority", label: "Priority", value: before?.priority ?? "", hint: "Where the queue has priorities.", attributes: { inputmode: "numeric" } }),
+    queue: field({
+      name: "queue",
+      label: "Queue",
+      value: before?.queue ?? "",
+      placeholder: "as the application routes it",
+      attributes: { list: queues.id },
+    }),
+    priority: field({
+      name: "priority",
+      label: "Priority",
+      value: before?.priority ?? "",
+      hint: "Where the queue has priorities.",
+      attributes: { inputmode: "numeric" },
+    }),
     ...runFields(before),
   };
   fields.queue.node.append(queues);
@@ -74,22 +117,43 @@ function scheduleForm({ api, live }, wantedApp, before) {
   fields.task.input.addEventListener("input", () => {
     if (!isNamed) fields.name.input.value = fields.task.value().trim().split(".").at(-1).replaceAll("_", "-");
   });
-  const node = h("div", { class: "form schedule-form" },
+  const node = h(
+    "div",
+    { class: "form schedule-form" },
     !before && fields.app.node,
     h("div", { class: "form-grid" }, fields.task.node, !before && fields.name.node),
     when.node,
     h("div", { class: "form-grid" }, fields.args.node, fields.kwargs.node),
-    h("details", {}, h("summary", {}, "Queue, missed and overlapping runs"),
-      h("div", { class: "form-grid" }, ["queue", "priority", "missed", "overlap", "expires"].map((name) => fields[name].node))));
+    h(
+      "details",
+      {},
+      h("summary", {}, "Queue, missed and overlapping runs"),
+      h(
+        "div",
+        { class: "form-grid" },
+        ["queue", "priority", "missed", "overlap", "expires"].map((name) => fields[name].node),
+      ),
+    ),
+  );
   const read = () => {
     const task = fields.task.value().trim();
     const [time, given, rest] = [when.read(), readArguments(fields), readRunFields(fields)];
     return {
-      values: { task, args: [], kwargs: {}, ...given.values, ...time.values, queue: fields.queue.value().trim() || null, ...rest.values },
+      values: {
+        task,
+        args: [],
+        kwargs: {},
+        ...given.values,
+        ...time.values,
+        queue: fields.queue.value().trim() || null,
+        ...rest.values,
+      },
       faults: {
         task: !task && "The task's name, such as shop.tasks.report.",
         name: !before && nameFault(fields.name.value().trim()),
-        ...time.faults, ...given.faults, ...rest.faults,
+        ...time.faults,
+        ...given.faults,
+        ...rest.faults,
       },
     };
   };
@@ -101,9 +165,19 @@ function followerForm(before) {
   const fields = runFields(before);
   return {
     fields,
-    node: h("div", { class: "form" },
-      notice({ title: `It follows ${followed(before)}`, body: "When it runs, and what, is changed there. This stands here alone:" }),
-      h("div", { class: "form-grid" }, Object.values(fields).map((each) => each.node))),
+    node: h(
+      "div",
+      { class: "form" },
+      notice({
+        title: `It follows ${followed(before)}`,
+        body: "When it runs, and what, is changed there. This stands here alone:",
+      }),
+      h(
+        "div",
+        { class: "form-grid" },
+        Object.values(fields).map((each) => each.node),
+      ),
+    ),
     read: () => readRunFields(fields),
   };
 }
@@ -115,9 +189,28 @@ export function followed({ source }) {
 
 function runFields(before) {
   return {
-    missed: field({ name: "missed", label: "Runs that were missed", type: "select", options: MISSED, value: before?.missed ?? "once", hint: "Those that no branch could send in time." }),
-    overlap: field({ name: "overlap", label: "While the run before goes on", type: "select", options: OVERLAP, value: before?.overlap ?? "allow" }),
-    expires: field({ name: "expires", label: "Given up after, in seconds", value: before?.expires ?? "", hint: "What no worker took by then is dropped.", attributes: { inputmode: "decimal" } }),
+    missed: field({
+      name: "missed",
+      label: "Runs that were missed",
+      type: "select",
+      options: MISSED,
+      value: before?.missed ?? "once",
+      hint: "Those that no branch could send in time.",
+    }),
+    overlap: field({
+      name: "overlap",
+      label: "While the run before goes on",
+      type: "select",
+      options: OVERLAP,
+      value: before?.overlap ?? "allow",
+    }),
+    expires: field({
+      name: "expires",
+      label: "Given up after, in seconds",
+      value: before?.expires ?? "",
+      hint: "What no worker took by then is dropped.",
+      attributes: { inputmode: "decimal" },
+    }),
   };
 }
 
@@ -138,37 +231,77 @@ function whenFields(before) {
   const [event, latitude, longitude] = before?.solar?.split(" ") ?? ["sunset"];
   const zones = h("datalist", { id: uniqueId("zones") }, optionNodes(["UTC", ...Intl.supportedValuesOf("timeZone")]));
   const hasZone = /(Z|[+-]\d\d:?\d\d)$/.test(before?.at ?? "");
-  const degrees = (label, value, placeholder) => field({ name: label.toLowerCase(), label, value, placeholder, attributes: { inputmode: "decimal" } });
+  const degrees = (label, value, placeholder) =>
+    field({ name: label.toLowerCase(), label, value, placeholder, attributes: { inputmode: "decimal" } });
   const fields = {
-    cron: field({ name: "cron", label: "Cron expression", value: before?.cron ?? "", placeholder: "30 8 * * mon-fri", hint: CRON_HINT, attributes: { class: "input mono" } }),
-    timezone: field({
-      name: "timezone", label: "Time zone", value: before?.cron || before?.at ? before.timezone : Intl.DateTimeFormat().resolvedOptions().timeZone,
-      hint: "Whose clock is meant.", attributes: { list: zones.id },
+    cron: field({
+      name: "cron",
+      label: "Cron expression",
+      value: before?.cron ?? "",
+      placeholder: "30 8 * * mon-fri",
+      hint: CRON_HINT,
+      attributes: { class: "input mono" },
     }),
-    every: field({ name: "every", label: "Every", value: (before?.every ?? 300) / size, attributes: { inputmode: "decimal" } }),
-    unit: field({ name: "unit", label: "Unit", type: "select", value: unit, options: UNITS.map(([name]) => name).toReversed() }),
+    timezone: field({
+      name: "timezone",
+      label: "Time zone",
+      value: before?.cron || before?.at ? before.timezone : Intl.DateTimeFormat().resolvedOptions().timeZone,
+      hint: "Whose clock is meant.",
+      attributes: { list: zones.id },
+    }),
+    every: field({
+      name: "every",
+      label: "Every",
+      value: (before?.every ?? 300) / size,
+      attributes: { inputmode: "decimal" },
+    }),
+    unit: field({
+      name: "unit",
+      label: "Unit",
+      type: "select",
+      value: unit,
+      options: UNITS.map(([name]) => name).toReversed(),
+    }),
     solar: field({ name: "solar", label: "Event", type: "select", value: event, options: SUN }),
     latitude: degrees("Latitude", latitude, "48.2"),
     longitude: degrees("Longitude", longitude, "16.4"),
-    at: field({ name: "at", label: "Time", value: before?.at ?? "", attributes: hasZone ? {} : { type: "datetime-local" } }),
+    at: field({
+      name: "at",
+      label: "Time",
+      value: before?.at ?? "",
+      attributes: hasZone ? {} : { type: "datetime-local" },
+    }),
   };
   fields.timezone.node.append(zones);
   const hint = fields.cron.node.querySelector(".field-hint");
   const explain = () => write(hint, cronTold(fields.cron.value()) || CRON_HINT);
   fields.cron.input.addEventListener("input", explain);
   explain();
-  const groups = { cron: ["cron", "timezone"], every: ["every", "unit"], solar: ["solar", "latitude", "longitude"], at: ["at", "timezone"] };
+  const groups = {
+    cron: ["cron", "timezone"],
+    every: ["every", "unit"],
+    solar: ["solar", "latitude", "longitude"],
+    at: ["at", "timezone"],
+  };
   let kind = KINDS.map(([name]) => name).find((name) => before?.[name]) ?? "cron";
   const shown = h("div", { class: "form-grid" });
   const choose = (wanted) => {
     kind = wanted;
-    fill(shown, groups[kind].map((name) => fields[name].node));
+    fill(
+      shown,
+      groups[kind].map((name) => fields[name].node),
+    );
   };
   choose(kind);
   return {
     fields,
-    node: h("fieldset", { class: "form when-fields" }, h("legend", { class: "field-label" }, "When"),
-      tabs({ label: "When", value: kind, options: KINDS, run: choose }), shown),
+    node: h(
+      "fieldset",
+      { class: "form when-fields" },
+      h("legend", { class: "field-label" }, "When"),
+      tabs({ label: "When", value: kind, options: KINDS, run: choose }),
+      shown,
+    ),
     read: () => READ[kind](Object.fromEntries(groups[kind].map((name) => [name, fields[name].value().trim()]))),
   };
 }
@@ -176,16 +309,25 @@ function whenFields(before) {
 const isDegrees = (text) => text !== "" && !Number.isNaN(Number(text));
 
 const READ = {
-  cron: ({ cron, timezone }) => ({ values: { cron, timezone: timezone || null }, faults: { cron: !cron && "An expression such as 30 8 * * mon-fri." } }),
+  cron: ({ cron, timezone }) => ({
+    values: { cron, timezone: timezone || null },
+    faults: { cron: !cron && "An expression such as 30 8 * * mon-fri." },
+  }),
   every: ({ every, unit }) => ({
     // 1.1 hours are 3960 seconds, and not 3960.0000000000005.
     values: { every: Number((every * UNITS.find(([name]) => name === unit)[1]).toPrecision(12)) },
     faults: { every: !(Number(every) > 0) && "A number over 0." },
   }),
-  at: ({ at, timezone }) => ({ values: { at, timezone: timezone || null }, faults: { at: !at && "When it is to run." } }),
+  at: ({ at, timezone }) => ({
+    values: { at, timezone: timezone || null },
+    faults: { at: !at && "When it is to run." },
+  }),
   solar: ({ solar, latitude, longitude }) => ({
     values: { solar: `${solar} ${latitude} ${longitude}` },
-    faults: { latitude: !isDegrees(latitude) && "Degrees, such as 48.2.", longitude: !isDegrees(longitude) && "Degrees, such as 16.4." },
+    faults: {
+      latitude: !isDegrees(latitude) && "Degrees, such as 48.2.",
+      longitude: !isDegrees(longitude) && "Degrees, such as 16.4.",
+    },
   }),
 };
 

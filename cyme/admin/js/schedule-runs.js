@@ -76,7 +76,10 @@ export class UnsentRuns {
 
   marked(row) {
     if (!this.#reasons.size) return row;
-    const runs = row.last_runs.map((run) => ({ ...run, ...this.#reasons.get(keyOf(row.app, row.name, seconds(run.due))) }));
+    const runs = row.last_runs.map((run) => ({
+      ...run,
+      ...this.#reasons.get(keyOf(row.app, row.name, seconds(run.due))),
+    }));
     return { ...row, last_runs: runs };
   }
 
@@ -84,7 +87,10 @@ export class UnsentRuns {
     const mine = events.filter(({ kind, data }) => /^schedule\.(skipped|refused)$/.test(kind) && data.due);
     for (const { kind, app, data, reason } of mine) {
       const state = kind.replace("schedule.", "").toUpperCase();
-      this.#reasons.set(keyOf(app, data.schedule, data.due), { state, exception: reason.replace(/^.* was not sent: /, "") });
+      this.#reasons.set(keyOf(app, data.schedule, data.due), {
+        state,
+        exception: reason.replace(/^.* was not sent: /, ""),
+      });
     }
     return mine.length > 0;
   }

@@ -14,7 +14,13 @@ import { waiting } from "./waiting.js";
 
 /** An application may take so long to load. */
 const TIMEOUT_MS = 70_000;
-const DONE = { created: ["new", "ok"], changed: ["changed", "info"], deleted: ["deleted", "warn"], kept: ["as it is", "idle"], refused: ["refused", "bad"] };
+const DONE = {
+  created: ["new", "ok"],
+  changed: ["changed", "info"],
+  deleted: ["deleted", "warn"],
+  kept: ["as it is", "idle"],
+  refused: ["refused", "bad"],
+};
 
 export async function takeOver({ api, live }, { app = "" } = {}) {
   await live.ready;
@@ -31,25 +37,54 @@ export async function takeOver({ api, live }, { app = "" } = {}) {
   choice.input.addEventListener("change", look);
   if (apps.length) void look();
   return openDialog({
-    title: "Take over from beat", size: "large",
-    body: h("div", { class: "form" },
-      h("p", { class: "lead" }, "The branches send what Celery's beat sent for an application, and follow its beat_schedule or the tables of django-celery-beat. End the beat before: two of them send each task twice."),
-      choice.node, place),
-    actions: [{ label: "Cancel" }, {
-      label: "Take over", kind: "primary",
-      run: async () => {
-        const taken = (await ask()).filter((entry) => !["refused", "deleted"].includes(entry.done)).length;
-        toast(`${plural(taken, "schedule")} of ${choice.value()} ${taken === 1 ? "follows" : "follow"} the application`);
-        return taken;
+    title: "Take over from beat",
+    size: "large",
+    body: h(
+      "div",
+      { class: "form" },
+      h(
+        "p",
+        { class: "lead" },
+        "The branches send what Celery's beat sent for an application, and follow its beat_schedule or the " +
+          "tables of django-celery-beat. End the beat before: two of them send each task twice.",
+      ),
+      choice.node,
+      place,
+    ),
+    actions: [
+      { label: "Cancel" },
+      {
+        label: "Take over",
+        kind: "primary",
+        run: async () => {
+          const taken = (await ask()).filter((entry) => !["refused", "deleted"].includes(entry.done)).length;
+          toast(
+            `${plural(taken, "schedule")} of ${choice.value()} ${taken === 1 ? "follows" : "follow"} the application`,
+          );
+          return taken;
+        },
       },
-    }],
+    ],
   }).done;
 }
 
 function entryList(entries) {
   if (!entries.length) return h("p", { class: "quiet-note" }, "The application has no periodic tasks.");
-  return h("ul", { class: "row-list" }, entries.toSorted((a, b) => (a.entry < b.entry ? -1 : 1)).map((entry) => h("li", {},
-    h("strong", {}, entry.entry), badge(...DONE[entry.done]), h("span", { class: "row-note" }, noteOn(entry)))));
+  return h(
+    "ul",
+    { class: "row-list" },
+    entries
+      .toSorted((a, b) => (a.entry < b.entry ? -1 : 1))
+      .map((entry) =>
+        h(
+          "li",
+          {},
+          h("strong", {}, entry.entry),
+          badge(...DONE[entry.done]),
+          h("span", { class: "row-note" }, noteOn(entry)),
+        ),
+      ),
+  );
 }
 
 function noteOn({ entry, name, why, missed }) {
@@ -57,5 +92,7 @@ function noteOn({ entry, name, why, missed }) {
   return [
     name !== entry && `It is called ${name} here.`,
     missed && `The run of ${dayIn(missed)} was missed, and is sent.`,
-  ].filter(Boolean).join(" ");
+  ]
+    .filter(Boolean)
+    .join(" ");
 }

@@ -10,15 +10,36 @@
 
 import { dayIn } from "./format.js";
 
-export const UNITS = [["days", 86_400], ["hours", 3600], ["minutes", 60], ["seconds", 1]];
+export const UNITS = [
+  ["days", 86_400],
+  ["hours", 3600],
+  ["minutes", 60],
+  ["seconds", 1],
+];
 
 const WEEKDAYS = ["Sunday", "Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday"];
 const MONTHS = [
-  "January", "February", "March", "April", "May", "June", "July", "August", "September", "October", "November", "December",
+  "January",
+  "February",
+  "March",
+  "April",
+  "May",
+  "June",
+  "July",
+  "August",
+  "September",
+  "October",
+  "November",
+  "December",
 ];
 const SHORT_FORMS = {
-  "@hourly": "0 * * * *", "@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@weekly": "0 0 * * 0",
-  "@monthly": "0 0 1 * *", "@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *",
+  "@hourly": "0 * * * *",
+  "@daily": "0 0 * * *",
+  "@midnight": "0 0 * * *",
+  "@weekly": "0 0 * * 0",
+  "@monthly": "0 0 1 * *",
+  "@yearly": "0 0 1 1 *",
+  "@annually": "0 0 1 1 *",
 };
 /** More times than that are read more easily in the expression itself. */
 const TIMES_MAX = 4;
@@ -98,13 +119,22 @@ function daysTold(day, month, weekday) {
   if (day === "*" && month === "*") return weekday === "*" ? "" : weekdaysTold(weekday);
   if (!isNumber(day) || weekday !== "*") return null;
   if (month === "*") return `on day ${Number(day)} of every month`;
-  const name = MONTHS.find((each, index) => each.slice(0, 3).toLowerCase() === month.slice(0, 3) || index + 1 === Number(month));
+  const name = MONTHS.find(
+    (each, index) => each.slice(0, 3).toLowerCase() === month.slice(0, 3) || index + 1 === Number(month),
+  );
   return name ? `every ${Number(day)} ${name}` : null;
 }
 
 function weekdaysTold(text) {
   const names = text.split(",").map((part) => {
-    const ends = part.split("-").map((word) => WEEKDAYS.find((each, index) => each.slice(0, 3).toLowerCase() === word.slice(0, 3) || (isNumber(word) && index === Number(word) % 7)));
+    const ends = part
+      .split("-")
+      .map((word) =>
+        WEEKDAYS.find(
+          (each, index) =>
+            each.slice(0, 3).toLowerCase() === word.slice(0, 3) || (isNumber(word) && index === Number(word) % 7),
+        ),
+      );
     return ends.length < 3 && ends.every(Boolean) ? ends.join(" to ") : null;
   });
   if (names.includes(null)) return null;

@@ -5,13 +5,24 @@
 
    load is asked when the screen is opened first, so that the page starts with little. */
 
-const screen = (name, label, key, group, load = () => import(`./screens/${name}.js`)) => ({ name, label, icon: name, key, group, load });
+const screen = (name, label, key, group, load = () => import(`./screens/${name}.js`)) => ({
+  name,
+  label,
+  icon: name,
+  key,
+  group,
+  load,
+});
 
 /** A list of things at /admin/<name>/, and below it each of them, named by so many words. */
-const things = (name, label, key, words) => screen(name, label, key, "Work", async () => {
-  const [list, detail] = await Promise.all([import(`./screens/${name}/list.js`), import(`./screens/${name}/detail.js`)]);
-  return { mount: (root, context) => (context.params.length < words ? list : detail).mount(root, context) };
-});
+const things = (name, label, key, words) =>
+  screen(name, label, key, "Work", async () => {
+    const [list, detail] = await Promise.all([
+      import(`./screens/${name}/list.js`),
+      import(`./screens/${name}/detail.js`),
+    ]);
+    return { mount: (root, context) => (context.params.length < words ? list : detail).mount(root, context) };
+  });
 
 export const SCREENS = [
   screen("overview", "Overview", "o", "Cluster"),

@@ -47,8 +47,13 @@ class Session {
   #take(told) {
     api.csrf = told.csrf;
     Object.assign(this, {
-      name: told.name, role: told.role, open: told.open, branch: told.branch,
-      cluster: told.cluster, version: told.version, isLoggedIn: Boolean(told.csrf),
+      name: told.name,
+      role: told.role,
+      open: told.open,
+      branch: told.branch,
+      cluster: told.cluster,
+      version: told.version,
+      isLoggedIn: Boolean(told.csrf),
     });
   }
 }

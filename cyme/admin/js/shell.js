@@ -75,14 +75,37 @@ export class Shell {
     this.banner = h("div", { class: "banner", role: "status", hidden: true });
     this.main = h("main", { id: "main", class: "main", tabindex: "-1", dataset: { scroll: "" } });
     this.nav = h("nav", { id: "nav", class: "nav", aria: { label: "Screens" } }, this.#links());
-    this.menu = iconButton("Menu", "menu", () => this.#drawer(!this.#root.firstElementChild.hasAttribute("data-drawer")), { class: "icon-button menu-button", aria: { label: "Menu", expanded: "false", controls: "side" } });
+    this.menu = iconButton(
+      "Menu",
+      "menu",
+      () => this.#drawer(!this.#root.firstElementChild.hasAttribute("data-drawer")),
+      { class: "icon-button menu-button", aria: { label: "Menu", expanded: "false", controls: "side" } },
+    );
     const bar = h(
       "header",
       { class: "topbar" },
       this.menu,
       h("a", { class: "brand small", href: href(), aria: { label: "Cyme, overview" } }, mark()),
-      h("div", { class: "where" }, h("span", { class: "where-cluster", title: "The cluster" }, session.cluster), h("span", { class: "where-branch", title: "The branch that serves this page; what is made here is placed on it by default" }, session.branch)),
-      h("button", { type: "button", class: "find", onclick: () => openPalette(), aria: { keyshortcuts: "Control+K Meta+K" } }, icon("search"), h("span", {}, "Find anything"), h("kbd", { aria: { hidden: "true" } }, shown("mod+k"))),
+      h(
+        "div",
+        { class: "where" },
+        h("span", { class: "where-cluster", title: "The cluster" }, session.cluster),
+        h(
+          "span",
+          {
+            class: "where-branch",
+            title: "The branch that serves this page; what is made here is placed on it by default",
+          },
+          session.branch,
+        ),
+      ),
+      h(
+        "button",
+        { type: "button", class: "find", onclick: () => openPalette(), aria: { keyshortcuts: "Control+K Meta+K" } },
+        icon("search"),
+        h("span", {}, "Find anything"),
+        h("kbd", { aria: { hidden: "true" } }, shown("mod+k")),
+      ),
       this.connection,
       this.#who(),
     );
@@ -116,7 +139,21 @@ export class Shell {
         "ul",
         {},
         SCREENS.filter((screen) => screen.group === group).map((screen) =>
-          h("li", {}, h("a", { class: "nav-link", href: href(screen.name === "overview" ? "" : screen.name), dataset: { screen: screen.name } }, icon(screen.icon), h("span", {}, screen.label), screen.name === "overview" && this.alerts)),
+          h(
+            "li",
+            {},
+            h(
+              "a",
+              {
+                class: "nav-link",
+                href: href(screen.name === "overview" ? "" : screen.name),
+                dataset: { screen: screen.name },
+              },
+              icon(screen.icon),
+              h("span", {}, screen.label),
+              screen.name === "overview" && this.alerts,
+            ),
+          ),
         ),
       ),
     ]);
@@ -126,22 +163,39 @@ export class Shell {
     const label = session.isLoggedIn ? session.name : "Local operator";
     const node = h(
       "details",
-      { class: "who", onkeydown: (event) => closeOnEscape(event), onfocusout: ({ relatedTarget }) => relatedTarget && !node.contains(relatedTarget) && (node.open = false) },
-      h("summary", { aria: { label: `${label}, ${session.role}` } }, icon("user"), h("span", { class: "who-name" }, label)),
+      {
+        class: "who",
+        onkeydown: (event) => closeOnEscape(event),
+        onfocusout: ({ relatedTarget }) => relatedTarget && !node.contains(relatedTarget) && (node.open = false),
+      },
+      h(
+        "summary",
+        { aria: { label: `${label}, ${session.role}` } },
+        icon("user"),
+        h("span", { class: "who-name" }, label),
+      ),
       h(
         "div",
         { class: "who-menu" },
         h("p", {}, h("strong", {}, label), h("span", { class: "quiet" }, ` ${session.role}`)),
-        !session.isLoggedIn && h("p", { class: "quiet" }, "This branch takes everybody on this machine for an operator. To choose what code runs, and to make tokens, log in as an administrator."),
+        !session.isLoggedIn &&
+          h(
+            "p",
+            { class: "quiet" },
+            "This branch takes everybody on this machine for an operator. " +
+              "To choose what code runs, and to make tokens, log in as an administrator.",
+          ),
         session.isLoggedIn
           ? button("Log out", { icon: "out", run: () => this.#actions.onLogOut() })
           : button("Log in with a token", { icon: "tokens", run: () => this.#actions.onLogIn({ canGoBack: true }) }),
         button("Keys", { icon: "keyboard", kind: "quiet", run: () => this.#help() }),
       ),
     );
-    this.#removers.push(on(document, "click", ({ target }) => {
-      if (!node.querySelector("summary").contains(target) && !target.closest?.(".who-menu p")) node.open = false;
-    }));
+    this.#removers.push(
+      on(document, "click", ({ target }) => {
+        if (!node.querySelector("summary").contains(target) && !target.closest?.(".who-menu p")) node.open = false;
+      }),
+    );
     return node;
   }
 
@@ -152,7 +206,9 @@ export class Shell {
     add("?", "Show the keys", () => this.#help());
     add("g d", "Light, dark, or as the system has it", () => toast(nextTheme(), { kind: "info", timeoutMs: 1500 }));
     for (const screen of SCREENS) {
-      add(`g ${screen.key}`, screen.label, () => go(href(screen.name === "overview" ? "" : screen.name)), { group: "Go to" });
+      add(`g ${screen.key}`, screen.label, () => go(href(screen.name === "overview" ? "" : screen.name)), {
+        group: "Go to",
+      });
     }
   }
 
@@ -184,19 +240,28 @@ export class Shell {
       // Since its branch was upgraded a page may have old parts and new ones, which do not fit.
       if (!isFirst && (await api.get("/admin/session/").catch(() => null))) return void location.reload();
       console.error(`The screen ${name} failed`, error);
-      fill(this.main, broken(error, name, () => void this.#show({})));
+      fill(
+        this.main,
+        broken(error, name, () => void this.#show({})),
+      );
     }
     if (turn !== this.#turn) return;
     this.main.removeAttribute("aria-busy");
     this.main.scrollTop = isBack ? (this.#positions.get(location.pathname + location.search) ?? 0) : 0;
-    if (!isFirst && !this.main.contains(document.activeElement)) (this.main.querySelector("h1") ?? this.main).focus({ preventScroll: true });
+    if (!isFirst && !this.main.contains(document.activeElement))
+      (this.main.querySelector("h1") ?? this.main).focus({ preventScroll: true });
   }
 
   async #mount(module, root, address, turn) {
     const gone = new AbortController();
     this.#gone = gone;
     const unmount = await module.mount(root, {
-      ...address, api, live, go, href, session,
+      ...address,
+      api,
+      live,
+      go,
+      href,
+      session,
       setQuery: (changes) => this.#setQuery(changes),
       takeQuery: (name) => {
         this.#setQuery({ [name]: "" });
@@ -275,15 +340,25 @@ export class Shell {
       fill(
         this.banner,
         icon("warn"),
-        h("p", {}, h("strong", {}, `Branch ${session.branch} does not answer. `), "What you see is as old as that. The workers run on without it; this page goes on by itself once the branch is back."),
+        h(
+          "p",
+          {},
+          h("strong", {}, `Branch ${session.branch} does not answer. `),
+          "What you see is as old as that. The workers run on without it; " +
+            "this page goes on by itself once the branch is back.",
+        ),
         this.#others(),
       );
     }, LOST_FOR_MS);
   }
 
   #others() {
-    const others = live.branches.all().filter((branch) => branch.id !== session.branch && branch.url && branch.state === "alive");
-    return others.length ? h("a", { class: "button small", href: `${others[0].url}/admin/`, rel: "noopener" }, `Open ${others[0].id}`) : null;
+    const others = live.branches
+      .all()
+      .filter((branch) => branch.id !== session.branch && branch.url && branch.state === "alive");
+    return others.length
+      ? h("a", { class: "button small", href: `${others[0].url}/admin/`, rel: "noopener" }, `Open ${others[0].id}`)
+      : null;
   }
 
   #tellAlerts(vitals) {
@@ -309,14 +384,25 @@ let route = () => {};
 
 /** All keys that are in use, by their groups, and what more is given. */
 export function keyList(...more) {
-  return h("div", { class: "keys" }, Object.entries(Object.groupBy(keysInUse(), (each) => each.group)).map(([group, keys]) => [
-    h("h3", {}, group), keyTable(keys.map((each) => [shown(each.keys), each.label])),
-  ]), more);
+  return h(
+    "div",
+    { class: "keys" },
+    Object.entries(Object.groupBy(keysInUse(), (each) => each.group)).map(([group, keys]) => [
+      h("h3", {}, group),
+      keyTable(keys.map((each) => [shown(each.keys), each.label])),
+    ]),
+    more,
+  );
 }
 
 export function keyTable(rows) {
-  const caps = (keys) => keys.split(" ").map((each) => (each === "then" ? h("span", { class: "quiet" }, " then ") : h("kbd", {}, each)));
-  return h("dl", {}, rows.map(([keys, label]) => h("div", {}, h("dt", {}, caps(keys)), h("dd", {}, label))));
+  const caps = (keys) =>
+    keys.split(" ").map((each) => (each === "then" ? h("span", { class: "quiet" }, " then ") : h("kbd", {}, each)));
+  return h(
+    "dl",
+    {},
+    rows.map(([keys, label]) => h("div", {}, h("dt", {}, caps(keys)), h("dd", {}, label))),
+  );
 }
 
 function broken(error, name, retry) {

@@ -14,7 +14,8 @@ export class TableHead {
   constructor({ label, columns, selectable, sorted, selected }) {
     if (selectable) {
       this.#box = h("input", {
-        type: "checkbox", aria: { label: `Select all ${label.toLowerCase()}` },
+        type: "checkbox",
+        aria: { label: `Select all ${label.toLowerCase()}` },
         onchange: () => selected(this.#box.checked),
       });
     }
@@ -41,12 +42,24 @@ export class TableHead {
 }
 
 function headOf(column, sorted) {
-  const name = column.sortable === false
-    ? column.label || h("span", { class: "hidden" }, column.name ?? "Actions")
-    : h("button", { type: "button", class: "sort", onclick: () => sorted(column) }, column.label, icon("up", { class: "sort-mark" }));
-  return h("th", {
-    scope: "col", role: "columnheader", class: classOf(column),
-    dataset: { column: column.id, ...(column.hide && { hide: column.hide }) },
-    style: column.width ? { width: column.width } : {},
-  }, name);
+  const name =
+    column.sortable === false
+      ? column.label || h("span", { class: "hidden" }, column.name ?? "Actions")
+      : h(
+          "button",
+          { type: "button", class: "sort", onclick: () => sorted(column) },
+          column.label,
+          icon("up", { class: "sort-mark" }),
+        );
+  return h(
+    "th",
+    {
+      scope: "col",
+      role: "columnheader",
+      class: classOf(column),
+      dataset: { column: column.id, ...(column.hide && { hide: column.hide }) },
+      style: column.width ? { width: column.width } : {},
+    },
+    name,
+  );
 }

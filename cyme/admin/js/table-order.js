@@ -59,8 +59,10 @@ export class RowOrder {
 }
 
 function isSame(pairs, before) {
-  return pairs.length === before.length
-    && pairs.every(([value, key], place) => value === before[place][0] && key === before[place][1]);
+  return (
+    pairs.length === before.length &&
+    pairs.every(([value, key], place) => value === before[place][0] && key === before[place][1])
+  );
 }
 
 function isMissing(value) {

@@ -18,12 +18,7 @@ export class DrawnRow {
     this.#columns = columns;
     this.#cells = columns.map(cellOf);
     if (selectable) this.#box = h("input", { type: "checkbox", aria: { label: `Select ${String(key)}` } });
-    this.node = h(
-      "tr",
-      { role: "row" },
-      this.#box && h("td", { class: "tick", role: "cell" }, this.#box),
-      this.#cells,
-    );
+    this.node = h("tr", { role: "row" }, this.#box && h("td", { class: "tick", role: "cell" }, this.#box), this.#cells);
     this.node.cymeKey = key;
   }
 

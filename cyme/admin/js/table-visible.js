@@ -58,7 +58,10 @@ export class VisibleRows {
     const wanted = `${from} ${to} ${total} ${this.#rowPx}`;
     if (wanted === this.#padded) return;
     this.#padded = wanted;
-    for (const [part, rows] of [[this.above, from], [this.below, total - to]]) {
+    for (const [part, rows] of [
+      [this.above, from],
+      [this.below, total - to],
+    ]) {
       part.firstChild.firstChild.style.setProperty("height", `${rows * this.#rowPx}px`);
       part.hidden = rows === 0;
     }

@@ -162,7 +162,9 @@ class Table {
   #build() {
     const { label, selectable } = this.#options;
     this.#head = new TableHead({
-      label, columns: this.#columns, selectable,
+      label,
+      columns: this.#columns,
+      selectable,
       sorted: (column) => this.#sortPressed(column),
       selected: (isChecked) => this.select(isChecked ? this.#order.keys : []),
     });
@@ -170,7 +172,10 @@ class Table {
     this.#message = h("div", { class: "table-message" });
     this.node = h("div", { class: "table-wrap" });
     this.#visible = new VisibleRows({
-      node: this.node, body: this.#body, span: this.#head.node.children.length, layout: () => this.#layout(),
+      node: this.node,
+      body: this.#body,
+      span: this.#head.node.children.length,
+      layout: () => this.#layout(),
     });
     this.#table = h(
       "table",
@@ -221,9 +226,15 @@ class Table {
     this.#told = state;
     this.#table.hidden = state === "empty" || state === "nothing";
     this.node.dataset.state = state;
-    fill(this.#message, {
-      waiting, rows: () => null, nothing: nothing ?? nothingMatches, empty: empty ?? nothingYet,
-    }[state]());
+    fill(
+      this.#message,
+      {
+        waiting,
+        rows: () => null,
+        nothing: nothing ?? nothingMatches,
+        empty: empty ?? nothingYet,
+      }[state](),
+    );
   }
 
   // --- drawing -----------------------------------------------------------------------------------
@@ -268,7 +279,8 @@ class Table {
       else this.#body.insertBefore(drawn.node, next);
     });
     this.#markActive();
-    if (focused !== undefined && document.activeElement === document.body) this.#focusAgain(held, this.#drawn.get(focused));
+    if (focused !== undefined && document.activeElement === document.body)
+      this.#focusAgain(held, this.#drawn.get(focused));
     return isMoved;
   }
 
@@ -335,7 +347,12 @@ class Table {
     const { keys } = this.#order;
     const at = this.#active === null ? -1 : this.#order.placeOf(this.#active);
     const place = {
-      ArrowDown: at + 1, ArrowUp: at - 1, PageDown: at + PAGE_ROWS, PageUp: at - PAGE_ROWS, Home: 0, End: keys.length - 1,
+      ArrowDown: at + 1,
+      ArrowUp: at - 1,
+      PageDown: at + PAGE_ROWS,
+      PageUp: at - PAGE_ROWS,
+      Home: 0,
+      End: keys.length - 1,
     }[event.key];
     if (place === undefined || event.altKey || event.metaKey) return false;
     const key = keys[Math.max(0, Math.min(keys.length - 1, place))];
@@ -361,5 +378,9 @@ function nothingYet() {
 }
 
 function nothingMatches() {
-  return emptyState({ icon: "filter", title: "Nothing matches", body: "No row passes the filter. Change it, or clear it." });
+  return emptyState({
+    icon: "filter",
+    title: "Nothing matches",
+    body: "No row passes the filter. Change it, or clear it.",
+  });
 }

@@ -35,10 +35,13 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
   fields.app.input.addEventListener("change", suggest);
   suggest();
   const send = async () => {
-    const [app, name, queue, countdown] = ["app", "name", "queue", "countdown"].map((each) => fields[each].value().trim());
+    const [app, name, queue, countdown] = ["app", "name", "queue", "countdown"].map((each) =>
+      fields[each].value().trim(),
+    );
     const { values, faults } = readArguments(fields);
     check({
-      name: !name && "The task's name, such as shop.tasks.report.", ...faults,
+      name: !name && "The task's name, such as shop.tasks.report.",
+      ...faults,
       countdown: !(Number(countdown) >= 0) && "Seconds, 0 or more.",
     });
     const body = { name, ...values, queue: queue || undefined, countdown: countdown ? Number(countdown) : undefined };
@@ -47,7 +50,14 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
   };
   return openDialog({
     title: "Send a task",
-    body: [h("p", { class: "lead" }, "The application sends it as its own settings say."), h("div", { class: "form" }, Object.values(fields).map((each) => each.node))],
+    body: [
+      h("p", { class: "lead" }, "The application sends it as its own settings say."),
+      h(
+        "div",
+        { class: "form" },
+        Object.values(fields).map((each) => each.node),
+      ),
+    ],
     actions: [{ label: "Cancel" }, { label: "Send", kind: "primary", run: send, fields }],
   }).done;
 }
@@ -62,8 +72,11 @@ export async function cancelTask({ api }, task) {
   const isRunning = task.state === "STARTED";
   const isSure = await confirm({
     title: `Cancel ${nameOf(task)}?`,
-    body: isRunning ? "It runs at this moment. Its process is ended, whatever it does." : "No worker runs it any more, whenever it is delivered.",
-    action: "Cancel the task", danger: true,
+    body: isRunning
+      ? "It runs at this moment. Its process is ended, whatever it does."
+      : "No worker runs it any more, whenever it is delivered.",
+    action: "Cancel the task",
+    danger: true,
   });
   if (!isSure) return false;
   await api.post(api.path("cluster", "tasks", task.uuid, "cancel"), { query: { terminate: isRunning || "" } });
@@ -83,15 +96,22 @@ export function showStack({ api }, task) {
   };
   void ask();
   return openDialog({
-    title: `Where ${nameOf(task)} is at this moment`, size: "large", body: place,
-    actions: [{ label: "Look again", run: async () => (await ask(), false) }, { label: "Close", kind: "primary" }],
+    title: `Where ${nameOf(task)} is at this moment`,
+    size: "large",
+    body: place,
+    actions: [
+      { label: "Look again", run: async () => (await ask(), false) },
+      { label: "Close", kind: "primary" },
+    ],
   }).done;
 }
 
 /** The threads that run tasks come first, and the others are seldom of interest. */
 function stackView({ threads }) {
   const text = ({ frames }) => frames.map((frame) => `${frame.function}  ${frame.file}:${frame.line}`).join("\n");
-  return threads.map((thread, index) => h("details", { open: index === 0 }, h("summary", {}, thread.name || "Thread"), code(text(thread), { copy: true })));
+  return threads.map((thread, index) =>
+    h("details", { open: index === 0 }, h("summary", {}, thread.name || "Thread"), code(text(thread), { copy: true })),
+  );
 }
 
 /** Counts first: what is confirmed is that number, and what is left out is told. */
@@ -104,7 +124,16 @@ export async function retryMany({ api }, filters, period) {
   }
   const isSure = await confirm({
     title: `Run ${plural(found.kept, "task")} again?`,
-    body: h("div", {}, h("p", {}, `Those that failed in the ${period}. Each is sent once more as it was sent, at most ${RATE} a second.`), h("p", { class: "quiet-note" }, leftOut(found))),
+    body: h(
+      "div",
+      {},
+      h(
+        "p",
+        {},
+        `Those that failed in the ${period}. Each is sent once more as it was sent, at most ${RATE} a second.`,
+      ),
+      h("p", { class: "quiet-note" }, leftOut(found)),
+    ),
     action: `Run ${count(found.kept)} again`,
   });
   if (!isSure) return false;
@@ -129,14 +158,26 @@ async function latest(api, path, begun) {
 
 function sumOf(retries) {
   const sum = (member) => retries.reduce((all, each) => all + (each[member] ?? 0), 0);
-  return { matched: sum("matched"), kept: sum("kept"), sent: sum("sent"), succeeded: sum("succeeded"), notKept: sum("not_kept"), reason: retries.map((each) => each.reason).filter(Boolean).join(" ") };
+  return {
+    matched: sum("matched"),
+    kept: sum("kept"),
+    sent: sum("sent"),
+    succeeded: sum("succeeded"),
+    notKept: sum("not_kept"),
+    reason: retries
+      .map((each) => each.reason)
+      .filter(Boolean)
+      .join(" "),
+  };
 }
 
 function leftOut({ succeeded, notKept }) {
   return [
     succeeded ? `${count(succeeded)} succeeded since and are left out.` : "",
     notKept ? `Of ${count(notKept)} the message was not kept.` : "",
-  ].filter(Boolean).join(" ");
+  ]
+    .filter(Boolean)
+    .join(" ");
 }
 
 function followRetries(api, path, begun) {
@@ -148,13 +189,17 @@ function followRetries(api, path, begun) {
     const isOver = retries.every((each) => each.state !== "running");
     bar.update(now.sent, isOver ? now.sent || 1 : now.matched);
     bar.node.dataset.tone = "ok"; // a full meter is a warning elsewhere
-    write(words, `${plural(now.sent, "task")} ${isOver ? "run again" : "sent so far"}. ${leftOut(now)} ${now.reason}`.trim());
+    write(
+      words,
+      `${plural(now.sent, "task")} ${isOver ? "run again" : "sent so far"}. ${leftOut(now)} ${now.reason}`.trim(),
+    );
     if (!isOver) timer = setTimeout(look, POLL_MS);
   };
   const look = async () => tell(await latest(api, path, begun).catch(() => begun));
   tell(begun);
   return openDialog({
-    title: "Running tasks again", size: "small",
+    title: "Running tasks again",
+    size: "small",
     body: [words, bar.node, h("p", { class: "quiet-note" }, "It goes on if you close this.")],
     actions: [{ label: "Close", kind: "primary", run: () => true }],
     onClose: () => clearTimeout(timer),

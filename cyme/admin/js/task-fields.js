@@ -18,7 +18,14 @@ const KINDS = [
 
 export function taskField({ name, value = "" }) {
   const names = h("datalist", { id: uniqueId("known-tasks") });
-  const made = field({ name, label: "Task", value, required: true, placeholder: "shop.tasks.report", attributes: { list: names.id } });
+  const made = field({
+    name,
+    label: "Task",
+    value,
+    required: true,
+    placeholder: "shop.tasks.report",
+    attributes: { list: names.id },
+  });
   made.node.append(names);
   made.suggest = async (api, app) => {
     const known = app ? await api.get(api.path(app, "tasks")).catch(() => []) : [];
@@ -30,8 +37,18 @@ export function taskField({ name, value = "" }) {
 export function argumentFields({ args, kwargs } = {}) {
   const text = (value) => (value && Object.keys(value).length ? JSON.stringify(value) : "");
   return {
-    args: field({ name: "args", label: "Positional arguments, as JSON", value: text(args), placeholder: '[7, "late"]' }),
-    kwargs: field({ name: "kwargs", label: "Keyword arguments, as JSON", value: text(kwargs), placeholder: '{"order": 7}' }),
+    args: field({
+      name: "args",
+      label: "Positional arguments, as JSON",
+      value: text(args),
+      placeholder: '[7, "late"]',
+    }),
+    kwargs: field({
+      name: "kwargs",
+      label: "Keyword arguments, as JSON",
+      value: text(kwargs),
+      placeholder: '{"order": 7}',
+    }),
   };
 }
 

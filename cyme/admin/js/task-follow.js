@@ -45,7 +45,8 @@ export class TaskFollow {
     while (!this.#abort.signal.aborted) {
       try {
         const result = await this.api.get(this.api.path(this.app, "query", this.uuid, "wait"), {
-          query: { timeout: WAIT_S }, signal: this.#abort.signal,
+          query: { timeout: WAIT_S },
+          signal: this.#abort.signal,
         });
         this.#end(result);
         return;
@@ -115,7 +116,8 @@ export class TaskFollow {
     if (this.#refusal) return this.#refusal;
     if (this.state !== "PENDING" || this.sighting) return null;
     return notice({
-      kind: "info", title: "Nothing is known of it yet",
+      kind: "info",
+      title: "Nothing is known of it yet",
       body: "It waits in its queue for a worker, or there never was a task of this id. This goes on looking.",
     });
   }
@@ -133,13 +135,28 @@ export class TaskFollow {
         ["Heard of", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         // The result tells it at length; there is none where an app keeps its results elsewhere.
-        seen.exception && !this.hasResult ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)] : null,
+        seen.exception && !this.hasResult
+          ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
+          : null,
         seen.retries ? ["Tried again", `${seen.retries} times`] : null,
-        seen.args || seen.kwargs ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))] : null,
+        seen.args || seen.kwargs
+          ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
+          : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
         seen.siblings ? ["Its group", progress(seen.siblings)] : null,
         seen.root && seen.workflow.total > 1 ? ["Its workflow", progress(seen.workflow)] : null,
-        seen.children?.length ? ["It sent", h("ul", { class: "plain-list" }, seen.children.map((child) => h("li", {}, this.#task(child.uuid, child.name), " ", taskBadge(child.state))))] : null,
+        seen.children?.length
+          ? [
+              "It sent",
+              h(
+                "ul",
+                { class: "plain-list" },
+                seen.children.map((child) =>
+                  h("li", {}, this.#task(child.uuid, child.name), " ", taskBadge(child.state)),
+                ),
+              ),
+            ]
+          : null,
       );
     }
     return facts(rows);

@@ -49,9 +49,12 @@ function isResponse(result) {
 
 function failureView(result, traceback) {
   const told = exceptionTold(result);
-  return h("div", { class: "task-result" },
+  return h(
+    "div",
+    { class: "task-result" },
     h("p", { class: "problem-text" }, told || "It failed and did not say why."),
-    traceback ? codeBlock("Traceback", traceback) : null);
+    traceback ? codeBlock("Traceback", traceback) : null,
+  );
 }
 
 function exceptionTold(result) {
@@ -65,21 +68,43 @@ function exceptionTold(result) {
 function responseView(response) {
   const isGood = response.status_code < 400;
   const headers = Object.entries(response.headers ?? {});
-  return h("div", { class: "task-result" },
-    h("p", { class: "task-answer" },
-      badge(`HTTP ${response.status_code}`, isGood ? "ok" : "bad"), " ",
-      h("span", { class: "mono wrap-anywhere" }, response.url ?? "")),
+  return h(
+    "div",
+    { class: "task-result" },
+    h(
+      "p",
+      { class: "task-answer" },
+      badge(`HTTP ${response.status_code}`, isGood ? "ok" : "bad"),
+      " ",
+      h("span", { class: "mono wrap-anywhere" }, response.url ?? ""),
+    ),
     headers.length ? headerTable(headers) : null,
-    contentView(response));
+    contentView(response),
+  );
 }
 
 function headerTable(headers) {
-  return h("details", {},
+  return h(
+    "details",
+    {},
     h("summary", {}, `${headers.length} headers`),
-    h("table", { class: "header-table" },
-      h("tbody", {}, headers.map(([name, value]) => h("tr", {},
-        h("th", { scope: "row", class: "mono" }, name),
-        h("td", { class: "mono wrap-anywhere" }, String(value)))))));
+    h(
+      "table",
+      { class: "header-table" },
+      h(
+        "tbody",
+        {},
+        headers.map(([name, value]) =>
+          h(
+            "tr",
+            {},
+            h("th", { scope: "row", class: "mono" }, name),
+            h("td", { class: "mono wrap-anywhere" }, String(value)),
+          ),
+        ),
+      ),
+    ),
+  );
 }
 
 function contentView({ content, encoding, headers }) {
@@ -107,7 +132,5 @@ function pretty(value) {
 
 function codeBlock(title, text) {
   const shown = text.length > TEXT_CHARS_MAX ? `${text.slice(0, TEXT_CHARS_MAX)}\n…` : text;
-  return h("figure", { class: "code-block" },
-    h("figcaption", {}, title),
-    code(shown, { copy: true }));
+  return h("figure", { class: "code-block" }, h("figcaption", {}, title), code(shown, { copy: true }));
 }

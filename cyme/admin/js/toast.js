@@ -36,7 +36,11 @@ export function toast(message, { kind = "ok", detail = "", action = null, timeou
     h("div", { class: "toast-text" }, h("strong", {}, message), detail && h("p", {}, detail)),
     action &&
       h("button", { class: "button small", type: "button", onclick: () => (close(), action.run()) }, action.label),
-    h("button", { class: "icon-button", type: "button", aria: { label: "Close this message" }, onclick: close }, icon("close")),
+    h(
+      "button",
+      { class: "icon-button", type: "button", aria: { label: "Close this message" }, onclick: close },
+      icon("close"),
+    ),
   );
   while (region.children.length >= TOASTS_MAX) region.firstElementChild.remove();
   region.append(node);

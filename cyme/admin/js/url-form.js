@@ -22,17 +22,29 @@ const OPTIONS = [
 export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue: wantedQueue = "" } = {}) {
   await live.ready;
   const apps = appNames(live);
-  const first = live.queues.all().map((row) => row.app).sort()[0] ?? apps[0] ?? "";
+  const first =
+    live.queues
+      .all()
+      .map((row) => row.app)
+      .sort()[0] ??
+    apps[0] ??
+    "";
   const app = field({ name: "app", label: "App", type: "select", options: apps, value: wantedApp || first });
   const queue = field({ name: "queue", label: "Queue", type: "select" });
   const method = field({ name: "method", label: "Verb", type: "select", options: VERBS });
   const url = field({
-    name: "url", label: "URL", type: "url", required: true, placeholder: "https://example.com/hook?id=1",
+    name: "url",
+    label: "URL",
+    type: "url",
+    required: true,
+    placeholder: "https://example.com/hook?id=1",
     hint: "A worker of the queue requests it; the query string reaches it as you write it.",
   });
   const body = field({ name: "body", label: "Body", type: "textarea", rows: 3, placeholder: '{"order": 7}' });
   const type = field({ name: "type", label: "Content type", value: "application/json" });
-  const options = OPTIONS.map(([name, label, hint]) => field({ name, label, hint, attributes: { inputmode: "decimal" } }));
+  const options = OPTIONS.map(([name, label, hint]) =>
+    field({ name, label, hint, attributes: { inputmode: "decimal" } }),
+  );
   const lack = h("div", { class: "trouble" });
   const bodyPart = h("div", { class: "task-body" }, body.node, type.node);
 
@@ -58,12 +70,33 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
   };
   const opened = openDialog({
     title: "Queue a URL",
-    body: h("div", { class: "form task-form" },
-      h("div", { class: "task-where" }, app.node, queue.node, method.node), lack, url.node, bodyPart,
-      h("details", {}, h("summary", {}, "When, and how often"), h("div", { class: "task-options" }, options.map((each) => each.node)))),
-    actions: [{ label: "Cancel" }, {
-      label: "Queue it", kind: "primary", run: send, fields: { url, ...Object.fromEntries(options.map((each) => [each.name, each])) },
-    }],
+    body: h(
+      "div",
+      { class: "form task-form" },
+      h("div", { class: "task-where" }, app.node, queue.node, method.node),
+      lack,
+      url.node,
+      bodyPart,
+      h(
+        "details",
+        {},
+        h("summary", {}, "When, and how often"),
+        h(
+          "div",
+          { class: "task-options" },
+          options.map((each) => each.node),
+        ),
+      ),
+    ),
+    actions: [
+      { label: "Cancel" },
+      {
+        label: "Queue it",
+        kind: "primary",
+        run: send,
+        fields: { url, ...Object.fromEntries(options.map((each) => [each.name, each])) },
+      },
+    ],
     onClose: () => stop(),
   });
   const submit = opened.node.querySelector(".dialog-foot .primary");
@@ -80,7 +113,11 @@ function lackOf(app, href) {
   const [title, label, place] = app
     ? [`${app} has no queue yet`, "Declare a queue", href("queues", { app, create: 1 })]
     : ["There is no app yet", "Create an app", href("apps", { create: 1 })];
-  return notice({ title, body: "A URL waits in a queue of an app.", actions: [link(label, place, { class: "button small" })] });
+  return notice({
+    title,
+    body: "A URL waits in a queue of an app.",
+    actions: [link(label, place, { class: "button small" })],
+  });
 }
 
 function urlFault(text) {

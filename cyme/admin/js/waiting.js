@@ -8,19 +8,26 @@ import { h } from "./dom.js";
 const ROWS = [1, 2, 3, 4];
 
 export function waiting() {
-  return h("div", { class: "skeleton", role: "status" }, h("span", { class: "hidden" }, "Loading"),
-    ROWS.map(() => h("span", { class: "skeleton-row", aria: { hidden: "true" } })));
+  return h(
+    "div",
+    { class: "skeleton", role: "status" },
+    h("span", { class: "hidden" }, "Loading"),
+    ROWS.map(() => h("span", { class: "skeleton-row", aria: { hidden: "true" } })),
+  );
 }
 
 export async function loaded(live, ...names) {
-  const each = names.map((name) => new Promise((resolve) => {
-    if (live[name].loaded) return resolve();
-    const stop = live[name].subscribe(() => {
-      if (!live[name].loaded) return;
-      stop();
-      resolve();
-    });
-    return undefined;
-  }));
+  const each = names.map(
+    (name) =>
+      new Promise((resolve) => {
+        if (live[name].loaded) return resolve();
+        const stop = live[name].subscribe(() => {
+          if (!live[name].loaded) return;
+          stop();
+          resolve();
+        });
+        return undefined;
+      }),
+  );
   await Promise.race([live.ready, Promise.all(each)]);
 }

@@ -18,7 +18,7 @@ const EFFECTS = {
  * Returns: `[{ field, from, to, effect, told }]`, from and to as people read them.
  */
 export function differences(noun, before, changes, app = null) {
-  const pool = "pool" in changes ? changes.pool ?? app?.pool : before.pool;
+  const pool = "pool" in changes ? (changes.pool ?? app?.pool) : before.pool;
   return fieldsOf(noun)
     .filter((field) => field.name in changes && isDifferent(field, before, changes[field.name]))
     .map((field) => {
@@ -49,7 +49,7 @@ function isSame(field, was, after) {
 }
 
 function effectOf(field, pool, before, after, app) {
-  const then = after ?? (before.own === undefined ? null : app?.[field.name] ?? null);
+  const then = after ?? (before.own === undefined ? null : (app?.[field.name] ?? null));
   if (before.own !== undefined && then !== null && isSame(field, before[field.name], then)) return "none";
   if (field.effect !== "pool") return field.effect;
   return canGrow(pool) ? "live" : "restart";

@@ -18,7 +18,7 @@ const CONFLICT = 412;
 export async function editWorker({ noun, path, name, api, live, session }) {
   const read = await api.request("GET", path);
   const before = toldOf(read.data);
-  const app = noun === "instance" ? live.apps.get(before.app) ?? null : null;
+  const app = noun === "instance" ? (live.apps.get(before.app) ?? null) : null;
   const home = noun === "instance" ? before.app : name;
   const queues = live.queues.ofApp(home).map((queue) => queue.name);
   const form = new WorkerForm({ noun, before, app, role: session.role, queues });
@@ -29,7 +29,10 @@ export async function editWorker({ noun, path, name, api, live, session }) {
     size: "large",
     body: [form.element, note],
     busy: false,
-    actions: [{ label: "Cancel" }, { label: "Review changes", kind: "primary", fields: form.fields, run: () => review(edit) }],
+    actions: [
+      { label: "Cancel" },
+      { label: "Review changes", kind: "primary", fields: form.fields, run: () => review(edit) },
+    ],
   }).done;
 }
 
@@ -74,7 +77,12 @@ async function apply(edit, changes, diffs) {
 /** Somebody else was faster: shows both changes, and asks which is to be. */
 async function settle(edit, changes, mine) {
   const now = await edit.api.request("GET", edit.path);
-  const theirs = differences(edit.noun, edit.before, changesBetween(edit.noun, edit.before, toldOf(now.data)), edit.app);
+  const theirs = differences(
+    edit.noun,
+    edit.before,
+    changesBetween(edit.noun, edit.before, toldOf(now.data)),
+    edit.app,
+  );
   Object.assign(edit, { before: toldOf(now.data), tag: now.tag });
   return openDialog({
     title: "Somebody changed it meanwhile",
@@ -88,7 +96,11 @@ async function settle(edit, changes, mine) {
     actions: [
       { label: "Back to the form" },
       { label: "Keep theirs", run: () => now.data },
-      { label: "Apply mine over it", kind: "primary", run: () => edit.api.put(edit.path, { body: changes, ifMatch: now.tag }) },
+      {
+        label: "Apply mine over it",
+        kind: "primary",
+        run: () => edit.api.put(edit.path, { body: changes, ifMatch: now.tag }),
+      },
     ],
   }).done;
 }

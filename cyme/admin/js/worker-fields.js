@@ -24,42 +24,154 @@ const NAME_CHARS_MAX = 128;
  * the pool can grow, a restart if not).
  */
 export const FIELDS = [
-  { name: "queues", label: "Queues", kind: "names", group: "Work", effect: "live", of: "instance",
-    hint: "Names, separated by commas. Each worker also has a queue of its own." },
-  { name: "pool", label: "Pool", kind: "choice", choices: POOLS, group: "Work", effect: "restart",
-    usual: "prefork", hint: "How tasks run side by side: processes, threads or greenlets." },
-  { name: "max_concurrency", label: "Max concurrency", kind: "number", group: "Work",
-    effect: "pool", usual: "1", hint: "Tasks that it runs at a time at most." },
-  { name: "min_concurrency", label: "Min concurrency", kind: "number", group: "Work",
-    effect: "pool", usual: "1", hint: "With autoscale the worker grows and shrinks between the two." },
-  { name: "is_enabled", label: "Enabled", kind: "flag", group: "Work", effect: "start-stop",
-    usual: "yes", hint: "Whether the worker is to run at all." },
-  { name: "stop_timeout", label: "Seconds for tasks at a stop", kind: "seconds", group: "Work",
-    effect: "live", usual: "as the branch has it: as long as they take",
-    hint: "What runs longer when the worker stops is dropped." },
-  { name: "show_arguments", label: "Show arguments of tasks", kind: "flag", group: "Work",
-    effect: "live", usual: "no", hint: "To operators. Leave it off where arguments hold secrets." },
-  { name: "broker", label: "Broker", kind: "broker", group: "Connections", effect: "restart",
-    isSecret: true, usual: "what its Celery application names, else the branch's own",
-    hint: "Such as amqp://user:password@host:5672/vhost. Leave the asterisks to keep the password." },
-  { name: "result_backend", label: "Result backend", kind: "url", group: "Connections",
-    effect: "restart", isSecret: true, usual: "as the broker",
-    hint: "Only where the broker is not to keep results. With a password, write all of it anew." },
-  { name: "arguments", label: "Worker options", kind: "text", group: "Celery", effect: "restart",
-    isSecret: false, hint: "As on a command line: --time-limit=300 --max-tasks-per-child=100" },
-  { name: "extra_config", label: "Celery settings", kind: "text", group: "Celery",
-    effect: "restart", hint: "task_acks_late=true worker_prefetch_multiplier=1" },
-  { name: "labels", label: "Labels", kind: "labels", group: "Place", effect: "place",
-    hint: "Such as zone=a,disk=ssd: it runs on branches only that have all of them." },
-  { name: "celery_app", label: "Celery application", kind: "text", group: "Code", isCode: true,
-    effect: "restart", usual: "Cyme's own",
-    hint: "Module or module:attribute, as for celery -A: proj.celery:app" },
-  { name: "workdir", label: "Working directory", kind: "path", group: "Code", isCode: true,
-    effect: "restart", hint: "An absolute path on every machine that may run it." },
-  { name: "python", label: "Python", kind: "path", group: "Code", isCode: true, effect: "restart",
-    usual: "the branch's own", hint: "The interpreter of a virtual environment: /srv/app/bin/python" },
-  { name: "env", label: "Environment", kind: "env", group: "Code", isCode: true, isSecret: true,
-    effect: "restart", hint: 'One NAME=value a line. A value of several lines is written as "one\\ntwo".' },
+  {
+    name: "queues",
+    label: "Queues",
+    kind: "names",
+    group: "Work",
+    effect: "live",
+    of: "instance",
+    hint: "Names, separated by commas. Each worker also has a queue of its own.",
+  },
+  {
+    name: "pool",
+    label: "Pool",
+    kind: "choice",
+    choices: POOLS,
+    group: "Work",
+    effect: "restart",
+    usual: "prefork",
+    hint: "How tasks run side by side: processes, threads or greenlets.",
+  },
+  {
+    name: "max_concurrency",
+    label: "Max concurrency",
+    kind: "number",
+    group: "Work",
+    effect: "pool",
+    usual: "1",
+    hint: "Tasks that it runs at a time at most.",
+  },
+  {
+    name: "min_concurrency",
+    label: "Min concurrency",
+    kind: "number",
+    group: "Work",
+    effect: "pool",
+    usual: "1",
+    hint: "With autoscale the worker grows and shrinks between the two.",
+  },
+  {
+    name: "is_enabled",
+    label: "Enabled",
+    kind: "flag",
+    group: "Work",
+    effect: "start-stop",
+    usual: "yes",
+    hint: "Whether the worker is to run at all.",
+  },
+  {
+    name: "stop_timeout",
+    label: "Seconds for tasks at a stop",
+    kind: "seconds",
+    group: "Work",
+    effect: "live",
+    usual: "as the branch has it: as long as they take",
+    hint: "What runs longer when the worker stops is dropped.",
+  },
+  {
+    name: "show_arguments",
+    label: "Show arguments of tasks",
+    kind: "flag",
+    group: "Work",
+    effect: "live",
+    usual: "no",
+    hint: "To operators. Leave it off where arguments hold secrets.",
+  },
+  {
+    name: "broker",
+    label: "Broker",
+    kind: "broker",
+    group: "Connections",
+    effect: "restart",
+    isSecret: true,
+    usual: "what its Celery application names, else the branch's own",
+    hint: "Such as amqp://user:password@host:5672/vhost. Leave the asterisks to keep the password.",
+  },
+  {
+    name: "result_backend",
+    label: "Result backend",
+    kind: "url",
+    group: "Connections",
+    effect: "restart",
+    isSecret: true,
+    usual: "as the broker",
+    hint: "Only where the broker is not to keep results. With a password, write all of it anew.",
+  },
+  {
+    name: "arguments",
+    label: "Worker options",
+    kind: "text",
+    group: "Celery",
+    effect: "restart",
+    isSecret: false,
+    hint: "As on a command line: --time-limit=300 --max-tasks-per-child=100",
+  },
+  {
+    name: "extra_config",
+    label: "Celery settings",
+    kind: "text",
+    group: "Celery",
+    effect: "restart",
+    hint: "task_acks_late=true worker_prefetch_multiplier=1",
+  },
+  {
+    name: "labels",
+    label: "Labels",
+    kind: "labels",
+    group: "Place",
+    effect: "place",
+    hint: "Such as zone=a,disk=ssd: it runs on branches only that have all of them.",
+  },
+  {
+    name: "celery_app",
+    label: "Celery application",
+    kind: "text",
+    group: "Code",
+    isCode: true,
+    effect: "restart",
+    usual: "Cyme's own",
+    hint: "Module or module:attribute, as for celery -A: proj.celery:app",
+  },
+  {
+    name: "workdir",
+    label: "Working directory",
+    kind: "path",
+    group: "Code",
+    isCode: true,
+    effect: "restart",
+    hint: "An absolute path on every machine that may run it.",
+  },
+  {
+    name: "python",
+    label: "Python",
+    kind: "path",
+    group: "Code",
+    isCode: true,
+    effect: "restart",
+    usual: "the branch's own",
+    hint: "The interpreter of a virtual environment: /srv/app/bin/python",
+  },
+  {
+    name: "env",
+    label: "Environment",
+    kind: "env",
+    group: "Code",
+    isCode: true,
+    isSecret: true,
+    effect: "restart",
+    hint: 'One NAME=value a line. A value of several lines is written as "one\\ntwo".',
+  },
 ];
 
 export const GROUPS = ["Work", "Connections", "Celery", "Place", "Code"];
@@ -90,12 +202,22 @@ export function nameFault(name) {
 export function textOf(field, value) {
   if (value === null || value === undefined) return "";
   switch (field.kind) {
-    case "flag": return value ? "true" : "false";
-    case "names": return value.join(", ");
-    case "broker": return value.url ?? "";
-    case "labels": return pairs(value).map(([key, text]) => `${key}=${text}`).join(",");
-    case "env": return pairs(value).map(([key, text]) => `${key}=${quoted(text)}`).join("\n");
-    default: return String(value);
+    case "flag":
+      return value ? "true" : "false";
+    case "names":
+      return value.join(", ");
+    case "broker":
+      return value.url ?? "";
+    case "labels":
+      return pairs(value)
+        .map(([key, text]) => `${key}=${text}`)
+        .join(",");
+    case "env":
+      return pairs(value)
+        .map(([key, text]) => `${key}=${quoted(text)}`)
+        .join("\n");
+    default:
+      return String(value);
   }
 }
 
@@ -109,7 +231,12 @@ export function shownValue(field, value) {
   if (value === null || value === undefined || value === "") {
     return field.usual ? `not set (${field.usual})` : "not set";
   }
-  if (field.kind === "env") return pairs(value).map(([key]) => `${key}=${MASK}`).join("\n") || "none";
+  if (field.kind === "env")
+    return (
+      pairs(value)
+        .map(([key]) => `${key}=${MASK}`)
+        .join("\n") || "none"
+    );
   if (field.kind === "flag") return value ? "yes" : "no";
   if (field.isSecret) return maskedUrl(textOf(field, value));
   return textOf(field, value) || "none";
@@ -204,7 +331,10 @@ function readLabels(text) {
 
 function readEnv(text) {
   const value = {};
-  for (const line of text.split("\n").map((each) => each.trimEnd()).filter(Boolean)) {
+  for (const line of text
+    .split("\n")
+    .map((each) => each.trimEnd())
+    .filter(Boolean)) {
     const at = line.indexOf("=");
     const name = line.slice(0, at);
     if (at < 1 || !VARIABLE.test(name)) {

@@ -11,7 +11,10 @@ import { field } from "./dialog.js";
 import { h } from "./dom.js";
 import { GROUPS, fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
 
-const FLAGS = [["true", "Yes"], ["false", "No"]];
+const FLAGS = [
+  ["true", "Yes"],
+  ["false", "No"],
+];
 const WIDE = new Set(["env", "text", "broker", "url", "names", "path"]);
 const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
 
@@ -32,7 +35,11 @@ export class WorkerForm {
     this.#before = before;
     this.#app = app;
     this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
-    this.element = h("div", { class: "worker-form" }, GROUPS.map((group) => this.#group(group, group === "Work" ? lead : [], role)));
+    this.element = h(
+      "div",
+      { class: "worker-form" },
+      GROUPS.map((group) => this.#group(group, group === "Work" ? lead : [], role)),
+    );
     for (const part of BROKER_PARTS) this.fields[part] = this.fields.broker;
   }
 
@@ -52,10 +59,19 @@ export class WorkerForm {
   #group(group, lead, role) {
     const fields = fieldsOf(this.#noun).filter((each) => each.group === group);
     const isLocked = group === "Code" && role !== "admin";
-    const body = h("fieldset", { class: "form-grid", disabled: isLocked },
+    const body = h(
+      "fieldset",
+      { class: "form-grid", disabled: isLocked },
       h("legend", { class: "hidden" }, group),
-      isLocked && h("p", { class: "worker-form-note" }, "What code runs is chosen with an admin token only: log in with one to change this."),
-      lead, fields.map((each) => this.fields[each.name].node));
+      isLocked &&
+        h(
+          "p",
+          { class: "worker-form-note" },
+          "What code runs is chosen with an admin token only: log in with one to change this.",
+        ),
+      lead,
+      fields.map((each) => this.fields[each.name].node),
+    );
     if (group === "Work") return body;
     return h("details", { open: fields.some((each) => this.#text(each)) }, h("summary", {}, TITLES[group]), body);
   }
@@ -65,9 +81,15 @@ export class WorkerForm {
     const usual = this.#usual(spec);
     const text = this.#text(spec);
     const made = field({
-      name, label, hint, value: text,
+      name,
+      label,
+      hint,
+      value: text,
       type: { choice: "select", flag: "select", env: "textarea" }[kind],
-      options: [["", this.#noun === "app" ? `Usual: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)], ...(spec.choices ?? FLAGS)],
+      options: [
+        ["", this.#noun === "app" ? `Usual: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
+        ...(spec.choices ?? FLAGS),
+      ],
       placeholder: kind === "names" ? queues.slice(0, 3).join(", ") : usual,
       attributes: { autocapitalize: "none", inputmode: kind === "number" && "numeric" },
     });

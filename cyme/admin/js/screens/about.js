@@ -6,14 +6,27 @@ import { keyList, keyTable } from "../shell.js";
 
 export function mount(root, { session, href }) {
   root.append(
-    screenHead({ title: "About and keys", lead: "Cyme runs Celery workers: it keeps them running as you said, on every machine of the cluster." }),
+    screenHead({
+      title: "About and keys",
+      lead: "Cyme runs Celery workers: it keeps them running as you said, on every machine of the cluster.",
+    }),
     h(
       "div",
       { class: "columns" },
-      panel({ title: "Keys" }, keyList(h("h3", {}, "In a table"), keyTable([
-        ["↑ ↓", "Go from row to row"], ["Enter", "Open the row"], ["Space", "Select the row"],
-        ["Shift ↑ ↓", "Select several"], ["Ctrl A", "Select all"], ["Esc", "Select none"],
-      ]))),
+      panel(
+        { title: "Keys" },
+        keyList(
+          h("h3", {}, "In a table"),
+          keyTable([
+            ["↑ ↓", "Go from row to row"],
+            ["Enter", "Open the row"],
+            ["Space", "Select the row"],
+            ["Shift ↑ ↓", "Select several"],
+            ["Ctrl A", "Select all"],
+            ["Esc", "Select none"],
+          ]),
+        ),
+      ),
       h(
         "div",
         { class: "stack" },
@@ -25,20 +38,36 @@ export function mount(root, { session, href }) {
             ["Cluster", session.cluster],
             ["You", session.isLoggedIn ? `${session.name}, ${session.role}` : `local operator, ${session.role}`],
           ]),
-          h("p", { class: "footnote" }, `This is the page of ${session.branch}. What you create is placed on it unless you choose another branch; what you see is the whole cluster's. Every branch serves the same page.`),
+          h(
+            "p",
+            { class: "footnote" },
+            `This is the page of ${session.branch}. What you create is placed on it unless you choose another ` +
+              "branch; what you see is the whole cluster's. Every branch serves the same page.",
+          ),
         ),
         panel(
           { title: "Elsewhere" },
           facts([
-            ["The HTTP API", h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "Its description, as OpenAPI")],
+            [
+              "The HTTP API",
+              h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "Its description, as OpenAPI"),
+            ],
             ["Metrics", h("a", { href: "/metrics", target: "_blank", rel: "noopener" }, "For Prometheus")],
-            ["Dashboard", h("a", { href: "/metrics/dashboard/", target: "_blank", rel: "noopener" }, "For Grafana, as JSON")],
+            [
+              "Dashboard",
+              h("a", { href: "/metrics/dashboard/", target: "_blank", rel: "noopener" }, "For Grafana, as JSON"),
+            ],
             ["The command line", h("code", {}, "cyme --help")],
           ]),
         ),
         panel(
           { title: "What it keeps in this browser" },
-          h("p", {}, "A cookie for the session, if you logged in with a token, which ends after 8 hours without use and 7 days at most; and light or dark, if you chose. Nothing else, and nothing is loaded from elsewhere."),
+          h(
+            "p",
+            {},
+            "A cookie for the session, if you logged in with a token, which ends after 8 hours without use and 7 " +
+              "days at most; and light or dark, if you chose. Nothing else, and nothing is loaded from elsewhere.",
+          ),
         ),
       ),
     ),

@@ -6,7 +6,21 @@
 import { confirm, openDialog } from "../dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { bytes, duration, figure, NOTHING, percent, plural } from "../format.js";
-import { badge, button, empty, failed, link, liveFacts, notice, outside, panel, screenHead, searchBox, stateBadge, time } from "../parts.js";
+import {
+  badge,
+  button,
+  empty,
+  failed,
+  link,
+  liveFacts,
+  notice,
+  outside,
+  panel,
+  screenHead,
+  searchBox,
+  stateBadge,
+  time,
+} from "../parts.js";
 import { createTable } from "../table.js";
 import { tally } from "../table-bars.js";
 import { toast } from "../toast.js";
@@ -28,30 +42,77 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     key: (row) => row.id,
     columns: [
       {
-        id: "id", label: "Branch", head: true, value: (row) => row.id,
-        render: (row) => [link(row.id, href("branches", row.id), { class: "strong" }), row.id === session.branch && badge("this page", "accent")],
+        id: "id",
+        label: "Branch",
+        head: true,
+        value: (row) => row.id,
+        render: (row) => [
+          link(row.id, href("branches", row.id), { class: "strong" }),
+          row.id === session.branch && badge("this page", "accent"),
+        ],
       },
       { id: "state", label: "State", value: (row) => row.state, watch: stateWatch, render: stateCell },
-      { id: "instances", label: "Instances", align: "end", first: "down", value: instances, render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })) },
-      { id: "load", label: "Load", align: "end", first: "down", value: load, render: (row) => figure(load(row)) },
-      { id: "lag", label: "Lag", align: "end", first: "down", hide: "medium", value: lag, render: (row) => lagCell(lag(row)) },
-      { id: "memory", label: "Own memory", align: "end", first: "down", hide: "medium", value: memory, render: (row) => bytes(memory(row)) },
-      { id: "version", label: "Version", hide: "narrow", value: (row) => row.version },
-      { id: "heard", label: "Heard", align: "end", hide: "narrow", value: heardValue, render: (row) => (row.id === session.branch ? NOTHING : heardCell(row)) },
       {
-        id: "page", label: "", name: "Its own page", align: "end", sortable: false, value: (row) => row.url,
-        watch: (row) => row.url && row.state, render: (row) => hasPage(row, session) && outside("Its page", `${row.url}/admin/`),
+        id: "instances",
+        label: "Instances",
+        align: "end",
+        first: "down",
+        value: instances,
+        render: (row) => link(figure(instances(row)), href("instances", { branch: row.id })),
+      },
+      { id: "load", label: "Load", align: "end", first: "down", value: load, render: (row) => figure(load(row)) },
+      {
+        id: "lag",
+        label: "Lag",
+        align: "end",
+        first: "down",
+        hide: "medium",
+        value: lag,
+        render: (row) => lagCell(lag(row)),
+      },
+      {
+        id: "memory",
+        label: "Own memory",
+        align: "end",
+        first: "down",
+        hide: "medium",
+        value: memory,
+        render: (row) => bytes(memory(row)),
+      },
+      { id: "version", label: "Version", hide: "narrow", value: (row) => row.version },
+      {
+        id: "heard",
+        label: "Heard",
+        align: "end",
+        hide: "narrow",
+        value: heardValue,
+        render: (row) => (row.id === session.branch ? NOTHING : heardCell(row)),
+      },
+      {
+        id: "page",
+        label: "",
+        name: "Its own page",
+        align: "end",
+        sortable: false,
+        value: (row) => row.url,
+        watch: (row) => row.url && row.state,
+        render: (row) => hasPage(row, session) && outside("Its page", `${row.url}/admin/`),
       },
     ],
     sort: { by: query.get("by") ?? "id", down: query.get("down") === "1" },
     onSort: ({ by, down }) => setQuery({ by: by === "id" ? "" : by, down }),
     open: (row) => go(href("branches", row.id)),
     tone: (row) => ({ failed: "bad", suspect: "warn" })[row.state] ?? "",
-    empty: () => (live.failures.branches ? failed(live.failures.branches, () => live.reload()) : empty({ icon: "branches", title: "No branch is known yet" })),
+    empty: () =>
+      live.failures.branches
+        ? failed(live.failures.branches, () => live.reload())
+        : empty({ icon: "branches", title: "No branch is known yet" }),
   });
   const many = tally("branch", "branches");
   const search = searchBox({
-    label: "Search branches", placeholder: "Search by name, state or label", value: query.get("q") ?? "",
+    label: "Search branches",
+    placeholder: "Search by name, state or label",
+    value: query.get("q") ?? "",
     run: (text) => {
       setQuery({ q: text });
       narrow(text);
@@ -70,7 +131,15 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
   const alone = notice({
     kind: "info",
     title: "One branch so far",
-    body: h("p", {}, "Start another, here or on another machine, and the two find each other: ", h("code", {}, "cyme-branch :8001 -i branch2 -D branch2/"), ". Across machines name one that is there with ", h("code", { class: "unbroken" }, "--join"), "."),
+    body: h(
+      "p",
+      {},
+      "Start another, here or on another machine, and the two find each other: ",
+      h("code", {}, "cyme-branch :8001 -i branch2 -D branch2/"),
+      ". Across machines name one that is there with ",
+      h("code", { class: "unbroken" }, "--join"),
+      ".",
+    ),
   });
   alone.hidden = true;
   root.append(
@@ -82,7 +151,12 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     h("div", { class: "toolbar" }, search, many.node),
     alone,
     table.node,
-    h("p", { class: "footnote" }, `This is the page of ${session.branch}: what you create here is placed on it unless you choose another branch, and everything that is shown is the whole cluster's.`),
+    h(
+      "p",
+      { class: "footnote" },
+      `This is the page of ${session.branch}: what you create here is placed on it unless you choose another ` +
+        "branch, and everything that is shown is the whole cluster's.",
+    ),
   );
   if (query.get("q")) narrow(query.get("q"));
   if (live.branches.loaded) show();
@@ -106,7 +180,10 @@ function heardCell(row) {
 const stateWatch = (row) => `${row.state} ${row.drained} ${row.accused_by}`;
 
 function stateCell(row) {
-  return [stateBadge(row.state, row.accused_by ? `Not heard by ${row.accused_by}` : ""), row.drained && badge("drained", "warn", "It takes no instances")];
+  return [
+    stateBadge(row.state, row.accused_by ? `Not heard by ${row.accused_by}` : ""),
+    row.drained && badge("drained", "warn", "It takes no instances"),
+  ];
 }
 
 function lagCell(lag) {
@@ -125,7 +202,10 @@ async function mountOne(root, { api, live, href, session, setTitle, signal }, id
   setTitle(id);
   const place = h("div", { class: "stack" });
   const buttons = h("div", { class: "button-row" });
-  root.append(screenHead({ title: id, back: { href: href("branches"), label: "Branches" }, actions: [buttons] }), place);
+  root.append(
+    screenHead({ title: id, back: { href: href("branches"), label: "Branches" }, actions: [buttons] }),
+    place,
+  );
   await live.ready;
   if (signal.aborted) return undefined;
   const branch = () => live.branches.get(id);
@@ -137,7 +217,10 @@ async function mountOne(root, { api, live, href, session, setTitle, signal }, id
     details.hidden = !row;
     if (row && !parts.length) {
       parts = detailsOf(branch, { live, href, session });
-      fill(details, parts.map((part) => part.panel));
+      fill(
+        details,
+        parts.map((part) => part.panel),
+      );
     } else if (row) for (const part of parts) part.update();
     const mark = row ? [row.state, row.drained, row.accused_by, row.url] : [live.failures.branches];
     refill(buttons, mark, () => row && actions(row, { api, session, live }));
@@ -151,16 +234,22 @@ async function mountOne(root, { api, live, href, session, setTitle, signal }, id
 
 function absent(id, { href, live }) {
   const error = live.failures.branches;
-  return error ? failed(error, () => live.reload()) : empty({
-    icon: "branches", title: `No branch is called ${id}`, body: "It may have left the cluster for good.",
-    actions: [link("All branches", href("branches"), { class: "button" })],
-  });
+  return error
+    ? failed(error, () => live.reload())
+    : empty({
+        icon: "branches",
+        title: `No branch is called ${id}`,
+        body: "It may have left the cluster for good.",
+        actions: [link("All branches", href("branches"), { class: "button" })],
+      });
 }
 
 function actions(branch, { api, session, live }) {
   if (!session.may("operator")) return [];
   if (isGone(branch)) {
-    return [button("Delete", { icon: "trash", kind: "danger", run: () => remove(live.branches.get(branch.id), api, live) })];
+    return [
+      button("Delete", { icon: "trash", kind: "danger", run: () => remove(live.branches.get(branch.id), api, live) }),
+    ];
   }
   return [
     hasPage(branch, session) && outside("Open its page", `${branch.url}/admin/`, { class: "button" }),
@@ -174,13 +263,32 @@ const isGone = (branch) => ["failed", "left"].includes(branch.state);
 
 function story(branch) {
   if (branch.state === "failed") {
-    return notice({ kind: "error", title: "This branch has failed", body: "The others have not heard of it. Its instances are taken over by other branches unless they are pinned to it; once it comes back, they return. Look at the machine, and at the branch's log on it. If it is gone for good, delete the branch." });
+    return notice({
+      kind: "error",
+      title: "This branch has failed",
+      body:
+        "The others have not heard of it. Its instances are taken over by other branches unless they are " +
+        "pinned to it; once it comes back, they return. Look at the machine, and at the branch's log on it. " +
+        "If it is gone for good, delete the branch.",
+    });
   }
   if (branch.state === "suspect") {
-    return notice({ kind: "warn", title: "This branch is silent", body: `Others wait for a sign of it${branch.accused_by ? `, ${branch.accused_by} among them` : ""}. If none comes within seconds it is held to have failed.` });
+    return notice({
+      kind: "warn",
+      title: "This branch is silent",
+      body:
+        `Others wait for a sign of it${branch.accused_by ? `, ${branch.accused_by} among them` : ""}. ` +
+        "If none comes within seconds it is held to have failed.",
+    });
   }
-  if (branch.state === "left") return notice({ title: "This branch was stopped", body: "Its workers run on, and it is expected back." });
-  if (branch.drained) return notice({ kind: "warn", title: "This branch is drained", body: "It takes no instances, and those that it had move away. Undrain it once its machine may work again." });
+  if (branch.state === "left")
+    return notice({ title: "This branch was stopped", body: "Its workers run on, and it is expected back." });
+  if (branch.drained)
+    return notice({
+      kind: "warn",
+      title: "This branch is drained",
+      body: "It takes no instances, and those that it had move away. Undrain it once its machine may work again.",
+    });
   return null;
 }
 
@@ -197,7 +305,13 @@ function detailsOf(row, { live, href, session }) {
     ["Own memory", () => bytes(vitals()?.memory_bytes)],
     ["Memory of its workers", () => bytes(vitals() ? workersMemory(live, row().id) : null)],
     ["Instances", () => link(plural(instances(), "instance"), href("instances", { branch: row().id })), instances],
-    ["Room", () => (row().capacity ? `${plural(row().capacity, "instance")}, ${percent(instances() / row().capacity)} used` : NOTHING)],
+    [
+      "Room",
+      () =>
+        row().capacity
+          ? `${plural(row().capacity, "instance")}, ${percent(instances() / row().capacity)} used`
+          : NOTHING,
+    ],
     ["Events", () => link("What happened here", href("events", { branch: row().id })), () => ""],
   ]);
   const being = liveFacts([
@@ -219,7 +333,9 @@ function detailsOf(row, { live, href, session }) {
 
 function workersMemory(live, id) {
   const all = live.instances.all().filter((each) => each.branch === id && each.pids.length);
-  const told = all.map((each) => live.usage(each.name)?.memory_bytes).filter((each) => each !== null && each !== undefined);
+  const told = all
+    .map((each) => live.usage(each.name)?.memory_bytes)
+    .filter((each) => each !== null && each !== undefined);
   return all.length && !told.length ? null : told.reduce((sum, each) => sum + each, 0);
 }
 
@@ -242,11 +358,28 @@ async function drain(branch, api, live) {
   const sure = await confirm({
     title: `Drain ${branch.id}?`,
     size: "large",
-    body: h("div", {},
-      moving ? h("p", {}, `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"} to other branches, without a gap: the new worker starts before the old one stops.`) : null,
-      staying ? h("p", {}, `${plural(staying, "instance")} cannot move and ${staying === 1 ? "stays" : "stay"}, until what is in the way has changed.`) : null,
+    body: h(
+      "div",
+      {},
+      moving
+        ? h(
+            "p",
+            {},
+            `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"} to other branches, without a gap: ` +
+              "the new worker starts before the old one stops.",
+          )
+        : null,
+      staying
+        ? h(
+            "p",
+            {},
+            `${plural(staying, "instance")} cannot move and ${staying === 1 ? "stays" : "stay"}, until what is ` +
+              "in the way has changed.",
+          )
+        : null,
       planned.length ? moveTable(planned) : null,
-      h("p", {}, "It takes no new instances until it is undrained.")),
+      h("p", {}, "It takes no new instances until it is undrained."),
+    ),
     action: "Drain",
   });
   if (!sure) return;
@@ -258,7 +391,17 @@ async function drain(branch, api, live) {
 async function remove(branch, api, live) {
   const sure = await confirm({
     title: `Delete ${branch.id}?`,
-    body: h("div", {}, h("p", {}, `For a machine that is gone for good: its ${plural(branch.instances, "instance")} run on other branches from now on. Instances that are pinned to it wait until they are moved.`), h("p", {}, "Should it come back all the same, it joins as a new branch, and its old workers end.")),
+    body: h(
+      "div",
+      {},
+      h(
+        "p",
+        {},
+        `For a machine that is gone for good: its ${plural(branch.instances, "instance")} run on other branches ` +
+          "from now on. Instances that are pinned to it wait until they are moved.",
+      ),
+      h("p", {}, "Should it come back all the same, it joins as a new branch, and its old workers end."),
+    ),
     action: "Delete",
     danger: true,
   });
@@ -271,7 +414,9 @@ async function remove(branch, api, live) {
 async function undrain(branch, api, live) {
   await api.put(api.path("branches", branch.id, "undrain"));
   live.branches.put({ ...branch, drained: false });
-  toast(`${branch.id} takes instances again`, { detail: "What moved away stays where it is; Rebalance spreads it anew." });
+  toast(`${branch.id} takes instances again`, {
+    detail: "What moved away stays where it is; Rebalance spreads it anew.",
+  });
 }
 
 async function rebalance(api) {
@@ -282,7 +427,10 @@ async function rebalance(api) {
   }
   openDialog({
     title: "Rebalance the cluster",
-    body: [h("p", { class: "lead" }, "These instances would move. Each new worker starts before the old one stops."), moveTable(moves)],
+    body: [
+      h("p", { class: "lead" }, "These instances would move. Each new worker starts before the old one stops."),
+      moveTable(moves),
+    ],
     size: "large",
     actions: [
       { label: "Cancel" },
@@ -302,8 +450,29 @@ function moveTable(moves) {
     h(
       "table",
       { class: "plain-table" },
-      h("thead", {}, h("tr", {}, ["Instance", "From", "To", "Why"].map((each) => h("th", { scope: "col" }, each)))),
-      h("tbody", {}, moves.map((move) => h("tr", {}, h("th", { scope: "row" }, move.instance), h("td", {}, move.source), h("td", {}, move.target ?? "stays"), h("td", {}, move.reason)))),
+      h(
+        "thead",
+        {},
+        h(
+          "tr",
+          {},
+          ["Instance", "From", "To", "Why"].map((each) => h("th", { scope: "col" }, each)),
+        ),
+      ),
+      h(
+        "tbody",
+        {},
+        moves.map((move) =>
+          h(
+            "tr",
+            {},
+            h("th", { scope: "row" }, move.instance),
+            h("td", {}, move.source),
+            h("td", {}, move.target ?? "stays"),
+            h("td", {}, move.reason),
+          ),
+        ),
+      ),
     ),
   );
 }
@@ -312,8 +481,20 @@ function tellMoves(moves, what) {
   const staying = moves.filter((move) => !move.target);
   const moving = moves.length - staying.length;
   if (!staying.length) {
-    toast(what, { detail: moving ? `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"}.` : "It has no instances to move." });
+    toast(what, {
+      detail: moving
+        ? `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"}.`
+        : "It has no instances to move.",
+    });
     return;
   }
-  openDialog({ title: what, size: "large", body: [h("p", {}, `${plural(moving, "instance")} move; ${plural(staying.length, "instance")} cannot.`), moveTable(moves)], actions: [{ label: "Close", kind: "primary" }] });
+  openDialog({
+    title: what,
+    size: "large",
+    body: [
+      h("p", {}, `${plural(moving, "instance")} move; ${plural(staying.length, "instance")} cannot.`),
+      moveTable(moves),
+    ],
+    actions: [{ label: "Close", kind: "primary" }],
+  });
 }

@@ -43,7 +43,9 @@ class EventsScreen {
     this.#root = root;
     this.#context = context;
     const { query } = context;
-    this.#filters = Object.fromEntries(["q", "kind", "app", "instance", "branch", "since", "show", "tasks"].map((name) => [name, query.get(name) ?? ""]));
+    this.#filters = Object.fromEntries(
+      ["q", "kind", "app", "instance", "branch", "since", "show", "tasks"].map((name) => [name, query.get(name) ?? ""]),
+    );
   }
 
   start() {
@@ -71,47 +73,156 @@ class EventsScreen {
     const set = (name) => (value) => this.#set(name, value);
     this.pause = button("Pause", { icon: "pause", pressed: false, run: () => this.#toggle() });
     this.news = h("p", { class: "quiet", role: "status" });
-    this.kind = select({ label: "Kind", value: this.#filters.kind, options: kindOptions(this.#filters.kind), run: set("kind") });
+    this.kind = select({
+      label: "Kind",
+      value: this.#filters.kind,
+      options: kindOptions(this.#filters.kind),
+      run: set("kind"),
+    });
     this.app = select({ label: "App", options: [], run: set("app") });
     this.branch = select({ label: "Branch", options: [], run: set("branch") });
     this.#offer();
     this.since = select({ label: "Since", value: this.#filters.since, options: SINCE, run: set("since") });
-    this.withTasks = h("input", { type: "checkbox", checked: this.#filters.tasks === "1", onchange: () => this.#set("tasks", this.withTasks.checked ? "1" : "") });
-    this.search = searchBox({ label: "Search events", placeholder: "Search name, reason or person", value: this.#filters.q, run: set("q") });
+    this.withTasks = h("input", {
+      type: "checkbox",
+      checked: this.#filters.tasks === "1",
+      onchange: () => this.#set("tasks", this.withTasks.checked ? "1" : ""),
+    });
+    this.search = searchBox({
+      label: "Search events",
+      placeholder: "Search name, reason or person",
+      value: this.#filters.q,
+      run: set("q"),
+    });
     this.instance = h("span", { class: "chips" });
     this.table = createTable({
       label: "Events",
       key: (event) => event.id,
       columns: [
-        { id: "at", label: "When", first: "down", width: "9.5rem", value: (event) => Date.parse(event.at), render: (event) => h("time", { datetime: event.at, title: moment(event.at) }, when(event.at)) },
-        { id: "kind", label: "What", class: "badge-cell", card: "wide", value: (event) => event.kind, render: kindBadge },
-        { id: "subject", label: "About", head: true, value: (event) => event.instance ?? event.app ?? event.branch, render: (event) => [subjectOf(event, href), event.instance && event.app && h("span", { class: "quiet of-app" }, event.app)] },
-        { id: "reason", label: "Why", class: "wide-cell", card: "wide", sortable: false, value: (event) => event.reason },
-        { id: "by", label: "Who", hide: "narrow", value: (event) => whoDid(event) || null, render: (event) => whoDid(event) || h("span", { class: "quiet unbroken" }, "by itself") },
-        { id: "branch", label: "Branch", hide: "medium", value: (event) => event.branch, render: (event) => (event.branch ? link(event.branch, href("branches", event.branch)) : NOTHING) },
+        {
+          id: "at",
+          label: "When",
+          first: "down",
+          width: "9.5rem",
+          value: (event) => Date.parse(event.at),
+          render: (event) => h("time", { datetime: event.at, title: moment(event.at) }, when(event.at)),
+        },
+        {
+          id: "kind",
+          label: "What",
+          class: "badge-cell",
+          card: "wide",
+          value: (event) => event.kind,
+          render: kindBadge,
+        },
+        {
+          id: "subject",
+          label: "About",
+          head: true,
+          value: (event) => event.instance ?? event.app ?? event.branch,
+          render: (event) => [
+            subjectOf(event, href),
+            event.instance && event.app && h("span", { class: "quiet of-app" }, event.app),
+          ],
+        },
+        {
+          id: "reason",
+          label: "Why",
+          class: "wide-cell",
+          card: "wide",
+          sortable: false,
+          value: (event) => event.reason,
+        },
+        {
+          id: "by",
+          label: "Who",
+          hide: "narrow",
+          value: (event) => whoDid(event) || null,
+          render: (event) => whoDid(event) || h("span", { class: "quiet unbroken" }, "by itself"),
+        },
+        {
+          id: "branch",
+          label: "Branch",
+          hide: "medium",
+          value: (event) => event.branch,
+          render: (event) => (event.branch ? link(event.branch, href("branches", event.branch)) : NOTHING),
+        },
       ],
       sort: { by: query.get("by") ?? "at", down: query.get("down") !== "0" },
       onSort: ({ by, down }) => this.#context.setQuery({ by: by === "at" ? "" : by, down: down ? "" : "0" }),
       open: (event) => this.#open(event),
-      nothing: () => empty({ icon: "filter", title: "No event passes the filter", body: "Take a filter away, or wait: new events appear by themselves.", actions: [button("Clear the filters", { run: () => this.#clear() })] }),
-      empty: () => (this.error ? failed(this.error, () => this.#load()) : empty({ icon: "events", title: "Nothing has happened yet", body: "Every change of state and every write appears here, with its reason and who did it." })),
+      nothing: () =>
+        empty({
+          icon: "filter",
+          title: "No event passes the filter",
+          body: "Take a filter away, or wait: new events appear by themselves.",
+          actions: [button("Clear the filters", { run: () => this.#clear() })],
+        }),
+      empty: () =>
+        this.error
+          ? failed(this.error, () => this.#load())
+          : empty({
+              icon: "events",
+              title: "Nothing has happened yet",
+              body: "Every change of state and every write appears here, with its reason and who did it.",
+            }),
     });
     this.many = tally("event");
     this.show = tabs({
-      label: "Which events", value: this.#filters.show, run: set("show"),
-      options: [["", "All"], ["people", "Done by people"], ["trouble", "Trouble"]],
+      label: "Which events",
+      value: this.#filters.show,
+      run: set("show"),
+      options: [
+        ["", "All"],
+        ["people", "Done by people"],
+        ["trouble", "Trouble"],
+      ],
     });
     this.#root.append(
-      screenHead({ title: "Events", lead: "What happened in the cluster, why, and who did it. New events appear by themselves.", actions: [this.news, this.pause, button("Download", { icon: "download", title: "Those that are shown, as JSON lines", run: () => this.#download() })] }),
-      h("div", { class: "toolbar" }, this.show, this.search, this.kind, this.app, this.branch, this.since, h("label", { class: "check-label" }, this.withTasks, "Celery's task events"), this.instance, this.many.node),
+      screenHead({
+        title: "Events",
+        lead: "What happened in the cluster, why, and who did it. New events appear by themselves.",
+        actions: [
+          this.news,
+          this.pause,
+          button("Download", {
+            icon: "download",
+            title: "Those that are shown, as JSON lines",
+            run: () => this.#download(),
+          }),
+        ],
+      }),
+      h(
+        "div",
+        { class: "toolbar" },
+        this.show,
+        this.search,
+        this.kind,
+        this.app,
+        this.branch,
+        this.since,
+        h("label", { class: "check-label" }, this.withTasks, "Celery's task events"),
+        this.instance,
+        this.many.node,
+      ),
       this.table.node,
     );
   }
 
   #offer() {
     const { live } = this.#context;
-    offer(this.app, "All apps", live.apps.all().map((row) => row.name), this.#filters.app);
-    offer(this.branch, "All branches", live.branches.all().map((row) => row.id), this.#filters.branch);
+    offer(
+      this.app,
+      "All apps",
+      live.apps.all().map((row) => row.name),
+      this.#filters.app,
+    );
+    offer(
+      this.branch,
+      "All branches",
+      live.branches.all().map((row) => row.id),
+      this.#filters.branch,
+    );
   }
 
   // --- what is there -----------------------------------------------------------------------------
@@ -123,7 +234,10 @@ class EventsScreen {
     this.#loading = loading;
     const { kind, app, instance, branch, since } = this.#filters;
     try {
-      const found = await api.get("/events/", { query: { follow: 0, limit: LISTED, kind, app, instance, branch, since }, signal: loading.signal });
+      const found = await api.get("/events/", {
+        query: { follow: 0, limit: LISTED, kind, app, instance, branch, since },
+        signal: loading.signal,
+      });
       if (loading.signal.aborted) return;
       this.error = null;
       for (const event of found) this.#events.set(event.id, event);
@@ -157,7 +271,9 @@ class EventsScreen {
     const tasks = [...this.#events.values()].filter((event) => event.kind.startsWith("task."));
     const surplus = [
       ...oldest(tasks, tasks.length - TASKS_KEPT_MAX),
-      ...(this.#events.size > KEPT_MAX + TASKS_KEPT_MAX ? oldest([...this.#events.values()], this.#events.size - KEPT_MAX - TASKS_KEPT_MAX) : []),
+      ...(this.#events.size > KEPT_MAX + TASKS_KEPT_MAX
+        ? oldest([...this.#events.values()], this.#events.size - KEPT_MAX - TASKS_KEPT_MAX)
+        : []),
     ];
     for (const event of surplus) this.#events.delete(event.id);
   }
@@ -208,7 +324,18 @@ class EventsScreen {
 
   #filter() {
     const { instance } = this.#filters;
-    this.instance.replaceChildren(...(instance ? [button(`Instance ${instance}`, { small: true, icon: "close", title: "Show all instances", run: () => this.#set("instance", "") })] : []));
+    this.instance.replaceChildren(
+      ...(instance
+        ? [
+            button(`Instance ${instance}`, {
+              small: true,
+              icon: "close",
+              title: "Show all instances",
+              run: () => this.#set("instance", ""),
+            }),
+          ]
+        : []),
+    );
     this.table.filter((event) => this.#passes(event));
     this.many.update(this.table);
   }
@@ -221,7 +348,8 @@ class EventsScreen {
     if (kind && !matchesKind(event.kind, kind)) return false;
     if (since && Date.parse(event.at) < Date.now() - Number(since) * 1000) return false;
     if (show === "people" && !whoDid(event)) return false;
-    if (show === "trouble" && kindBadge(event).dataset.tone !== "bad" && kindBadge(event).dataset.tone !== "warn") return false;
+    if (show === "trouble" && kindBadge(event).dataset.tone !== "bad" && kindBadge(event).dataset.tone !== "warn")
+      return false;
     return !q || textOf(event).includes(q.toLowerCase());
   }
 
@@ -254,7 +382,9 @@ class EventsScreen {
         code(text),
       ],
       actions: [{ label: "Close", kind: "primary" }],
-    }).node.querySelector(".dialog-foot").prepend(copyButton(text, "Copy as JSON"));
+    })
+      .node.querySelector(".dialog-foot")
+      .prepend(copyButton(text, "Copy as JSON"));
   }
 
   #download() {

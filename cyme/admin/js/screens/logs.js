@@ -24,12 +24,23 @@ const GATHER_MS_MAX = 4_000;
 
 const LINES = ["100", "500", "1000", "5000", "10000"];
 const SINCE = [
-  ["", "the last lines"], ["300", "the last 5 minutes"], ["900", "the last 15 minutes"], ["3600", "the last hour"],
+  ["", "the last lines"],
+  ["300", "the last 5 minutes"],
+  ["900", "the last 15 minutes"],
+  ["3600", "the last hour"],
   ["86400", "the last day"],
 ];
 
 export async function mount(root, context) {
-  fill(root, h("div", { class: "logs-screen" }, screenHead({ title: "Logs", lead: "What the workers write, as they write it." }), waiting()));
+  fill(
+    root,
+    h(
+      "div",
+      { class: "logs-screen" },
+      screenHead({ title: "Logs", lead: "What the workers write, as they write it." }),
+      waiting(),
+    ),
+  );
   await loaded(context.live, "instances");
   if (context.signal.aborted) return () => {};
   const names = wanted(context);
@@ -83,22 +94,36 @@ class Logs {
     this.troubles = h("div", { class: "log-troubles" });
     this.status = h("p", { class: "log-status", role: "status" });
     this.resumeButton = h("button", {
-      type: "button", class: "log-resume", hidden: true, onclick: () => this.#toggle(),
+      type: "button",
+      class: "log-resume",
+      hidden: true,
+      onclick: () => this.#toggle(),
     });
     const body = this.names.length
-      ? [this.#bar(), this.troubles,
-        h("div", { class: "log-frame" }, this.view.element, this.resumeButton), this.status]
+      ? [
+          this.#bar(),
+          this.troubles,
+          h("div", { class: "log-frame" }, this.view.element, this.resumeButton),
+          this.status,
+        ]
       : [this.#nothing()];
     fill(this.root, this.#head(), ...body);
   }
 
   #head() {
-    const many = this.names.length > 3 ? `${this.names.slice(0, 3).join(", ")} and ${this.names.length - 3} more` : this.names.join(", ");
+    const many =
+      this.names.length > 3
+        ? `${this.names.slice(0, 3).join(", ")} and ${this.names.length - 3} more`
+        : this.names.join(", ");
     return screenHead({
       title: "Logs",
       lead: this.names.length ? many : "What the workers write, as they write it.",
       actions: [
-        button("Choose instances", { icon: "instances", kind: this.names.length ? "plain" : "primary", run: () => this.#choose() }),
+        button("Choose instances", {
+          icon: "instances",
+          kind: this.names.length ? "plain" : "primary",
+          run: () => this.#choose(),
+        }),
         this.names.length ? button("Download", { icon: "download", run: () => this.#download() }) : null,
       ],
     });
@@ -106,7 +131,9 @@ class Logs {
 
   #bar() {
     const find = searchBox({
-      label: "Find in the log", value: this.query, placeholder: "Find text or /pattern/",
+      label: "Find in the log",
+      value: this.query,
+      placeholder: "Find text or /pattern/",
       run: (text) => this.#find(text),
     });
     this.findInput = find.input;
@@ -114,43 +141,69 @@ class Logs {
     this.onlyBox = h("input", { type: "checkbox", checked: this.isOnly, onchange: () => this.#find(this.query) });
     this.pauseButton = button("Pause", { icon: "pause", run: () => this.#toggle(), title: "p" });
     this.wrapButton = button("Wrap", { pressed: this.wraps, title: "w", run: () => this.#wrap() });
-    return h("div", { class: "log-bar" },
+    return h(
+      "div",
+      { class: "log-bar" },
       h("div", { class: "log-find" }, find),
       this.findFault,
       h("label", { class: "check-line" }, this.onlyBox, "Only lines that match"),
       select({
-        label: "Begin with", hideLabel: false, value: this.since,
+        label: "Begin with",
+        hideLabel: false,
+        value: this.since,
         options: SINCE,
         run: (value) => this.#again({ since: value }),
       }),
       select({
-        label: "Lines", hideLabel: false, value: this.lines,
+        label: "Lines",
+        hideLabel: false,
+        value: this.lines,
         options: LINES.map((value) => [value, count(Number(value))]),
         run: (value) => this.#again({ lines: value }),
       }),
-      h("span", { class: "log-bar-buttons" }, this.pauseButton, this.wrapButton,
-        button("Clear", { icon: "trash", run: () => this.view.clear() })));
+      h(
+        "span",
+        { class: "log-bar-buttons" },
+        this.pauseButton,
+        this.wrapButton,
+        button("Clear", { icon: "trash", run: () => this.view.clear() }),
+      ),
+    );
   }
 
   #nothing() {
     const { live } = this.context;
     if (live.instances.size === 0) {
       return empty({
-        icon: "logs", title: "No instance, no log",
-        body: [h("p", {}, "Create an instance, and what its worker writes stands here."),
-          code(`cyme create instance w1 -a ${anApp(live)}`, { copy: true })],
+        icon: "logs",
+        title: "No instance, no log",
+        body: [
+          h("p", {}, "Create an instance, and what its worker writes stands here."),
+          code(`cyme create instance w1 -a ${anApp(live)}`, { copy: true }),
+        ],
         actions: [button("Create an instance", { kind: "primary", run: () => this.context.go("instances?create=1") })],
       });
     }
     const rows = live.instances.all().slice(0, 12);
     return empty({
-      icon: "logs", title: "Whose log?",
+      icon: "logs",
+      title: "Whose log?",
       body: [
         h("p", {}, "Choose one instance or a few. In a terminal the same is:"),
         code(`cyme logs -f ${rows[0].name}`, { copy: true }),
-        h("ul", { class: "log-choices" }, rows.map((row) => h("li", {},
-          h("a", { href: this.context.href("logs", { instance: row.name }) }, row.name), " ",
-          stateBadge(row.state, row.reason)))),
+        h(
+          "ul",
+          { class: "log-choices" },
+          rows.map((row) =>
+            h(
+              "li",
+              {},
+              h("a", { href: this.context.href("logs", { instance: row.name }) }, row.name),
+              " ",
+              stateBadge(row.state, row.reason),
+            ),
+          ),
+        ),
       ],
       actions: [button("Choose instances", { kind: "primary", run: () => this.#choose() })],
     });
@@ -173,8 +226,11 @@ class Logs {
       return null;
     }
     return new LogStream({
-      api: this.context.api, app: row.app, instance,
-      lines: this.since ? LINES.at(-1) : this.lines, since: this.since,
+      api: this.context.api,
+      app: row.app,
+      instance,
+      lines: this.since ? LINES.at(-1) : this.lines,
+      since: this.since,
       take: (lines) => this.#take(instance, lines),
       told: (state, problem) => {
         this.#states.set(instance, { state, problem });
@@ -199,7 +255,9 @@ class Logs {
   }
 
   #showGathered() {
-    const isOpening = [...this.gathered.keys()].some((name) => (this.#states.get(name)?.state ?? "opening") === "opening");
+    const isOpening = [...this.gathered.keys()].some(
+      (name) => (this.#states.get(name)?.state ?? "opening") === "opening",
+    );
     if (isOpening && Date.now() < this.gatheredUntil) return this.#gatherOn();
     const runs = mergedLogs(this.gathered);
     this.gathered = null;
@@ -219,7 +277,11 @@ class Logs {
     const states = [...this.#states.values()].map((each) => each.state);
     const following = states.filter((each) => each === "following").length;
     const words = [
-      paused ? "Paused" : following ? `Following ${plural(following, "log")}` : states.includes("opening") && "Opening the log",
+      paused
+        ? "Paused"
+        : following
+          ? `Following ${plural(following, "log")}`
+          : states.includes("opening") && "Opening the log",
       shown === kept ? plural(kept, "line") : `${count(shown)} of ${plural(kept, "line")} match`,
       dropped ? `${plural(dropped, "older line")} not kept` : "",
     ];
@@ -233,18 +295,32 @@ class Logs {
   #tellTroubles() {
     const rows = [...this.#states].filter(([, { state }]) => state === "failed" || state === "retrying");
     const surplus = this.names.length - FOLLOWED_MAX;
-    fill(this.troubles,
-      surplus > 0 ? notice({
-        kind: "info", title: `The page follows ${FOLLOWED_MAX} logs at a time`,
-        body: [h("p", {}, `${plural(surplus, "instance is", "instances are")} left out. The command follows all of them:`),
-          code(`cyme -a ${this.#app()} logs -f`, { copy: true })],
-      }) : null,
-      rows.map(([name, { state, problem }]) => notice({
-        kind: state === "failed" ? "error" : "warn",
-        title: state === "failed" ? `The log of ${name} cannot be shown` : `The log of ${name} broke off; trying again`,
-        body: problem?.detail ?? "The connection ended.",
-        actions: state === "failed" ? [button("Try again", { small: true, run: () => this.#again({}) })] : [],
-      })));
+    fill(
+      this.troubles,
+      surplus > 0
+        ? notice({
+            kind: "info",
+            title: `The page follows ${FOLLOWED_MAX} logs at a time`,
+            body: [
+              h(
+                "p",
+                {},
+                `${plural(surplus, "instance is", "instances are")} left out. The command follows all of them:`,
+              ),
+              code(`cyme -a ${this.#app()} logs -f`, { copy: true }),
+            ],
+          })
+        : null,
+      rows.map(([name, { state, problem }]) =>
+        notice({
+          kind: state === "failed" ? "error" : "warn",
+          title:
+            state === "failed" ? `The log of ${name} cannot be shown` : `The log of ${name} broke off; trying again`,
+          body: problem?.detail ?? "The connection ended.",
+          actions: state === "failed" ? [button("Try again", { small: true, run: () => this.#again({}) })] : [],
+        }),
+      ),
+    );
   }
 
   #app() {
@@ -304,16 +380,30 @@ function chooseInstances({ live, go, href }, chosen) {
   const list = h("ul", { class: "choice-list" });
   const note = h("p", { class: "quiet-note", role: "status" });
   const show = (text) => {
-    const rows = live.instances.all()
+    const rows = live.instances
+      .all()
       .filter(wordTest(text, (row) => `${row.name} ${row.app} ${row.branch} ${row.state}`))
       .sort((a, b) => picked.has(b.name) - picked.has(a.name) || (a.name < b.name ? -1 : 1));
     fill(list, rows.slice(0, CHOICES_MAX).map(choice));
     tell(rows.length);
   };
-  const choice = (row) => h("li", {}, h("label", {},
-    h("input", { type: "checkbox", checked: picked.has(row.name), onchange: (event) => pick(row.name, event.target) }),
-    h("span", { class: "choice-name" }, row.name), h("span", { class: "choice-app" }, row.app),
-    stateBadge(row.state, row.reason)));
+  const choice = (row) =>
+    h(
+      "li",
+      {},
+      h(
+        "label",
+        {},
+        h("input", {
+          type: "checkbox",
+          checked: picked.has(row.name),
+          onchange: (event) => pick(row.name, event.target),
+        }),
+        h("span", { class: "choice-name" }, row.name),
+        h("span", { class: "choice-app" }, row.app),
+        stateBadge(row.state, row.reason),
+      ),
+    );
   const pick = (name, box) => {
     if (box.checked && picked.size >= FOLLOWED_MAX) box.checked = false;
     if (box.checked) picked.add(name);
@@ -321,7 +411,8 @@ function chooseInstances({ live, go, href }, chosen) {
     tell();
   };
   const tell = (found = list.childElementCount) => {
-    const more = found > CHOICES_MAX ? ` The first ${CHOICES_MAX} of ${count(found)} are listed: search for the others.` : "";
+    const more =
+      found > CHOICES_MAX ? ` The first ${CHOICES_MAX} of ${count(found)} are listed: search for the others.` : "";
     write(note, `${picked.size} of at most ${FOLLOWED_MAX} chosen.${more}`);
   };
   show("");
@@ -331,7 +422,8 @@ function chooseInstances({ live, go, href }, chosen) {
     actions: [
       { label: "Cancel" },
       {
-        label: "Show", kind: "primary",
+        label: "Show",
+        kind: "primary",
         run: () => {
           go(href("logs", { instance: [...picked].join(",") }));
         },

@@ -12,7 +12,16 @@ export function mount(root) {
     empty({
       icon: "search",
       title: location.pathname,
-      body: h("p", {}, "The address leads nowhere. Perhaps it was mistyped, or what it names has another name by now. ", SCREENS.slice(0, 4).map((screen, index) => [index > 0 && ", ", link(screen.label, href(screen.name === "overview" ? "" : screen.name))]), " are there."),
+      body: h(
+        "p",
+        {},
+        "The address leads nowhere. Perhaps it was mistyped, or what it names has another name by now. ",
+        SCREENS.slice(0, 4).map((screen, index) => [
+          index > 0 && ", ",
+          link(screen.label, href(screen.name === "overview" ? "" : screen.name)),
+        ]),
+        " are there.",
+      ),
       actions: [button("Find anything", { icon: "search", kind: "primary", run: () => openPalette() })],
     }),
   );

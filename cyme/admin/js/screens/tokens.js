@@ -23,7 +23,14 @@ export async function mount(root, context) {
       empty({
         icon: "tokens",
         title: "Tokens are made by administrators",
-        body: h("p", {}, session.isLoggedIn ? `Your token has the role ${session.role}. ` : "You are the local operator. ", "Log in with a token whose role is admin: the first start of a branch wrote one into ", h("code", {}, "admin.token"), " in its directory."),
+        body: h(
+          "p",
+          {},
+          session.isLoggedIn ? `Your token has the role ${session.role}. ` : "You are the local operator. ",
+          "Log in with a token whose role is admin: the first start of a branch wrote one into ",
+          h("code", {}, "admin.token"),
+          " in its directory.",
+        ),
         actions: [button("Log in with a token", { icon: "tokens", kind: "primary", run: context.logIn })],
       }),
     );
@@ -55,25 +62,93 @@ class TokensScreen {
     this.table = createTable({
       label: "Tokens",
       columns: [
-        { id: "name", label: "Name", head: true, value: (row) => row.name, render: (row) => [h("span", { class: "strong" }, row.name), row.name === session.name && this.#branch === session.branch && session.isLoggedIn && badge("yours", "accent")] },
-        { id: "role", label: "Role", value: (row) => RANK[row.role], render: (row) => badge(row.role, TONES[row.role]) },
-        { id: "created_at", label: "Made", first: "down", value: (row) => row.created_at, render: (row) => time(row.created_at, "ago") },
-        { id: "do", label: "", name: "Revoke", align: "end", sortable: false, value: (row) => row.name, render: (row) => button("Revoke", { kind: "quiet", small: true, icon: "trash", title: `Revoke ${row.name}`, run: () => this.#revoke(row) }) },
+        {
+          id: "name",
+          label: "Name",
+          head: true,
+          value: (row) => row.name,
+          render: (row) => [
+            h("span", { class: "strong" }, row.name),
+            row.name === session.name &&
+              this.#branch === session.branch &&
+              session.isLoggedIn &&
+              badge("yours", "accent"),
+          ],
+        },
+        {
+          id: "role",
+          label: "Role",
+          value: (row) => RANK[row.role],
+          render: (row) => badge(row.role, TONES[row.role]),
+        },
+        {
+          id: "created_at",
+          label: "Made",
+          first: "down",
+          value: (row) => row.created_at,
+          render: (row) => time(row.created_at, "ago"),
+        },
+        {
+          id: "do",
+          label: "",
+          name: "Revoke",
+          align: "end",
+          sortable: false,
+          value: (row) => row.name,
+          render: (row) =>
+            button("Revoke", {
+              kind: "quiet",
+              small: true,
+              icon: "trash",
+              title: `Revoke ${row.name}`,
+              run: () => this.#revoke(row),
+            }),
+        },
       ],
       sort: { by: query.get("by") ?? "name", down: query.get("down") === "1" },
       onSort: ({ by, down }) => this.#context.setQuery({ by: by === "name" ? "" : by, down }),
-      empty: () => (this.#problem ? failed(this.#problem, () => this.#load()) : empty({ icon: "tokens", title: "This branch has no tokens", body: "Make one for each person and program, with the least role that does." })),
+      empty: () =>
+        this.#problem
+          ? failed(this.#problem, () => this.#load())
+          : empty({
+              icon: "tokens",
+              title: "This branch has no tokens",
+              body: "Make one for each person and program, with the least role that does.",
+            }),
     });
     const branches = live.branches.all().map((row) => row.id);
     if (!branches.includes(this.#branch)) branches.push(this.#branch);
     this.#root.append(
       screenHead({
         title: "Tokens",
-        lead: "Who may use a branch, and for what. A token counts at the branch that it was made on. Once it is revoked, all that goes on with it ends.",
+        lead:
+          "Who may use a branch, and for what. A token counts at the branch that it was made on. " +
+          "Once it is revoked, all that goes on with it ends.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
-      session.open && notice({ title: "This branch asks for no token", body: h("p", {}, "It serves this machine alone, and takes everybody on it for an operator. Start it with ", h("code", { class: "unbroken" }, "--require-token"), " to change that.") }),
-      h("div", { class: "toolbar" }, select({ label: "Tokens of the branch", hideLabel: false, value: this.#branch, options: branches.sort(), run: (id) => this.#choose(id) }), this.many.node),
+      session.open &&
+        notice({
+          title: "This branch asks for no token",
+          body: h(
+            "p",
+            {},
+            "It serves this machine alone, and takes everybody on it for an operator. Start it with ",
+            h("code", { class: "unbroken" }, "--require-token"),
+            " to change that.",
+          ),
+        }),
+      h(
+        "div",
+        { class: "toolbar" },
+        select({
+          label: "Tokens of the branch",
+          hideLabel: false,
+          value: this.#branch,
+          options: branches.sort(),
+          run: (id) => this.#choose(id),
+        }),
+        this.many.node,
+      ),
       this.table.node,
     );
     void this.#load();
@@ -113,7 +188,14 @@ class TokensScreen {
   async #create() {
     const branch = this.#branch;
     const fields = {
-      name: field({ name: "name", label: "Name", required: true, placeholder: "grafana", hint: "Whose it is. It is shown beside everything that is done with the token.", attributes: { maxlength: 128 } }),
+      name: field({
+        name: "name",
+        label: "Name",
+        required: true,
+        placeholder: "grafana",
+        hint: "Whose it is. It is shown beside everything that is done with the token.",
+        attributes: { maxlength: 128 },
+      }),
       role: field({ name: "role", label: "Role", type: "select", options: ROLES }),
     };
     const make = () => {
@@ -123,9 +205,12 @@ class TokensScreen {
     };
     const made = await openDialog({
       title: `New token for ${branch}`,
-      body: h("div", { class: "form" },
+      body: h(
+        "div",
+        { class: "form" },
         h("p", { class: "lead" }, "Give each person and program a token of its own, with the least role that does."),
-        Object.values(fields).map((each) => each.node)),
+        Object.values(fields).map((each) => each.node),
+      ),
       actions: [{ label: "Cancel" }, { label: "Make the token", kind: "primary", run: make, fields }],
     }).done;
     if (!made) return;
@@ -138,7 +223,17 @@ class TokensScreen {
     const isMine = session.isLoggedIn && row.name === session.name && this.#branch === session.branch;
     const sure = await confirm({
       title: `Revoke ${row.name}?`,
-      body: h("div", {}, h("p", {}, "Whoever uses it is turned away from this moment on, and streams that were opened with it end. It cannot be brought back."), isMine && h("p", {}, h("strong", {}, "It is the token that you are logged in with: you will be logged out."))),
+      body: h(
+        "div",
+        {},
+        h(
+          "p",
+          {},
+          "Whoever uses it is turned away from this moment on, and streams that were opened with it end. " +
+            "It cannot be brought back.",
+        ),
+        isMine && h("p", {}, h("strong", {}, "It is the token that you are logged in with: you will be logged out.")),
+      ),
       action: "Revoke",
       danger: true,
       typed: row.role === "admin" ? row.name : "",
@@ -159,9 +254,19 @@ function showSecret({ name, role, token }, branch) {
   openDialog({
     title: `The token ${name}`,
     body: [
-      notice({ kind: "warn", title: "It is shown this once", body: "Copy it now and keep it where secrets are kept. The branch knows only its hash." }),
+      notice({
+        kind: "warn",
+        title: "It is shown this once",
+        body: "Copy it now and keep it where secrets are kept. The branch knows only its hash.",
+      }),
       code(token, { copy: true }),
-      h("p", { class: "quiet" }, `Role ${role}, for branch ${branch}. Programs send it as `, h("code", {}, "Authorization: Bearer TOKEN"), "."),
+      h(
+        "p",
+        { class: "quiet" },
+        `Role ${role}, for branch ${branch}. Programs send it as `,
+        h("code", {}, "Authorization: Bearer TOKEN"),
+        ".",
+      ),
     ],
     actions: [{ label: "I have kept it", kind: "primary" }],
     once: true,

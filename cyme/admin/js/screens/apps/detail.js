@@ -7,7 +7,20 @@ import { fill, h, refill } from "../../dom.js";
 import { count, plural, queuesTold } from "../../format.js";
 import { createInstance } from "../../instance-create.js";
 import { roleRefusal } from "../../instance-actions.js";
-import { badge, breakable, button, code, empty, facts, failed, link, panel, screenHead, stateBadge, time } from "../../parts.js";
+import {
+  badge,
+  breakable,
+  button,
+  code,
+  empty,
+  facts,
+  failed,
+  link,
+  panel,
+  screenHead,
+  stateBadge,
+  time,
+} from "../../parts.js";
 import { whenTold } from "../../schedule-words.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -56,10 +69,17 @@ class AppScreen {
     }
     if (!this.panels) this.#build(row);
     const shown = fieldsOf("app");
-    fill(this.panels.settings, facts([
-      ...shown.map((each) => [each.label, h("span", { class: "setting-value" }, breakable(shownValue(each, row[each.name])))]),
-      ["Created", time(row.created_at)], ["Changed", time(row.updated_at)],
-    ]));
+    fill(
+      this.panels.settings,
+      facts([
+        ...shown.map((each) => [
+          each.label,
+          h("span", { class: "setting-value" }, breakable(shownValue(each, row[each.name]))),
+        ]),
+        ["Created", time(row.created_at)],
+        ["Changed", time(row.updated_at)],
+      ]),
+    );
     this.#drawInstances();
     this.#drawQueues();
     this.#drawSchedules();
@@ -69,12 +89,21 @@ class AppScreen {
     const { context, name } = this;
     this.panels = null;
     const error = context.live.failures.apps;
-    fill(this.root, screenHead({ title: name, back: back(context) }),
-      error ? failed(error, () => context.live.reload()) : empty({
-        icon: "apps", title: `There is no app ${name}`,
-        body: [h("p", {}, "It was deleted, or its name is another. This makes one of that name:"), code(`cyme create app ${name}`, { copy: true })],
-        actions: [button("All apps", { run: () => context.go("apps") })],
-      }));
+    fill(
+      this.root,
+      screenHead({ title: name, back: back(context) }),
+      error
+        ? failed(error, () => context.live.reload())
+        : empty({
+            icon: "apps",
+            title: `There is no app ${name}`,
+            body: [
+              h("p", {}, "It was deleted, or its name is another. This makes one of that name:"),
+              code(`cyme create app ${name}`, { copy: true }),
+            ],
+            actions: [button("All apps", { run: () => context.go("apps") })],
+          }),
+    );
   }
 
   #build(row) {
@@ -82,31 +111,69 @@ class AppScreen {
     const refusal = roleRefusal(context.session);
     const guarded = { disabled: Boolean(refusal), title: refusal };
     this.panels = { settings: h("div"), instances: h("div"), queues: h("div"), schedules: h("div") };
-    fill(this.root,
+    fill(
+      this.root,
       screenHead({
-        title: row.name, back: back(context),
+        title: row.name,
+        back: back(context),
         lead: "Its settings are the defaults of its instances.",
         actions: [
           button("Edit", { icon: "edit", kind: "primary", run: () => this.#edit(), ...guarded }),
           button("Delete", { icon: "trash", kind: "grave", run: () => this.#remove(), ...guarded }),
         ],
       }),
-      h("div", { class: "detail-grid" },
-        h("div", { class: "detail-main" },
-          panel({
-            title: "Instances", flush: true,
-            actions: [button("Create instance", { icon: "plus", small: true, run: () => this.#create(), ...guarded })],
-          }, this.panels.instances),
-          panel({
-            title: "Queues", flush: true,
-            actions: [button("Declare queue", { icon: "plus", small: true, run: () => context.go(context.href("queues", { app: name, create: 1 })), ...guarded })],
-          }, this.panels.queues),
-          panel({
-            title: "Schedules", flush: true,
-            actions: refusal ? [] : [button("Create schedule", { icon: "plus", small: true, run: () => context.go(context.href("schedules", { app: name, create: 1 })) })],
-          }, this.panels.schedules),
-          panel({ title: "What its workers run with" }, applicationView(context, name))),
-        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings))));
+      h(
+        "div",
+        { class: "detail-grid" },
+        h(
+          "div",
+          { class: "detail-main" },
+          panel(
+            {
+              title: "Instances",
+              flush: true,
+              actions: [
+                button("Create instance", { icon: "plus", small: true, run: () => this.#create(), ...guarded }),
+              ],
+            },
+            this.panels.instances,
+          ),
+          panel(
+            {
+              title: "Queues",
+              flush: true,
+              actions: [
+                button("Declare queue", {
+                  icon: "plus",
+                  small: true,
+                  run: () => context.go(context.href("queues", { app: name, create: 1 })),
+                  ...guarded,
+                }),
+              ],
+            },
+            this.panels.queues,
+          ),
+          panel(
+            {
+              title: "Schedules",
+              flush: true,
+              actions: refusal
+                ? []
+                : [
+                    button("Create schedule", {
+                      icon: "plus",
+                      small: true,
+                      run: () => context.go(context.href("schedules", { app: name, create: 1 })),
+                    }),
+                  ],
+            },
+            this.panels.schedules,
+          ),
+          panel({ title: "What its workers run with" }, applicationView(context, name)),
+        ),
+        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
+      ),
+    );
   }
 
   #drawInstances() {
@@ -119,23 +186,45 @@ class AppScreen {
     const { href } = this.context;
     if (!rows.length) {
       return empty({
-        icon: "instances", title: "No instance yet",
-        body: [h("p", {}, "Nothing runs for this app before it has an instance:"), code(`cyme create instance w1 -a ${this.name}`, { copy: true })],
+        icon: "instances",
+        title: "No instance yet",
+        body: [
+          h("p", {}, "Nothing runs for this app before it has an instance:"),
+          code(`cyme create instance w1 -a ${this.name}`, { copy: true }),
+        ],
       });
     }
     return [
-      h("ul", { class: "row-list" }, rows.slice(0, INSTANCES_SHOWN_MAX).map((row) => h("li", {},
-        link(row.name, href("instances", row.name)), stateBadge(row.state, row.reason),
-        h("span", { class: "row-note" }, row.state === "running" ? queuesTold(row) : row.reason),
-        h("span", { class: "row-end" }, link(row.branch, href("branches", row.branch)))))),
+      h(
+        "ul",
+        { class: "row-list" },
+        rows
+          .slice(0, INSTANCES_SHOWN_MAX)
+          .map((row) =>
+            h(
+              "li",
+              {},
+              link(row.name, href("instances", row.name)),
+              stateBadge(row.state, row.reason),
+              h("span", { class: "row-note" }, row.state === "running" ? queuesTold(row) : row.reason),
+              h("span", { class: "row-end" }, link(row.branch, href("branches", row.branch))),
+            ),
+          ),
+      ),
       rows.length > INSTANCES_SHOWN_MAX
-        ? h("p", { class: "row-more" }, link(`All ${count(rows.length)} instances`, href("instances", { app: this.name })))
+        ? h(
+            "p",
+            { class: "row-more" },
+            link(`All ${count(rows.length)} instances`, href("instances", { app: this.name })),
+          )
         : null,
     ];
   }
 
   #drawQueues() {
-    const rows = this.context.live.queues.ofApp(this.name).map((row) => ({ row, usage: this.context.live.queueUsage(row.app, row.name) }));
+    const rows = this.context.live.queues
+      .ofApp(this.name)
+      .map((row) => ({ row, usage: this.context.live.queueUsage(row.app, row.name) }));
     const mark = rows.map(({ row, usage }) => [row.name, usage && [usage.depth, usage.consumers, usage.error]]);
     refill(this.panels.queues, mark, () => this.#queuesTold(rows));
   }
@@ -144,28 +233,62 @@ class AppScreen {
     const { href } = this.context;
     if (!rows.length) {
       return empty({
-        icon: "queues", title: "No queue yet",
-        body: [h("p", {}, "A queue is where work waits for the instances that consume from it:"), code(`cyme create queue orders -a ${this.name}`, { copy: true })],
+        icon: "queues",
+        title: "No queue yet",
+        body: [
+          h("p", {}, "A queue is where work waits for the instances that consume from it:"),
+          code(`cyme create queue orders -a ${this.name}`, { copy: true }),
+        ],
       });
     }
-    return h("ul", { class: "row-list" }, rows.map(({ row, usage }) => (
-      h("li", {}, link(row.name, href("queues", row.app, row.name)),
-        h("span", { class: "row-note" }, usage?.error || ""),
-        h("span", { class: "row-end" }, usage ? `${count(usage.depth)} waiting, ${plural(usage.consumers ?? 0, "consumer")}` : "")))));
+    return h(
+      "ul",
+      { class: "row-list" },
+      rows.map(({ row, usage }) =>
+        h(
+          "li",
+          {},
+          link(row.name, href("queues", row.app, row.name)),
+          h("span", { class: "row-note" }, usage?.error || ""),
+          h(
+            "span",
+            { class: "row-end" },
+            usage ? `${count(usage.depth)} waiting, ${plural(usage.consumers ?? 0, "consumer")}` : "",
+          ),
+        ),
+      ),
+    );
   }
 
   #drawSchedules() {
     const { href, live } = this.context;
     const rows = live.schedules.ofApp(this.name);
     const shown = rows.slice(0, SCHEDULES_SHOWN_MAX);
-    refill(this.panels.schedules, [rows.length, shown.map((row) => [row.name, row.is_enabled, whenTold(row)])], () => (rows.length
-      ? [
-        h("ul", { class: "row-list" }, shown.map((row) => h("li", {},
-          link(row.name, href("schedules", row.app, row.name)), !row.is_enabled && badge("paused"),
-          h("span", { class: "row-note" }, whenTold(row).phrase)))),
-        rows.length > shown.length && h("p", { class: "row-more" }, link(`All ${count(rows.length)} schedules`, href("schedules", { app: this.name }))),
-      ]
-      : h("p", { class: "quiet-note" }, "None of its tasks is periodic.")));
+    refill(this.panels.schedules, [rows.length, shown.map((row) => [row.name, row.is_enabled, whenTold(row)])], () =>
+      rows.length
+        ? [
+            h(
+              "ul",
+              { class: "row-list" },
+              shown.map((row) =>
+                h(
+                  "li",
+                  {},
+                  link(row.name, href("schedules", row.app, row.name)),
+                  !row.is_enabled && badge("paused"),
+                  h("span", { class: "row-note" }, whenTold(row).phrase),
+                ),
+              ),
+            ),
+            rows.length > shown.length &&
+              h(
+                "p",
+                { class: "row-more" },
+                link(`All ${count(rows.length)} schedules`, href("schedules", { app: this.name })),
+              ),
+          ]
+        : h("p", { class: "quiet-note" }, "None of its tasks is periodic."),
+    );
   }
 
   async #edit() {
@@ -183,16 +306,51 @@ class AppScreen {
 
   async #remove() {
     const { api, live, go } = this.context;
-    const [instances, queues, schedules] = [live.instances, live.queues, live.schedules].map((store) => store.ofApp(this.name).filter((row) => !row.is_own));
+    const [instances, queues, schedules] = [live.instances, live.queues, live.schedules].map((store) =>
+      store.ofApp(this.name).filter((row) => !row.is_own),
+    );
     const isEmpty = !instances.length && !queues.length && !schedules.length;
     const isSure = await confirm({
       title: `Delete the app ${this.name}?`,
-      body: h("div", {},
+      body: h(
+        "div",
+        {},
         h("p", {}, isEmpty ? "It has no instances, queues or schedules." : "With it go:"),
-        h("ul", { class: "consequences" },
-          instances.length ? h("li", { class: "consequence is-grave" }, h("strong", {}, plural(instances.length, "instance")), ": ", namesTold(instances.map((row) => row.name)), ". Their workers end.") : null,
-          queues.length ? h("li", { class: "consequence" }, h("strong", {}, plural(queues.length, "declaration of a queue", "declarations of queues")), ": ", namesTold(queues.map((row) => row.name)), ". Messages in the broker stay.") : null,
-          schedules.length ? h("li", { class: "consequence" }, h("strong", {}, plural(schedules.length, "schedule")), ": ", namesTold(schedules.map((row) => row.name)), ". Their tasks are not sent any more.") : null)),
+        h(
+          "ul",
+          { class: "consequences" },
+          instances.length
+            ? h(
+                "li",
+                { class: "consequence is-grave" },
+                h("strong", {}, plural(instances.length, "instance")),
+                ": ",
+                namesTold(instances.map((row) => row.name)),
+                ". Their workers end.",
+              )
+            : null,
+          queues.length
+            ? h(
+                "li",
+                { class: "consequence" },
+                h("strong", {}, plural(queues.length, "declaration of a queue", "declarations of queues")),
+                ": ",
+                namesTold(queues.map((row) => row.name)),
+                ". Messages in the broker stay.",
+              )
+            : null,
+          schedules.length
+            ? h(
+                "li",
+                { class: "consequence" },
+                h("strong", {}, plural(schedules.length, "schedule")),
+                ": ",
+                namesTold(schedules.map((row) => row.name)),
+                ". Their tasks are not sent any more.",
+              )
+            : null,
+        ),
+      ),
       action: "Delete",
       danger: true,
       typed: isEmpty ? "" : this.name,

@@ -20,16 +20,56 @@ export function mount(root, context) {
   const table = createTable({
     label: "Apps",
     columns: [
-      { id: "name", label: "Name", value: (row) => row.name, head: true, render: (row) => link(row.name, href("apps", row.name)) },
-      { id: "running", label: "Instances", value: (row) => counts.get(row.name)?.running ?? 0, first: "down", card: "wide", class: "running-cell",
+      {
+        id: "name",
+        label: "Name",
+        value: (row) => row.name,
+        head: true,
+        render: (row) => link(row.name, href("apps", row.name)),
+      },
+      {
+        id: "running",
+        label: "Instances",
+        value: (row) => counts.get(row.name)?.running ?? 0,
+        first: "down",
+        card: "wide",
+        class: "running-cell",
         watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
-        render: (row) => instancesTold(counts.get(row.name), () => href("instances", { app: row.name })) },
-      { id: "queues", label: "Queues", value: (row) => counts.get(row.name)?.queues ?? 0, align: "end", first: "down",
-        render: (row) => link(count(counts.get(row.name)?.queues ?? 0), href("queues", { app: row.name })) },
-      { id: "code", label: "Celery application", value: (row) => row.celery_app ?? "Cyme's own", class: "mono", hide: "medium", card: "wide" },
-      { id: "broker", label: "Broker", value: (row) => placeOf(row.broker?.url), class: "mono broker-cell", hide: "medium", card: "wide" },
-      { id: "updated", label: "Changed", value: (row) => row.updated_at, watch: (row) => row.updated_at, first: "down", hide: "narrow",
-        render: (row) => time(row.updated_at) },
+        render: (row) => instancesTold(counts.get(row.name), () => href("instances", { app: row.name })),
+      },
+      {
+        id: "queues",
+        label: "Queues",
+        value: (row) => counts.get(row.name)?.queues ?? 0,
+        align: "end",
+        first: "down",
+        render: (row) => link(count(counts.get(row.name)?.queues ?? 0), href("queues", { app: row.name })),
+      },
+      {
+        id: "code",
+        label: "Celery application",
+        value: (row) => row.celery_app ?? "Cyme's own",
+        class: "mono",
+        hide: "medium",
+        card: "wide",
+      },
+      {
+        id: "broker",
+        label: "Broker",
+        value: (row) => placeOf(row.broker?.url),
+        class: "mono broker-cell",
+        hide: "medium",
+        card: "wide",
+      },
+      {
+        id: "updated",
+        label: "Changed",
+        value: (row) => row.updated_at,
+        watch: (row) => row.updated_at,
+        first: "down",
+        hide: "narrow",
+        render: (row) => time(row.updated_at),
+      },
     ],
     sort: { by: "name", down: false },
     open: (row) => go(href("apps", row.name)),
@@ -37,7 +77,9 @@ export function mount(root, context) {
   });
   const told = tally("app");
   const search = searchBox({
-    label: "Search apps", value: query.get("q") ?? "", placeholder: "Name, broker or application",
+    label: "Search apps",
+    value: query.get("q") ?? "",
+    placeholder: "Name, broker or application",
     run: (text) => {
       context.setQuery({ q: text });
       filter(text);
@@ -56,12 +98,25 @@ export function mount(root, context) {
     table.setRows(live.apps.all());
     told.update(table);
   };
-  fill(root,
+  fill(
+    root,
     screenHead({
-      title: "Apps", lead: "How groups of workers are run: the defaults of their instances.",
-      actions: [button("Create app", { kind: "primary", icon: "plus", disabled: Boolean(refusal), title: refusal, run: create })],
+      title: "Apps",
+      lead: "How groups of workers are run: the defaults of their instances.",
+      actions: [
+        button("Create app", {
+          kind: "primary",
+          icon: "plus",
+          disabled: Boolean(refusal),
+          title: refusal,
+          run: create,
+        }),
+      ],
     }),
-    h("div", { class: "toolbar" }, search, told.node), trouble, table.node);
+    h("div", { class: "toolbar" }, search, told.node),
+    trouble,
+    table.node,
+  );
   filter(query.get("q") ?? "");
   const unsubscribe = [live.apps.subscribe(show), live.instances.subscribe(show), live.queues.subscribe(show)];
   show();
@@ -102,9 +157,15 @@ function instancesTold(mine, address) {
 
 function nothingYet(refusal, create) {
   return empty({
-    icon: "apps", title: "No app yet",
+    icon: "apps",
+    title: "No app yet",
     body: [
-      h("p", {}, "An app says how a group of workers is run: their broker, their pool, their code. Its instances and queues live in it. Make one here, or with:"),
+      h(
+        "p",
+        {},
+        "An app says how a group of workers is run: their broker, their pool, their code. " +
+          "Its instances and queues live in it. Make one here, or with:",
+      ),
       code("cyme create app shop", { copy: true }),
     ],
     actions: refusal ? [] : [button("Create app", { kind: "primary", icon: "plus", run: create })],

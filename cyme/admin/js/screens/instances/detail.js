@@ -6,7 +6,19 @@ import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { bytes, count, duration, figure, NOTHING, plural } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import {
-  breakable, button, empty, facts, failed, iconButton, link, meter, panel, screenHead, select, stateBadge, time,
+  breakable,
+  button,
+  empty,
+  facts,
+  failed,
+  iconButton,
+  link,
+  meter,
+  panel,
+  screenHead,
+  select,
+  stateBadge,
+  time,
 } from "../../parts.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -73,14 +85,18 @@ class InstanceScreen {
     this.panels = null;
     const error = context.live.failures.instances;
     const isLeft = this.root.contains(document.activeElement);
-    fill(this.root, screenHead({ title: name, back: back(context) }),
+    fill(
+      this.root,
+      screenHead({ title: name, back: back(context) }),
       error && error.status !== NOT_FOUND
         ? failed(error, () => context.live.reload())
         : empty({
-          icon: "instances", title: `There is no instance ${name}`,
-          body: "It was deleted, or its name is another.",
-          actions: [button("All instances", { run: () => context.go("instances") })],
-        }));
+            icon: "instances",
+            title: `There is no instance ${name}`,
+            body: "It was deleted, or its name is another.",
+            actions: [button("All instances", { run: () => context.go("instances") })],
+          }),
+    );
     // Whoever deleted it here goes on from here.
     if (isLeft) this.root.querySelector("h1").focus({ preventScroll: true });
   }
@@ -94,24 +110,48 @@ class InstanceScreen {
     this.actions = ["start", "stop", "restart", "move", "remove"].map((action) => actionButton(context, action, rows));
     this.chips = h("div");
     this.adder = h("div");
-    this.panels = { facts: h("div"), queues: h("div", {}, this.chips, this.adder), limits: h("div"), settings: h("div"), processes: h("div"), events: h("div") };
+    this.panels = {
+      facts: h("div"),
+      queues: h("div", {}, this.chips, this.adder),
+      limits: h("div"),
+      settings: h("div"),
+      processes: h("div"),
+      events: h("div"),
+    };
     this.editButton = button("Edit", { icon: "edit", small: true, run: () => this.#edit() });
     this.pinButton = button("Pin", { small: true, run: () => this.#pin() });
     for (const each of [this.editButton, this.pinButton]) this.#guard(each);
-    fill(this.root,
+    fill(
+      this.root,
       screenHead({
-        title: row.name, badge: this.mark, lead: this.reason, back: back(context),
-        actions: [button("Log", { icon: "logs", run: () => context.go(context.href("logs", { instance: row.name })) }), ...this.actions],
+        title: row.name,
+        badge: this.mark,
+        lead: this.reason,
+        back: back(context),
+        actions: [
+          button("Log", { icon: "logs", run: () => context.go(context.href("logs", { instance: row.name })) }),
+          ...this.actions,
+        ],
       }),
-      h("div", { class: "detail-grid" },
-        h("div", { class: "detail-main" },
+      h(
+        "div",
+        { class: "detail-grid" },
+        h(
+          "div",
+          { class: "detail-main" },
           panel({ title: "Now", actions: [this.pinButton] }, this.panels.facts),
           panel({ title: "Queues it consumes" }, this.panels.queues),
-          panel({ title: "What happened", note: "The latest first.", flush: true }, this.panels.events)),
-        h("div", { class: "detail-side" },
+          panel({ title: "What happened", note: "The latest first.", flush: true }, this.panels.events),
+        ),
+        h(
+          "div",
+          { class: "detail-side" },
           panel({ title: "Concurrency" }, this.panels.limits),
           panel({ title: "Settings", actions: [this.editButton] }, this.panels.settings),
-          panel({ title: "Processes" }, this.panels.processes))));
+          panel({ title: "Processes" }, this.panels.processes),
+        ),
+      ),
+    );
     void this.#loadEvents();
   }
 
@@ -125,22 +165,33 @@ class InstanceScreen {
   #drawFacts(row) {
     const { href } = this.context;
     write(this.pinButton.querySelector(".button-label"), row.pinned ? "Unpin" : "Pin");
-    if (!this.pinButton.disabled) this.pinButton.title = row.pinned ? `Let it move away from ${row.branch}` : `Keep it on ${row.branch}`;
+    if (!this.pinButton.disabled)
+      this.pinButton.title = row.pinned ? `Let it move away from ${row.branch}` : `Keep it on ${row.branch}`;
     this.usage = {
-      uptime: h("span"), cpu: h("span"), memory: h("span"), slots: h("span"), bar: meter(0, 1, "Busy"),
+      uptime: h("span"),
+      cpu: h("span"),
+      memory: h("span"),
+      slots: h("span"),
+      bar: meter(0, 1, "Busy"),
     };
-    fill(this.panels.facts, facts([
-      ["App", link(row.app, href("apps", row.app))],
-      ["Branch", h("span", {}, link(row.branch, href("branches", row.branch)), row.pinned ? " (pinned)" : "")],
-      [`${row.state[0].toUpperCase()}${row.state.slice(1)} since`, this.#since(row) ? time(this.#since(row)) : NOTHING],
-      ["Up", this.usage.uptime],
-      ["Restarts", h("span", {}, count(row.restarts))],
-      ["CPU", this.usage.cpu],
-      ["Memory", this.usage.memory],
-      ["Busy", h("span", { class: "slots" }, this.usage.slots, this.usage.bar.node)],
-      ["Created", time(row.created_at)],
-      ["Changed", time(row.updated_at)],
-    ]));
+    fill(
+      this.panels.facts,
+      facts([
+        ["App", link(row.app, href("apps", row.app))],
+        ["Branch", h("span", {}, link(row.branch, href("branches", row.branch)), row.pinned ? " (pinned)" : "")],
+        [
+          `${row.state[0].toUpperCase()}${row.state.slice(1)} since`,
+          this.#since(row) ? time(this.#since(row)) : NOTHING,
+        ],
+        ["Up", this.usage.uptime],
+        ["Restarts", h("span", {}, count(row.restarts))],
+        ["CPU", this.usage.cpu],
+        ["Memory", this.usage.memory],
+        ["Busy", h("span", { class: "slots" }, this.usage.slots, this.usage.bar.node)],
+        ["Created", time(row.created_at)],
+        ["Changed", time(row.updated_at)],
+      ]),
+    );
   }
 
   /** Nothing is known of it since its branch is away; the record tells only when it was created. */
@@ -162,7 +213,10 @@ class InstanceScreen {
     if (!row || !this.usage) return;
     const vitals = row.pids.length ? this.context.live.usage(this.name) : undefined;
     write(this.usage.uptime, duration(vitals?.uptime_s));
-    write(this.usage.cpu, vitals?.cpu === null || vitals?.cpu === undefined ? NOTHING : `${figure(vitals.cpu * 100)} %`);
+    write(
+      this.usage.cpu,
+      vitals?.cpu === null || vitals?.cpu === undefined ? NOTHING : `${figure(vitals.cpu * 100)} %`,
+    );
     write(this.usage.memory, bytes(vitals?.memory_bytes));
     const slots = vitals?.slots ?? null;
     write(this.usage.slots, slots === null ? NOTHING : `${vitals.busy ?? 0} of ${slots}`);
@@ -173,13 +227,24 @@ class InstanceScreen {
   }
 
   #drawProcesses(row, vitals) {
-    refill(this.panels.processes, [row.pids, row.branch, Boolean(vitals)], () => (row.pids.length
-      ? [
-        h("ul", { class: "process-list" }, row.pids.map((pid, index) => h("li", {},
-          h("code", {}, pid), index === 0 ? " main process" : " other process"))),
-        h("p", { class: "quiet-note" }, `On branch ${row.branch}. ${vitals ? "CPU and memory above count all of them." : ""}`),
-      ]
-      : h("p", { class: "quiet-note" }, "None: it does not run.")));
+    refill(this.panels.processes, [row.pids, row.branch, Boolean(vitals)], () =>
+      row.pids.length
+        ? [
+            h(
+              "ul",
+              { class: "process-list" },
+              row.pids.map((pid, index) =>
+                h("li", {}, h("code", {}, pid), index === 0 ? " main process" : " other process"),
+              ),
+            ),
+            h(
+              "p",
+              { class: "quiet-note" },
+              `On branch ${row.branch}. ${vitals ? "CPU and memory above count all of them." : ""}`,
+            ),
+          ]
+        : h("p", { class: "quiet-note" }, "None: it does not run."),
+    );
   }
 
   // --- queues ------------------------------------------------------------------------------------
@@ -191,10 +256,24 @@ class InstanceScreen {
     const known = context.live.queues.ofApp(row.app).map((queue) => queue.name);
     const free = known.filter((name) => !row.queues.includes(name));
     keepFocus(this.panels.queues, () => {
-      refill(this.chips, [row.queues, row.celery_app], () => (row.queues.length
-        ? h("ul", { class: "queue-chips" }, row.queues.map((name) => this.#queueChip(row, name, refusal)))
-        : h("p", { class: "quiet-note" }, row.celery_app ? "Those that its application names." : "None but its own: it gets only what is sent to it by name.")));
-      refill(this.adder, free, () => (refusal ? h("p", { class: "quiet-note" }, refusal) : this.#queueAdder(row, free)));
+      refill(this.chips, [row.queues, row.celery_app], () =>
+        row.queues.length
+          ? h(
+              "ul",
+              { class: "queue-chips" },
+              row.queues.map((name) => this.#queueChip(row, name, refusal)),
+            )
+          : h(
+              "p",
+              { class: "quiet-note" },
+              row.celery_app
+                ? "Those that its application names."
+                : "None but its own: it gets only what is sent to it by name.",
+            ),
+      );
+      refill(this.adder, free, () =>
+        refusal ? h("p", { class: "quiet-note" }, refusal) : this.#queueAdder(row, free),
+      );
     });
     this.#drawWaiting();
   }
@@ -208,22 +287,34 @@ class InstanceScreen {
 
   #queueChip(row, name, refusal) {
     const { href } = this.context;
-    return h("li", { class: "queue-chip" },
+    return h(
+      "li",
+      { class: "queue-chip" },
       link(name, href("queues", row.app, name)),
       h("span", { class: "chip-note", dataset: { queue: name } }),
-      refusal ? null : iconButton(`Stop consuming from ${name}`, "close", () => this.#cancel(name)));
+      refusal ? null : iconButton(`Stop consuming from ${name}`, "close", () => this.#cancel(name)),
+    );
   }
 
   #queueAdder(row, free) {
     if (!free.length) {
-      return h("p", { class: "quiet-note" }, "It consumes from every queue of its app. ",
-        link("Declare another", this.context.href("queues", { app: row.app, create: 1 })), ".");
+      return h(
+        "p",
+        { class: "quiet-note" },
+        "It consumes from every queue of its app. ",
+        link("Declare another", this.context.href("queues", { app: row.app, create: 1 })),
+        ".",
+      );
     }
     const chosen = this.adder.querySelector("select")?.value;
     const value = free.includes(chosen) ? chosen : free[0];
     const choice = select({ label: "Queue to consume from", options: free, value, run: () => {} });
-    return h("div", { class: "inline-form" }, choice,
-      button("Consume from it", { icon: "plus", run: () => this.#consume(choice.input.value) }));
+    return h(
+      "div",
+      { class: "inline-form" },
+      choice,
+      button("Consume from it", { icon: "plus", run: () => this.#consume(choice.input.value) }),
+    );
   }
 
   async #consume(queue) {
@@ -254,14 +345,35 @@ class InstanceScreen {
     if (!canGrow(row.pool)) {
       return [
         h("p", {}, `${plural(row.max_concurrency, "task")} at a time.`),
-        h("p", { class: "quiet-note" }, `The pool ${row.pool} cannot change that while it runs: edit the settings, and it restarts.`),
+        h(
+          "p",
+          { class: "quiet-note" },
+          `The pool ${row.pool} cannot change that while it runs: edit the settings, and it restarts.`,
+        ),
       ];
     }
     const attributes = { min: "1", max: "10000", inputmode: "numeric", disabled: Boolean(refusal) };
-    const least = field({ name: "min", label: "Min concurrency", type: "number", value: row.min_concurrency, attributes });
-    const most = field({ name: "max", label: "Max concurrency", type: "number", value: row.max_concurrency, attributes });
-    const form = h("form", { class: "limits-form", novalidate: true }, least.node, most.node,
-      button("Set", { type: "submit", disabled: Boolean(refusal), title: refusal }));
+    const least = field({
+      name: "min",
+      label: "Min concurrency",
+      type: "number",
+      value: row.min_concurrency,
+      attributes,
+    });
+    const most = field({
+      name: "max",
+      label: "Max concurrency",
+      type: "number",
+      value: row.max_concurrency,
+      attributes,
+    });
+    const form = h(
+      "form",
+      { class: "limits-form", novalidate: true },
+      least.node,
+      most.node,
+      button("Set", { type: "submit", disabled: Boolean(refusal), title: refusal }),
+    );
     form.addEventListener("submit", (event) => {
       event.preventDefault();
       void this.#setLimits(least, most);
@@ -294,7 +406,9 @@ class InstanceScreen {
     const told = fieldsOf("instance")
       .filter((each) => !["queues", "min_concurrency", "max_concurrency"].includes(each.name))
       .map((each) => [each.label, shownValue(each, row[each.name])]);
-    refill(this.panels.settings, told, () => facts(told.map(([label, text]) => [label, h("span", { class: "setting-value" }, breakable(text))])));
+    refill(this.panels.settings, told, () =>
+      facts(told.map(([label, text]) => [label, h("span", { class: "setting-value" }, breakable(text))])),
+    );
   }
 
   async #edit() {
@@ -315,7 +429,10 @@ class InstanceScreen {
       this.events = events.toReversed();
       this.#drawEvents();
     } catch (error) {
-      fill(place, failed(error, () => this.#loadEvents()));
+      fill(
+        place,
+        failed(error, () => this.#loadEvents()),
+      );
     }
   }
 
@@ -330,11 +447,25 @@ class InstanceScreen {
   }
 
   #drawEvents() {
-    fill(this.panels.events, this.events.length
-      ? h("ol", { class: "event-list" }, this.events.slice(0, EVENTS_SHOWN_MAX).map((event) => h("li", {},
-        h("span", { class: "event-kind" }, event.kind.replace("instance.", "")),
-        h("span", { class: "event-reason" }, event.reason),
-        time(event.at))))
-      : h("p", { class: "quiet-note" }, "Nothing yet since its branch started."));
+    fill(
+      this.panels.events,
+      this.events.length
+        ? h(
+            "ol",
+            { class: "event-list" },
+            this.events
+              .slice(0, EVENTS_SHOWN_MAX)
+              .map((event) =>
+                h(
+                  "li",
+                  {},
+                  h("span", { class: "event-kind" }, event.kind.replace("instance.", "")),
+                  h("span", { class: "event-reason" }, event.reason),
+                  time(event.at),
+                ),
+              ),
+          )
+        : h("p", { class: "quiet-note" }, "Nothing yet since its branch started."),
+    );
   }
 }

@@ -9,14 +9,22 @@ import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../
 import { bytes, count, duration, figure, NOTHING, queuesTold } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { createInstance } from "../../instance-create.js";
-import {
-  button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf,
-} from "../../parts.js";
+import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
 import { createTable } from "../../table.js";
 import { selectionBar, tally } from "../../table-bars.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
-const STATES = ["running", "starting", "pending", "stopping", "unresponsive", "backoff", "disabled", "unknown", "stopped"];
+const STATES = [
+  "running",
+  "starting",
+  "pending",
+  "stopping",
+  "unresponsive",
+  "backoff",
+  "disabled",
+  "unknown",
+  "stopped",
+];
 const MARKED = new Set(["bad", "warn"]);
 
 export function mount(root, context) {
@@ -53,7 +61,9 @@ class InstanceList {
     const { context } = this;
     const refusal = roleRefusal(context.session);
     this.search = searchBox({
-      label: "Search instances", value: this.filters.q, placeholder: "Name, app, branch, queue or reason",
+      label: "Search instances",
+      value: this.filters.q,
+      placeholder: "Name, app, branch, queue or reason",
       run: (text) => this.#set({ q: text }),
     });
     this.states = h("div", { class: "state-filter", role: "group", aria: { label: "States" } });
@@ -61,17 +71,31 @@ class InstanceList {
     this.clear = button("Clear filters", { kind: "quiet", small: true, run: () => this.#clear() });
     this.trouble = h("div", { class: "trouble" });
     const rows = () => [...this.table.selection].map((name) => context.live.instances.get(name)).filter(Boolean);
-    this.actions = ["start", "stop", "restart", "move", "remove"].map((action) => actionButton(context, action, rows, { small: true }));
+    this.actions = ["start", "stop", "restart", "move", "remove"].map((action) =>
+      actionButton(context, action, rows, { small: true }),
+    );
     this.bar = selectionBar(this.table, "instance", this.actions);
-    fill(this.root,
+    fill(
+      this.root,
       screenHead({
-        title: "Instances", lead: "Celery workers that the cluster keeps running.",
-        actions: [button("Create instance", {
-          kind: "primary", icon: "plus", disabled: Boolean(refusal), title: refusal, run: () => this.#create(),
-        })],
+        title: "Instances",
+        lead: "Celery workers that the cluster keeps running.",
+        actions: [
+          button("Create instance", {
+            kind: "primary",
+            icon: "plus",
+            disabled: Boolean(refusal),
+            title: refusal,
+            run: () => this.#create(),
+          }),
+        ],
       }),
-      h("div", { class: "toolbar" }, this.search, this.selects, this.clear, this.tally.node), this.states,
-      this.trouble, this.table.node, this.bar.node);
+      h("div", { class: "toolbar" }, this.search, this.selects, this.clear, this.tally.node),
+      this.states,
+      this.trouble,
+      this.table.node,
+      this.bar.node,
+    );
   }
 
   #table() {
@@ -79,29 +103,77 @@ class InstanceList {
     const usage = (row) => (row.pids.length ? live.usage(row.name) : undefined);
     const figureOf = (member) => (row) => usage(row)?.[member] ?? null;
     const shown = (member, words) => ({
-      value: figureOf(member), render: (row) => words(figureOf(member)(row)), align: "end", first: "down",
+      value: figureOf(member),
+      render: (row) => words(figureOf(member)(row)),
+      align: "end",
+      first: "down",
     });
     return createTable({
       label: "Instances",
       key: (row) => row.name,
       columns: [
-        { id: "name", label: "Name", value: (row) => row.name, head: true,
-          render: (row) => link(row.name, href("instances", row.name)) },
-        { id: "state", label: "State", value: (row) => STATES.indexOf(row.state), class: "state-cell", card: "wide",
+        {
+          id: "name",
+          label: "Name",
+          value: (row) => row.name,
+          head: true,
+          render: (row) => link(row.name, href("instances", row.name)),
+        },
+        {
+          id: "state",
+          label: "State",
+          value: (row) => STATES.indexOf(row.state),
+          class: "state-cell",
+          card: "wide",
           watch: (row) => `${row.state} ${row.reason}`,
-          render: (row) => [stateBadge(row.state), h("span", { class: "reason", title: row.reason }, row.reason)] },
+          render: (row) => [stateBadge(row.state), h("span", { class: "reason", title: row.reason }, row.reason)],
+        },
         { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
-        { id: "branch", label: "Branch", value: (row) => row.branch, hide: "narrow",
-          render: (row) => link(row.branch, href("branches", row.branch)) },
-        { id: "up", label: "Up", ...shown("uptime_s", (value) => duration(value)), watch: (row) => duration(figureOf("uptime_s")(row)), hide: "medium" },
-        { id: "restarts", label: "Restarts", value: (row) => row.restarts, align: "end", first: "down", hide: "narrow",
-          render: (row) => count(row.restarts) },
-        { id: "cpu", label: "CPU", ...shown("cpu", (value) => (value === null ? NOTHING : `${figure(value * 100)} %`)) },
+        {
+          id: "branch",
+          label: "Branch",
+          value: (row) => row.branch,
+          hide: "narrow",
+          render: (row) => link(row.branch, href("branches", row.branch)),
+        },
+        {
+          id: "up",
+          label: "Up",
+          ...shown("uptime_s", (value) => duration(value)),
+          watch: (row) => duration(figureOf("uptime_s")(row)),
+          hide: "medium",
+        },
+        {
+          id: "restarts",
+          label: "Restarts",
+          value: (row) => row.restarts,
+          align: "end",
+          first: "down",
+          hide: "narrow",
+          render: (row) => count(row.restarts),
+        },
+        {
+          id: "cpu",
+          label: "CPU",
+          ...shown("cpu", (value) => (value === null ? NOTHING : `${figure(value * 100)} %`)),
+        },
         { id: "memory", label: "Memory", ...shown("memory_bytes", bytes) },
-        { id: "slots", label: "Busy", ...shown("busy", String), watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
-          render: (row) => slotsTold(usage(row)) },
-        { id: "queues", label: "Queues", value: (row) => row.queues.join(", "), hide: "medium", class: "queues-cell",
-          watch: queuesTold, render: queuesTold },
+        {
+          id: "slots",
+          label: "Busy",
+          ...shown("busy", String),
+          watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
+          render: (row) => slotsTold(usage(row)),
+        },
+        {
+          id: "queues",
+          label: "Queues",
+          value: (row) => row.queues.join(", "),
+          hide: "medium",
+          class: "queues-cell",
+          watch: queuesTold,
+          render: queuesTold,
+        },
       ],
       sort: { by: query.get("sort") ?? "name", down: query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),
@@ -116,18 +188,22 @@ class InstanceList {
 
   #nothingYet() {
     return empty({
-      icon: "instances", title: "No instance yet",
+      icon: "instances",
+      title: "No instance yet",
       body: [
         h("p", {}, "An instance is one Celery worker that Cyme keeps running. Make the first one here, or with:"),
         code(`cyme create instance w1 -a ${anApp(this.context.live)}`, { copy: true }),
       ],
-      actions: roleRefusal(this.context.session) ? [] : [button("Create instance", { kind: "primary", icon: "plus", run: () => this.#create() })],
+      actions: roleRefusal(this.context.session)
+        ? []
+        : [button("Create instance", { kind: "primary", icon: "plus", run: () => this.#create() })],
     });
   }
 
   #nothingFound() {
     return empty({
-      icon: "filter", title: "No instance passes the filters",
+      icon: "filter",
+      title: "No instance passes the filters",
       body: "Loosen one of them, or see all.",
       actions: [button("Clear filters", { run: () => this.#clear() })],
     });
@@ -171,7 +247,10 @@ class InstanceList {
 
   #set(changes) {
     Object.assign(this.filters, changes);
-    const texts = Object.entries(changes).map(([name, value]) => [name, Array.isArray(value) ? value.join(",") : value]);
+    const texts = Object.entries(changes).map(([name, value]) => [
+      name,
+      Array.isArray(value) ? value.join(",") : value,
+    ]);
     this.context.setQuery(Object.fromEntries(texts));
     this.#filter();
     this.#options();
@@ -193,12 +272,19 @@ class InstanceList {
   #options() {
     const rows = this.context.live.instances.all();
     const states = tallyOf(rows, "state");
-    const apps = tallyOf(rows, "app").map(([name]) => name).sort();
-    const branches = tallyOf(rows, "branch").map(([name]) => name).sort();
-    const labels = [...new Set(rows.flatMap((row) => Object.entries(row.labels ?? {}).map(([key, value]) => `${key}=${value}`)))].sort();
+    const apps = tallyOf(rows, "app")
+      .map(([name]) => name)
+      .sort();
+    const branches = tallyOf(rows, "branch")
+      .map(([name]) => name)
+      .sort();
+    const labels = [
+      ...new Set(rows.flatMap((row) => Object.entries(row.labels ?? {}).map(([key, value]) => `${key}=${value}`))),
+    ].sort();
     this.#drawStates(states);
     refill(this.selects, [apps, branches, labels, this.filters], () => [
-      this.#choice("app", "All apps", apps), this.#choice("branch", "All branches", branches),
+      this.#choice("app", "All apps", apps),
+      this.#choice("branch", "All branches", branches),
       labels.length > 0 && this.#choice("label", "All labels", labels),
     ]);
   }
@@ -206,8 +292,13 @@ class InstanceList {
   #choice(name, all, values) {
     const chosen = this.filters[name];
     return select({
-      label: name[0].toUpperCase() + name.slice(1), value: chosen.length === 1 ? chosen[0] : chosen.length ? "*" : "",
-      options: [["", all], ...(chosen.length > 1 ? [["*", chosen.join(", ")]] : []), ...new Set([...values, ...chosen])],
+      label: name[0].toUpperCase() + name.slice(1),
+      value: chosen.length === 1 ? chosen[0] : chosen.length ? "*" : "",
+      options: [
+        ["", all],
+        ...(chosen.length > 1 ? [["*", chosen.join(", ")]] : []),
+        ...new Set([...values, ...chosen]),
+      ],
       run: (value) => value !== "*" && this.#set({ [name]: value ? [value] : [] }),
     });
   }
@@ -219,7 +310,10 @@ class InstanceList {
     if (mark !== this.drawnStates) {
       this.drawnStates = mark;
       this.stateButtons = new Map(wanted.map((state) => [state, stateButton(state, () => this.#toggleState(state))]));
-      fill(this.states, [...this.stateButtons.values()].map((each) => each.node));
+      fill(
+        this.states,
+        [...this.stateButtons.values()].map((each) => each.node),
+      );
     }
     for (const [state, { node, number }] of this.stateButtons) {
       node.setAttribute("aria-pressed", String(this.filters.state.includes(state)));
@@ -240,12 +334,21 @@ class InstanceList {
 
 function slotsTold(vitals) {
   if (vitals?.slots === null || vitals?.slots === undefined) return NOTHING;
-  return h("span", { class: "busy-slots", title: `${vitals.busy ?? 0} of ${vitals.slots} are busy` }, `${vitals.busy ?? 0} / ${vitals.slots}`);
+  return h(
+    "span",
+    { class: "busy-slots", title: `${vitals.busy ?? 0} of ${vitals.slots} are busy` },
+    `${vitals.busy ?? 0} / ${vitals.slots}`,
+  );
 }
 
 function stateButton(state, run) {
   const number = h("span", { class: "state-count" });
-  const node = h("button", { type: "button", class: "state-button", dataset: { tone: toneOf(state) }, onclick: run },
-    h("span", { class: "dot", aria: { hidden: "true" } }), state, number);
+  const node = h(
+    "button",
+    { type: "button", class: "state-button", dataset: { tone: toneOf(state) }, onclick: run },
+    h("span", { class: "dot", aria: { hidden: "true" } }),
+    state,
+    number,
+  );
   return { node, number };
 }

@@ -4,7 +4,20 @@ import { diagnosisView } from "../../diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { count, oldestWait, rate } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
-import { button, code, empty, facts, failed, iconButton, link, notice, panel, screenHead, select, stateBadge } from "../../parts.js";
+import {
+  button,
+  code,
+  empty,
+  facts,
+  failed,
+  iconButton,
+  link,
+  notice,
+  panel,
+  screenHead,
+  select,
+  stateBadge,
+} from "../../parts.js";
 import { declareQueue, purgeQueue, removeQueue } from "../../queue-actions.js";
 import { toast } from "../../toast.js";
 import { queueUrl } from "../../url-form.js";
@@ -47,7 +60,10 @@ class QueueScreen {
     ];
     this.#draw();
     if (this.panels) void this.#look();
-    this.timer = setInterval(() => !document.hidden && this.panels && !live.queueUsage(app, name) && void this.#look(), LOOK_MS);
+    this.timer = setInterval(
+      () => !document.hidden && this.panels && !live.queueUsage(app, name) && void this.#look(),
+      LOOK_MS,
+    );
   }
 
   close() {
@@ -63,14 +79,17 @@ class QueueScreen {
     }
     if (!this.panels) this.#build();
     if (row.is_own && row.exchange === undefined) void this.#askForDeclaration();
-    fill(this.panels.declaration, facts([
-      ["App", link(this.app, this.context.href("apps", this.app))],
-      row.is_own ? ["Declared by", "its application"] : null,
-      ["Exchange", row.exchange ?? `not set (${this.name})`],
-      ["Exchange type", row.exchange_type ?? "not set (direct)"],
-      ["Routing key", row.routing_key ?? `not set (${this.name})`],
-      ["Options", row.options ? code(JSON.stringify(row.options, null, 2)) : "none"],
-    ]));
+    fill(
+      this.panels.declaration,
+      facts([
+        ["App", link(this.app, this.context.href("apps", this.app))],
+        row.is_own ? ["Declared by", "its application"] : null,
+        ["Exchange", row.exchange ?? `not set (${this.name})`],
+        ["Exchange type", row.exchange_type ?? "not set (direct)"],
+        ["Routing key", row.routing_key ?? `not set (${this.name})`],
+        ["Options", row.options ? code(JSON.stringify(row.options, null, 2)) : "none"],
+      ]),
+    );
     this.#drawConsumers();
     this.#drawPause();
     this.#drawFigures(this.context.live.queueUsage(this.app, this.name));
@@ -83,10 +102,16 @@ class QueueScreen {
   #drawPause() {
     const { isPaused } = this;
     this.pause.hidden = isPaused;
-    refill(this.panels.paused, isPaused, () => (isPaused ? notice({
-      kind: "info", title: "It is paused", body: "No worker consumes from it. Messages wait until it is resumed.",
-      actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guarded })],
-    }) : null));
+    refill(this.panels.paused, isPaused, () =>
+      isPaused
+        ? notice({
+            kind: "info",
+            title: "It is paused",
+            body: "No worker consumes from it. Messages wait until it is resumed.",
+            actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guarded })],
+          })
+        : null,
+    );
   }
 
   async #setPause(verb) {
@@ -98,39 +123,80 @@ class QueueScreen {
     const { context, app, name } = this;
     this.panels = null;
     const error = context.live.failures.queues;
-    fill(this.root, screenHead({ title: name, back: back(context) }),
-      error ? failed(error, () => context.live.reload()) : empty({
-        icon: "queues", title: `The app ${app} has no queue ${name}`,
-        body: [h("p", {}, "It was deleted, or is in another app. This declares it:"), code(`cyme create queue ${name} -a ${app}`, { copy: true })],
-        actions: [button("All queues", { run: () => context.go("queues") })],
-      }));
+    fill(
+      this.root,
+      screenHead({ title: name, back: back(context) }),
+      error
+        ? failed(error, () => context.live.reload())
+        : empty({
+            icon: "queues",
+            title: `The app ${app} has no queue ${name}`,
+            body: [
+              h("p", {}, "It was deleted, or is in another app. This declares it:"),
+              code(`cyme create queue ${name} -a ${app}`, { copy: true }),
+            ],
+            actions: [button("All queues", { run: () => context.go("queues") })],
+          }),
+    );
   }
 
   #build() {
     const { context } = this;
     const refusal = roleRefusal(context.session);
-    const guarded = this.guarded = { disabled: Boolean(refusal), title: refusal };
+    const guarded = (this.guarded = { disabled: Boolean(refusal), title: refusal });
     const row = { app: this.app, name: this.name };
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guarded });
-    this.panels = { paused: h("div"), trouble: h("div"), diagnosis: h("div", { class: "trouble" }), consumers: h("div"), declaration: h("div") };
-    fill(this.root,
+    this.panels = {
+      paused: h("div"),
+      trouble: h("div"),
+      diagnosis: h("div", { class: "trouble" }),
+      consumers: h("div"),
+      declaration: h("div"),
+    };
+    fill(
+      this.root,
       screenHead({
-        title: this.name, back: back(context), lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
+        title: this.name,
+        back: back(context),
+        lead: h("span", {}, "A queue of ", link(this.app, context.href("apps", this.app))),
         actions: [
           button("Why is it stuck?", { icon: "search", run: () => this.#diagnose() }),
           button("Queue a URL", { icon: "tasks", run: () => this.#queueUrl(), ...guarded }),
           button("Change", { icon: "edit", run: () => this.#change(), ...guarded }),
           this.pause,
-          button("Purge", { icon: "drain", run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(), ...guarded }),
-          button("Delete", { icon: "trash", kind: "grave", run: async () => (await removeQueue(context, row)) && context.go("queues"), ...guarded }),
+          button("Purge", {
+            icon: "drain",
+            run: async () => (await purgeQueue(context, row)) !== undefined && this.#look(),
+            ...guarded,
+          }),
+          button("Delete", {
+            icon: "trash",
+            kind: "grave",
+            run: async () => (await removeQueue(context, row)) && context.go("queues"),
+            ...guarded,
+          }),
         ],
       }),
-      h("dl", { class: "stat-row" }, this.figures.map((each) => h("div", { class: "stat" }, h("dt", {}, each.label), each.node))),
-      this.panels.paused, this.panels.trouble, this.panels.diagnosis,
-      h("div", { class: "detail-grid" },
-        h("div", { class: "detail-main" }, panel({ title: "Consumers", note: "Instances that take work from it." }, this.panels.consumers)),
-        h("div", { class: "detail-side" }, panel({ title: "Declaration" }, this.panels.declaration))));
+      h(
+        "dl",
+        { class: "stat-row" },
+        this.figures.map((each) => h("div", { class: "stat" }, h("dt", {}, each.label), each.node)),
+      ),
+      this.panels.paused,
+      this.panels.trouble,
+      this.panels.diagnosis,
+      h(
+        "div",
+        { class: "detail-grid" },
+        h(
+          "div",
+          { class: "detail-main" },
+          panel({ title: "Consumers", note: "Instances that take work from it." }, this.panels.consumers),
+        ),
+        h("div", { class: "detail-side" }, panel({ title: "Declaration" }, this.panels.declaration)),
+      ),
+    );
   }
 
   async #askForDeclaration() {
@@ -147,7 +213,8 @@ class QueueScreen {
     try {
       this.#drawFigures(await this.context.api.get(`${this.path}stats/`, { signal: this.context.signal }));
     } catch (error) {
-      if (error.name !== "AbortError" && error.status !== 404 && this.panels) refill(this.panels.trouble, error, () => failed(error, () => this.#look()));
+      if (error.name !== "AbortError" && error.status !== 404 && this.panels)
+        refill(this.panels.trouble, error, () => failed(error, () => this.#look()));
     }
   }
 
@@ -157,7 +224,15 @@ class QueueScreen {
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck], () => {
       if (usage.error) return notice({ kind: "warn", title: "It cannot be looked at", body: usage.error });
-      return isStuck && notice({ kind: "warn", title: "Work waits and nobody takes it", body: "Add a consumer below, or start one that is stopped.", actions: [button("Why?", { small: true, run: () => this.#diagnose() })] });
+      return (
+        isStuck &&
+        notice({
+          kind: "warn",
+          title: "Work waits and nobody takes it",
+          body: "Add a consumer below, or start one that is stopped.",
+          actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
+        })
+      );
     });
   }
 
@@ -165,16 +240,41 @@ class QueueScreen {
     const { live, session, href } = this.context;
     const refusal = roleRefusal(session);
     const rows = live.instances.ofApp(this.app);
-    const [mine, others] = [rows.filter((row) => row.queues.includes(this.name)), rows.filter((row) => !row.queues.includes(this.name))];
+    const [mine, others] = [
+      rows.filter((row) => row.queues.includes(this.name)),
+      rows.filter((row) => !row.queues.includes(this.name)),
+    ];
     const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
     const mark = [led, mine.map((row) => [row.name, row.state, row.reason]), others.map((row) => row.name)];
     refill(this.panels.consumers, mark, () => [
       mine.length
-        ? h("ul", { class: "row-list" }, mine.map((row) => h("li", {},
-          link(row.name, href("instances", row.name)), stateBadge(row.state, row.reason),
-          h("span", { class: "row-note" }, row.state === "running" ? "" : row.reason),
-          refusal ? null : h("span", { class: "row-end" }, iconButton(`Have ${row.name} stop consuming`, "close", () => this.#consumer("delete", row))))))
-        : h("p", { class: "quiet-note" }, led.length ? `No instance is told to. What the application names is taken by ${led.join(", ")}.` : "Nobody consumes from it."),
+        ? h(
+            "ul",
+            { class: "row-list" },
+            mine.map((row) =>
+              h(
+                "li",
+                {},
+                link(row.name, href("instances", row.name)),
+                stateBadge(row.state, row.reason),
+                h("span", { class: "row-note" }, row.state === "running" ? "" : row.reason),
+                refusal
+                  ? null
+                  : h(
+                      "span",
+                      { class: "row-end" },
+                      iconButton(`Have ${row.name} stop consuming`, "close", () => this.#consumer("delete", row)),
+                    ),
+              ),
+            ),
+          )
+        : h(
+            "p",
+            { class: "quiet-note" },
+            led.length
+              ? `No instance is told to. What the application names is taken by ${led.join(", ")}.`
+              : "Nobody consumes from it.",
+          ),
       this.#adder(others, refusal),
     ]);
   }
@@ -182,13 +282,27 @@ class QueueScreen {
   #adder(others, refusal) {
     if (refusal) return h("p", { class: "quiet-note" }, refusal);
     if (!others.length) {
-      return h("p", { class: "quiet-note" }, "Every instance of the app consumes from it, or there is none: ",
-        link("create one", this.context.href("instances", { app: this.app, create: 1 })), ".");
+      return h(
+        "p",
+        { class: "quiet-note" },
+        "Every instance of the app consumes from it, or there is none: ",
+        link("create one", this.context.href("instances", { app: this.app, create: 1 })),
+        ".",
+      );
     }
     const chosen = this.panels.consumers.querySelector("select")?.value;
     const names = others.map((row) => row.name);
-    const choice = select({ label: "Instance that is to consume", options: names, value: names.includes(chosen) ? chosen : names[0], run: () => {} });
-    const add = () => this.#consumer("put", others.find((row) => row.name === choice.input.value));
+    const choice = select({
+      label: "Instance that is to consume",
+      options: names,
+      value: names.includes(chosen) ? chosen : names[0],
+      run: () => {},
+    });
+    const add = () =>
+      this.#consumer(
+        "put",
+        others.find((row) => row.name === choice.input.value),
+      );
     return h("div", { class: "inline-form" }, choice, button("Have it consume", { icon: "plus", run: add }));
   }
 
@@ -207,7 +321,9 @@ class QueueScreen {
     const { api, live } = this.context;
     await api[verb](api.path(row.app, "instances", row.name, "queues", this.name));
     live.instances.put(await api.get(api.path(row.app, "instances", row.name)));
-    toast(verb === "put" ? `${row.name} consumes from ${this.name}` : `${row.name} no longer consumes from ${this.name}`);
+    toast(
+      verb === "put" ? `${row.name} consumes from ${this.name}` : `${row.name} no longer consumes from ${this.name}`,
+    );
   }
 
   async #change() {

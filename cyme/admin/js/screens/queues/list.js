@@ -22,7 +22,11 @@ class QueueList {
   constructor(root, context) {
     Object.assign(this, { root, context });
     this.refusal = roleRefusal(context.session);
-    this.filters = { q: context.query.get("q") ?? "", app: context.query.get("app") ?? "", waiting: context.query.get("waiting") === "1" };
+    this.filters = {
+      q: context.query.get("q") ?? "",
+      app: context.query.get("app") ?? "",
+      waiting: context.query.get("waiting") === "1",
+    };
     this.table = this.#table();
     this.tally = tally("queue");
     this.#build();
@@ -45,19 +49,44 @@ class QueueList {
   #build() {
     this.trouble = h("div", { class: "trouble" });
     this.apps = h("div", { class: "filter-selects" });
-    const waiting = button("Only where something waits", { pressed: this.filters.waiting, run: () => {
-      waiting.setAttribute("aria-pressed", String(!this.filters.waiting));
-      this.#set({ waiting: !this.filters.waiting });
-    } });
-    fill(this.root,
+    const waiting = button("Only where something waits", {
+      pressed: this.filters.waiting,
+      run: () => {
+        waiting.setAttribute("aria-pressed", String(!this.filters.waiting));
+        this.#set({ waiting: !this.filters.waiting });
+      },
+    });
+    fill(
+      this.root,
       screenHead({
-        title: "Queues", lead: "Where work waits until an instance takes it.",
-        actions: [button("Declare queue", { kind: "primary", icon: "plus", disabled: Boolean(this.refusal), title: this.refusal, run: () => this.#declare() })],
+        title: "Queues",
+        lead: "Where work waits until an instance takes it.",
+        actions: [
+          button("Declare queue", {
+            kind: "primary",
+            icon: "plus",
+            disabled: Boolean(this.refusal),
+            title: this.refusal,
+            run: () => this.#declare(),
+          }),
+        ],
       }),
-      h("div", { class: "toolbar" },
-        searchBox({ label: "Search queues", value: this.filters.q, placeholder: "Name, app or exchange", run: (q) => this.#set({ q }) }),
-        this.apps, waiting, this.tally.node),
-      this.trouble, this.table.node);
+      h(
+        "div",
+        { class: "toolbar" },
+        searchBox({
+          label: "Search queues",
+          value: this.filters.q,
+          placeholder: "Name, app or exchange",
+          run: (q) => this.#set({ q }),
+        }),
+        this.apps,
+        waiting,
+        this.tally.node,
+      ),
+      this.trouble,
+      this.table.node,
+    );
     this.#apps();
     this.#filter();
   }
@@ -67,25 +96,68 @@ class QueueList {
     const usage = (row) => live.queueUsage(row.app, row.name);
     const of = (member) => (row) => usage(row)?.[member] ?? null;
     const figureColumn = (member, words) => ({
-      value: of(member), render: (row) => words(of(member)(row)), watch: (row) => words(of(member)(row)), align: "end", first: "down",
+      value: of(member),
+      render: (row) => words(of(member)(row)),
+      watch: (row) => words(of(member)(row)),
+      align: "end",
+      first: "down",
     });
     return createTable({
       label: "Queues",
       key: (row) => `${row.app}/${row.name}`,
       columns: [
-        { id: "name", label: "Name", value: (row) => row.name, head: true, render: (row) => link(row.name, href("queues", row.app, row.name)) },
+        {
+          id: "name",
+          label: "Name",
+          value: (row) => row.name,
+          head: true,
+          render: (row) => link(row.name, href("queues", row.app, row.name)),
+        },
         { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
         { id: "depth", label: "Waiting", ...figureColumn("depth", count) },
-        { id: "oldest", label: "Oldest", ...figureColumn("oldest_s"), watch: (row) => oldestWait(usage(row)), render: (row) => oldestWait(usage(row)) },
+        {
+          id: "oldest",
+          label: "Oldest",
+          ...figureColumn("oldest_s"),
+          watch: (row) => oldestWait(usage(row)),
+          render: (row) => oldestWait(usage(row)),
+        },
         { id: "in", label: "In", ...figureColumn("in_rate", rate), hide: "narrow" },
         { id: "out", label: "Out", ...figureColumn("out_rate", rate), hide: "narrow" },
-        { id: "consumers", label: "Consumers", ...figureColumn("consumers", count),
-          watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]), render: (row) => consumersTold(usage(row)) },
-        { id: "note", label: "Note", value: (row) => usage(row)?.error ?? "", hide: "medium", class: "note-cell",
-          render: (row) => (usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "not looked at yet")),
-          watch: (row) => usage(row)?.error ?? NOTHING },
-        { id: "actions", label: "", name: "Actions", value: () => "", sortable: false, align: "end", class: "actions-cell",
-          render: (row) => button("Purge", { small: true, kind: "quiet", disabled: Boolean(this.refusal), title: this.refusal || `Empty ${row.name}, with the count first`, run: () => purgeQueue(this.context, row) }) },
+        {
+          id: "consumers",
+          label: "Consumers",
+          ...figureColumn("consumers", count),
+          watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
+          render: (row) => consumersTold(usage(row)),
+        },
+        {
+          id: "note",
+          label: "Note",
+          value: (row) => usage(row)?.error ?? "",
+          hide: "medium",
+          class: "note-cell",
+          render: (row) =>
+            usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "not looked at yet"),
+          watch: (row) => usage(row)?.error ?? NOTHING,
+        },
+        {
+          id: "actions",
+          label: "",
+          name: "Actions",
+          value: () => "",
+          sortable: false,
+          align: "end",
+          class: "actions-cell",
+          render: (row) =>
+            button("Purge", {
+              small: true,
+              kind: "quiet",
+              disabled: Boolean(this.refusal),
+              title: this.refusal || `Empty ${row.name}, with the count first`,
+              run: () => purgeQueue(this.context, row),
+            }),
+        },
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },
       onSort: ({ by, down }) => this.context.setQuery({ sort: by === "name" && !down ? "" : by, down }),
@@ -98,12 +170,21 @@ class QueueList {
   #nothingYet() {
     const { live } = this.context;
     return empty({
-      icon: "queues", title: "No queue yet",
+      icon: "queues",
+      title: "No queue yet",
       body: [
-        h("p", {}, "Work waits in queues until an instance that consumes from them takes it. Declare the first here, or with:"),
-        code(`${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`, { copy: true }),
+        h(
+          "p",
+          {},
+          "Work waits in queues until an instance that consumes from them takes it. Declare the first here, or with:",
+        ),
+        code(`${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`, {
+          copy: true,
+        }),
       ],
-      actions: this.refusal ? [] : [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare() })],
+      actions: this.refusal
+        ? []
+        : [button("Declare queue", { kind: "primary", icon: "plus", run: () => this.#declare() })],
     });
   }
 
@@ -118,11 +199,17 @@ class QueueList {
   }
 
   #apps() {
-    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])].filter(Boolean).sort();
-    refill(this.apps, apps, () => select({
-      label: "App", value: this.filters.app, run: (app) => this.#set({ app }),
-      options: [["", "All apps"], ...apps],
-    }));
+    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])]
+      .filter(Boolean)
+      .sort();
+    refill(this.apps, apps, () =>
+      select({
+        label: "App",
+        value: this.filters.app,
+        run: (app) => this.#set({ app }),
+        options: [["", "All apps"], ...apps],
+      }),
+    );
   }
 
   #set(changes) {
@@ -136,9 +223,7 @@ class QueueList {
     const { live } = this.context;
     const isNamed = wordTest(q, (row) => `${row.name} ${row.app} ${row.exchange ?? ""}`);
     const passes = (row) =>
-      (!app || row.app === app) &&
-      (!waiting || (live.queueUsage(row.app, row.name)?.depth ?? 0) > 0) &&
-      isNamed(row);
+      (!app || row.app === app) && (!waiting || (live.queueUsage(row.app, row.name)?.depth ?? 0) > 0) && isNamed(row);
     this.table.filter(q || app || waiting ? passes : null);
     this.tally.update(this.table);
   }

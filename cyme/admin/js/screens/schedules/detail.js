@@ -66,7 +66,12 @@ class ScheduleScreen {
     } catch (error) {
       if (error.name === "AbortError") return;
       if (error.status === NOT_FOUND) this.#drawGone();
-      else if (!this.row) fill(this.root, screenHead({ title: this.name, back: back(this.context) }), failed(error, () => this.#ask()));
+      else if (!this.row)
+        fill(
+          this.root,
+          screenHead({ title: this.name, back: back(this.context) }),
+          failed(error, () => this.#ask()),
+        );
     }
   }
 
@@ -76,10 +81,16 @@ class ScheduleScreen {
     const { context, app, name } = this;
     this.row = null;
     this.panels = null;
-    fill(this.root, screenHead({ title: name, back: back(context) }), empty({
-      icon: "schedules", title: `The app ${app} has no schedule ${name}`, body: "It was deleted, or is in another app.",
-      actions: [button("All schedules", { run: () => context.go("schedules") })],
-    }));
+    fill(
+      this.root,
+      screenHead({ title: name, back: back(context) }),
+      empty({
+        icon: "schedules",
+        title: `The app ${app} has no schedule ${name}`,
+        body: "It was deleted, or is in another app.",
+        actions: [button("All schedules", { run: () => context.go("schedules") })],
+      }),
+    );
   }
 
   #draw() {
@@ -88,10 +99,16 @@ class ScheduleScreen {
     const { phrase } = whenTold(row);
     refill(this.panels.lead, [row.task, phrase], () => ["Sends ", h("code", {}, row.task), ` ${phrase}`]);
     refill(this.panels.notices, [row.is_enabled, row.source], () => [
-      !row.is_enabled && !isOver(row) && notice({
-        title: "It is paused", body: "Nothing is sent until it is resumed, and what is due meanwhile is not made up for.",
-        actions: this.mayChange && isPausedHere(row) ? [button("Resume", { small: true, run: () => this.#pause(false) })] : [],
-      }),
+      !row.is_enabled &&
+        !isOver(row) &&
+        notice({
+          title: "It is paused",
+          body: "Nothing is sent until it is resumed, and what is due meanwhile is not made up for.",
+          actions:
+            this.mayChange && isPausedHere(row)
+              ? [button("Resume", { small: true, run: () => this.#pause(false) })]
+              : [],
+        }),
       row.source && notice({ title: `It follows ${followed(row)}`, body: "When it runs, and what, is changed there." }),
     ]);
     if (this.pause) this.pause.hidden = !row.is_enabled || !isPausedHere(row);
@@ -118,35 +135,76 @@ class ScheduleScreen {
     this.pause = button("Pause", { icon: "pause", run: () => this.#pause(true) });
     this.zone = null;
     this.lastRuns = this.#lastTable();
-    this.panels = { lead: h("span", { class: "wrap-anywhere" }), notices: h("div", { class: "trouble" }), now: h("div", { class: "trouble" }), next: h("div"), settings: h("div") };
-    fill(this.root,
+    this.panels = {
+      lead: h("span", { class: "wrap-anywhere" }),
+      notices: h("div", { class: "trouble" }),
+      now: h("div", { class: "trouble" }),
+      next: h("div"),
+      settings: h("div"),
+    };
+    fill(
+      this.root,
       screenHead({
-        title: this.name, back: back(context), lead: this.panels.lead,
-        actions: mayChange ? [
-          button("Run now", { icon: "play", kind: "primary", run: () => this.#run() }),
-          this.pause,
-          button("Edit", { icon: "edit", run: () => this.#edit() }),
-          button("Delete", { icon: "trash", kind: "grave", run: async () => (await removeSchedule(context, this.row)) && context.go("schedules") }),
-        ] : [],
+        title: this.name,
+        back: back(context),
+        lead: this.panels.lead,
+        actions: mayChange
+          ? [
+              button("Run now", { icon: "play", kind: "primary", run: () => this.#run() }),
+              this.pause,
+              button("Edit", { icon: "edit", run: () => this.#edit() }),
+              button("Delete", {
+                icon: "trash",
+                kind: "grave",
+                run: async () => (await removeSchedule(context, this.row)) && context.go("schedules"),
+              }),
+            ]
+          : [],
       }),
-      this.panels.notices, this.panels.now,
-      h("div", { class: "detail-grid" },
-        h("div", { class: "detail-main" },
+      this.panels.notices,
+      this.panels.now,
+      h(
+        "div",
+        { class: "detail-grid" },
+        h(
+          "div",
+          { class: "detail-main" },
           panel({ title: "Next runs", flush: true }, this.panels.next),
-          panel({ title: "Last runs", note: "The latest first.", flush: true }, this.lastRuns.node)),
-        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings))));
+          panel({ title: "Last runs", note: "The latest first.", flush: true }, this.lastRuns.node),
+        ),
+        h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
+      ),
+    );
   }
 
   #nextTable(zone) {
-    const column = (id, label, words, more) => ({ id, label, value: (run) => run.at, sortable: false, render: words, ...more });
+    const column = (id, label, words, more) => ({
+      id,
+      label,
+      value: (run) => run.at,
+      sortable: false,
+      render: words,
+      ...more,
+    });
     return createTable({
-      label: "Next runs", key: (run) => run.at,
+      label: "Next runs",
+      key: (run) => run.at,
       columns: [
-        column("at", zone ? "Your time" : "Time", (run) => [dayIn(run.at), run.note && h("span", { class: "reason" }, run.note)], { head: true }),
+        column(
+          "at",
+          zone ? "Your time" : "Time",
+          (run) => [dayIn(run.at), run.note && h("span", { class: "reason" }, run.note)],
+          { head: true },
+        ),
         zone && column("zone", zone, (run) => dayIn(run.at, zone), { card: "wide" }),
         column("in", "From now", (run) => time(run.at, "until"), { card: "wide" }),
       ].filter(Boolean),
-      empty: () => h("p", { class: "table-none" }, this.row.is_enabled || isOver(this.row) ? "It never runs again." : "None while it is paused."),
+      empty: () =>
+        h(
+          "p",
+          { class: "table-none" },
+          this.row.is_enabled || isOver(this.row) ? "It never runs again." : "None while it is paused.",
+        ),
     });
   }
 
@@ -154,13 +212,39 @@ class ScheduleScreen {
     const { href, go } = this.context;
     const address = (run) => href("tasks", this.app, run.uuid);
     return createTable({
-      label: "Last runs", key: (run) => run.uuid,
+      label: "Last runs",
+      key: (run) => run.uuid,
       columns: [
-        { id: "due", label: "Due", value: (run) => run.due, sortable: false, head: true,
-          render: (run) => [isSent(run) ? link(dayIn(run.due), address(run)) : dayIn(run.due), run.exception && h("span", { class: "reason", title: run.exception }, run.exception)], watch: (run) => `${run.state} ${run.exception}` },
+        {
+          id: "due",
+          label: "Due",
+          value: (run) => run.due,
+          sortable: false,
+          head: true,
+          render: (run) => [
+            isSent(run) ? link(dayIn(run.due), address(run)) : dayIn(run.due),
+            run.exception && h("span", { class: "reason", title: run.exception }, run.exception),
+          ],
+          watch: (run) => `${run.state} ${run.exception}`,
+        },
         { id: "state", label: "Result", value: (run) => run.state, sortable: false, render: runBadge },
-        { id: "delay", label: "Delay", value: delayOf, sortable: false, align: "end", render: (run) => duration(delayOf(run)), watch: (run) => duration(delayOf(run)) },
-        { id: "took", label: "Took", value: (run) => run.runtime_s, sortable: false, align: "end", render: (run) => duration(run.runtime_s) },
+        {
+          id: "delay",
+          label: "Delay",
+          value: delayOf,
+          sortable: false,
+          align: "end",
+          render: (run) => duration(delayOf(run)),
+          watch: (run) => duration(delayOf(run)),
+        },
+        {
+          id: "took",
+          label: "Took",
+          value: (run) => run.runtime_s,
+          sortable: false,
+          align: "end",
+          render: (run) => duration(run.runtime_s),
+        },
       ],
       sort: { by: "due", down: true },
       open: (run) => isSent(run) && go(address(run)),
@@ -198,7 +282,13 @@ class ScheduleScreen {
     const uuid = await sendRun(this.context, this.row);
     this.follow?.close();
     this.follow = new TaskFollow({ api, app: this.app, uuid });
-    fill(this.panels.now, panel({ title: "Run by hand", actions: [link("Open the task", href("tasks", this.app, uuid))] }, this.follow.node));
+    fill(
+      this.panels.now,
+      panel(
+        { title: "Run by hand", actions: [link("Open the task", href("tasks", this.app, uuid))] },
+        this.follow.node,
+      ),
+    );
   }
 
   async #pause(isPaused) {

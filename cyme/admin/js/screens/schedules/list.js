@@ -41,7 +41,11 @@ class ScheduleList {
     this.tally = tally("schedule");
     this.#build();
     this.unsent = new UnsentRuns(context, () => this.#show());
-    this.unsubscribe = [() => this.unsent.close(), live.schedules.subscribe(() => this.#show()), live.apps.subscribe(() => this.#options())];
+    this.unsubscribe = [
+      () => this.unsent.close(),
+      live.schedules.subscribe(() => this.#show()),
+      live.apps.subscribe(() => this.#options()),
+    ];
     this.#show();
     void this.#look();
     if (context.takeQuery("create") && this.mayChange) void this.#create();
@@ -56,30 +60,51 @@ class ScheduleList {
   #build() {
     this.trouble = h("div", { class: "trouble" });
     this.selects = h("div", { class: "filter-selects" });
-    fill(this.root,
+    fill(
+      this.root,
       screenHead({
-        title: "Schedules", lead: "Periodic tasks. The branches send them, so no beat has to run.",
-        actions: this.mayChange ? [
-          button("Take over from beat", { icon: "move", run: () => this.#takeOver() }),
-          button("Create schedule", { kind: "primary", icon: "plus", run: () => this.#create() }),
-        ] : [],
+        title: "Schedules",
+        lead: "Periodic tasks. The branches send them, so no beat has to run.",
+        actions: this.mayChange
+          ? [
+              button("Take over from beat", { icon: "move", run: () => this.#takeOver() }),
+              button("Create schedule", { kind: "primary", icon: "plus", run: () => this.#create() }),
+            ]
+          : [],
       }),
-      h("div", { class: "toolbar" },
-        searchBox({ label: "Search schedules", value: this.filters.q, placeholder: "Name, task, app or queue", run: (q) => this.#set({ q }) }),
-        this.selects, this.tally.node),
-      this.trouble, this.table.node);
+      h(
+        "div",
+        { class: "toolbar" },
+        searchBox({
+          label: "Search schedules",
+          value: this.filters.q,
+          placeholder: "Name, task, app or queue",
+          run: (q) => this.#set({ q }),
+        }),
+        this.selects,
+        this.tally.node,
+      ),
+      this.trouble,
+      this.table.node,
+    );
     this.#options();
   }
 
   #options() {
-    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])].filter(Boolean).sort();
+    const apps = [...new Set([this.filters.app, ...this.context.live.apps.all().map((row) => row.name)])]
+      .filter(Boolean)
+      .sort();
     refill(this.selects, apps, () => [
       select({
-        label: "App", value: this.filters.app, run: (app) => this.#set({ app }),
+        label: "App",
+        value: this.filters.app,
+        run: (app) => this.#set({ app }),
         options: [["", "All apps"], ...apps],
       }),
       select({
-        label: "State", value: this.filters.state, run: (state) => this.#set({ state }),
+        label: "State",
+        value: this.filters.state,
+        run: (state) => this.#set({ state }),
         options: Object.entries(STATES).map(([value, [label]]) => [value, label]),
       }),
     ]);
@@ -94,19 +119,89 @@ class ScheduleList {
       label: "Schedules",
       key: this.context.live.schedules.key,
       columns: [
-        { id: "name", label: "Name", value: (row) => row.name, head: true, watch: (row) => row.task,
-          render: (row) => [link(row.name, address(row), { class: "strong" }), h("span", { class: "reason", title: row.task }, row.task)] },
-        { id: "app", label: "App", value: (row) => row.app, hide: "narrow", render: (row) => link(row.app, href("apps", row.app)) },
-        { id: "when", label: "When", value: (row) => whenTold(row).text, watch: (row) => JSON.stringify(whenTold(row)), card: "wide", class: "two-lines", render: whenCell },
-        { id: "next", label: "Next run", value: (row) => moment(row.next_runs[0]?.at), card: "wide", class: "two-lines",
-          watch: (row) => JSON.stringify([row.is_enabled, row.next_runs[0]]), render: nextCell },
-        { id: "last", label: "Last run", value: (row) => moment(last(row)?.due), first: "down", card: "wide", class: "two-lines",
-          watch: (row) => JSON.stringify([last(row)?.uuid, last(row)?.state, troubleOf(row)]), render: lastCell },
-        { id: "delay", label: "Delay", value: (row) => (last(row) ? delayOf(last(row)) : null), align: "end", first: "down", hide: "medium", card: "none",
-          watch: (row) => duration(last(row) && delayOf(last(row))), render: (row) => duration(last(row) && delayOf(last(row))) },
-        { id: "took", label: "Took", value: (row) => last(row)?.runtime_s ?? null, align: "end", first: "down", hide: "medium", render: (row) => duration(last(row)?.runtime_s) },
-        this.mayChange && { id: "actions", label: "", name: "Actions", value: () => "", sortable: false, align: "end", card: "none", class: "actions-cell",
-          render: (row) => button("Run now", { small: true, kind: "quiet", title: `Send ${row.task} once more, now`, run: () => runNow(this.context, row) }) },
+        {
+          id: "name",
+          label: "Name",
+          value: (row) => row.name,
+          head: true,
+          watch: (row) => row.task,
+          render: (row) => [
+            link(row.name, address(row), { class: "strong" }),
+            h("span", { class: "reason", title: row.task }, row.task),
+          ],
+        },
+        {
+          id: "app",
+          label: "App",
+          value: (row) => row.app,
+          hide: "narrow",
+          render: (row) => link(row.app, href("apps", row.app)),
+        },
+        {
+          id: "when",
+          label: "When",
+          value: (row) => whenTold(row).text,
+          watch: (row) => JSON.stringify(whenTold(row)),
+          card: "wide",
+          class: "two-lines",
+          render: whenCell,
+        },
+        {
+          id: "next",
+          label: "Next run",
+          value: (row) => moment(row.next_runs[0]?.at),
+          card: "wide",
+          class: "two-lines",
+          watch: (row) => JSON.stringify([row.is_enabled, row.next_runs[0]]),
+          render: nextCell,
+        },
+        {
+          id: "last",
+          label: "Last run",
+          value: (row) => moment(last(row)?.due),
+          first: "down",
+          card: "wide",
+          class: "two-lines",
+          watch: (row) => JSON.stringify([last(row)?.uuid, last(row)?.state, troubleOf(row)]),
+          render: lastCell,
+        },
+        {
+          id: "delay",
+          label: "Delay",
+          value: (row) => (last(row) ? delayOf(last(row)) : null),
+          align: "end",
+          first: "down",
+          hide: "medium",
+          card: "none",
+          watch: (row) => duration(last(row) && delayOf(last(row))),
+          render: (row) => duration(last(row) && delayOf(last(row))),
+        },
+        {
+          id: "took",
+          label: "Took",
+          value: (row) => last(row)?.runtime_s ?? null,
+          align: "end",
+          first: "down",
+          hide: "medium",
+          render: (row) => duration(last(row)?.runtime_s),
+        },
+        this.mayChange && {
+          id: "actions",
+          label: "",
+          name: "Actions",
+          value: () => "",
+          sortable: false,
+          align: "end",
+          card: "none",
+          class: "actions-cell",
+          render: (row) =>
+            button("Run now", {
+              small: true,
+              kind: "quiet",
+              title: `Send ${row.task} once more, now`,
+              run: () => runNow(this.context, row),
+            }),
+        },
       ].filter(Boolean),
       sort: { by: query.get("sort") ?? "name", down: query.get("down") === "1" },
       onSort: ({ by, down }) => setQuery({ sort: by === "name" && !down ? "" : by, down }),
@@ -118,12 +213,22 @@ class ScheduleList {
 
   #nothingYet() {
     return empty({
-      icon: "schedules", title: "No schedule yet",
+      icon: "schedules",
+      title: "No schedule yet",
       body: [
-        h("p", {}, "A schedule has a task sent every five minutes, at times of the clock or by the sun. No beat is needed. Create the first here, or with:"),
-        code(`cyme create schedule nightly -a ${anApp(this.context.live)} task=shop.report cron='30 2 * * *'`, { copy: true }),
+        h(
+          "p",
+          {},
+          "A schedule has a task sent every five minutes, at times of the clock or by the sun. " +
+            "No beat is needed. Create the first here, or with:",
+        ),
+        code(`cyme create schedule nightly -a ${anApp(this.context.live)} task=shop.report cron='30 2 * * *'`, {
+          copy: true,
+        }),
       ],
-      actions: this.mayChange ? [button("Create schedule", { kind: "primary", icon: "plus", run: () => this.#create() })] : [],
+      actions: this.mayChange
+        ? [button("Create schedule", { kind: "primary", icon: "plus", run: () => this.#create() })]
+        : [],
     });
   }
 
@@ -169,7 +274,12 @@ class ScheduleList {
   /** A schedule sends tasks of an app: that comes first. */
   #hasApp() {
     const { live, go, href } = this.context;
-    if (!live.apps.size) toast("There is no app yet", { kind: "info", detail: "A schedule sends tasks of an app.", action: { label: "Create an app", run: () => go(href("apps", { create: 1 })) } });
+    if (!live.apps.size)
+      toast("There is no app yet", {
+        kind: "info",
+        detail: "A schedule sends tasks of an app.",
+        action: { label: "Create an app", run: () => go(href("apps", { create: 1 })) },
+      });
     return live.apps.size > 0;
   }
 
@@ -186,7 +296,10 @@ class ScheduleList {
 
 function whenCell(row) {
   const { text, hint } = whenTold(row);
-  return [h("span", { class: row.cron ? "mono" : "", title: text }, text), hint && h("span", { class: "reason" }, hint)];
+  return [
+    h("span", { class: row.cron ? "mono" : "", title: text }, text),
+    hint && h("span", { class: "reason" }, hint),
+  ];
 }
 
 function nextCell(row) {
@@ -207,7 +320,12 @@ function lastCell(row) {
   const [run] = row.last_runs;
   if (!run) return NOTHING;
   return [
-    h("span", {}, runBadge(run), troubleOf(row) === "late" && badge("late", "warn", "No worker took it within a minute.")),
+    h(
+      "span",
+      {},
+      runBadge(run),
+      troubleOf(row) === "late" && badge("late", "warn", "No worker took it within a minute."),
+    ),
     h("span", { class: "reason" }, time(run.due)),
   ];
 }

@@ -24,7 +24,10 @@ export function mount(root, context) {
     ["Run again", "restart", act(retryTask), (state) => FAILED.has(state)],
     ["Where is it?", "search", () => void showStack(context, task()), (state) => state === "STARTED"],
     ["Cancel", "stop", act(cancelTask), (state) => !isFinal(state)],
-  ].map(([label, icon, run, fits]) => ({ fits, node: button(label, { icon, run, disabled: Boolean(refusal), title: refusal }) }));
+  ].map(([label, icon, run, fits]) => ({
+    fits,
+    node: button(label, { icon, run, disabled: Boolean(refusal), title: refusal }),
+  }));
   const refresh = (state) => {
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
@@ -36,9 +39,16 @@ export function mount(root, context) {
     fill(place, follow.node);
     refresh(follow.state);
   };
-  fill(root,
-    screenHead({ title: "Task", lead: uuid, back: { href: href("tasks"), label: "Tasks" }, actions: actions.map((each) => each.node) }),
-    panel({ title: "What becomes of it" }, place));
+  fill(
+    root,
+    screenHead({
+      title: "Task",
+      lead: uuid,
+      back: { href: href("tasks"), label: "Tasks" },
+      actions: actions.map((each) => each.node),
+    }),
+    panel({ title: "What becomes of it" }, place),
+  );
   begin();
   return () => follow.close();
 }

@@ -19,10 +19,22 @@ const LOOK_MS = 3_000;
 /** Figures of minutes need no looks at every moment. */
 const LOOKS_PER_CHART = 5;
 const STATES = [
-  ["", "All states"], ["PENDING", "Waiting"], ["RECEIVED", "Received"], ["STARTED", "Running"], ["SUCCESS", "Done"],
-  ["FAILURE", "Failed"], ["RETRY", "Retrying"], ["REVOKED", "Revoked"], ["REJECTED", "Rejected"], ["LOST", "Lost"],
+  ["", "All states"],
+  ["PENDING", "Waiting"],
+  ["RECEIVED", "Received"],
+  ["STARTED", "Running"],
+  ["SUCCESS", "Done"],
+  ["FAILURE", "Failed"],
+  ["RETRY", "Retrying"],
+  ["REVOKED", "Revoked"],
+  ["REJECTED", "Rejected"],
+  ["LOST", "Lost"],
 ];
-const HOURS = [["1", "Last hour"], ["6", "Last 6 hours"], ["24", "Last 24 hours"]];
+const HOURS = [
+  ["1", "Last hour"],
+  ["6", "Last 6 hours"],
+  ["24", "Last 24 hours"],
+];
 /** How many minutes a step of the chart has, by its hours. */
 const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
@@ -64,37 +76,82 @@ class TaskList {
     const guarded = { disabled: Boolean(refusal), title: refusal };
     this.trouble = h("div", { class: "trouble" });
     this.selects = h("div", { class: "filter-selects" });
-    this.pause = button("Pause", { icon: "pause", small: true, title: "Hold the list still, to read it", run: () => this.#toggle() });
-    this.retry = button("Run failed ones again", { icon: "restart", small: true, run: () => this.#retry(), ...guarded });
-    this.chart = seriesChart({ label: "Tasks a minute", unit: "/min", height: 130, series: [{ name: "Failed", tone: "bad" }, { name: "Done", tone: "accent" }] });
-    fill(this.root,
+    this.pause = button("Pause", {
+      icon: "pause",
+      small: true,
+      title: "Hold the list still, to read it",
+      run: () => this.#toggle(),
+    });
+    this.retry = button("Run failed ones again", {
+      icon: "restart",
+      small: true,
+      run: () => this.#retry(),
+      ...guarded,
+    });
+    this.chart = seriesChart({
+      label: "Tasks a minute",
+      unit: "/min",
+      height: 130,
+      series: [
+        { name: "Failed", tone: "bad" },
+        { name: "Done", tone: "accent" },
+      ],
+    });
+    fill(
+      this.root,
       screenHead({
-        title: "Tasks", lead: "What the workers do, and what became of it.",
+        title: "Tasks",
+        lead: "What the workers do, and what became of it.",
         actions: [
           button("Queue a URL", { icon: "link", run: () => this.#send(queueUrl), ...guarded }),
           button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guarded }),
         ],
       }),
-      h("div", { class: "toolbar" },
-        searchBox({ label: "Search tasks", value: this.filters.q, placeholder: "Id, name, exception or URL", ms: 250, run: (q) => this.#set({ q }) }),
-        this.selects),
+      h(
+        "div",
+        { class: "toolbar" },
+        searchBox({
+          label: "Search tasks",
+          value: this.filters.q,
+          placeholder: "Id, name, exception or URL",
+          ms: 250,
+          run: (q) => this.#set({ q }),
+        }),
+        this.selects,
+      ),
       panel({ title: "By name", flush: true }, this.names.node),
       panel({ title: "Over time" }, this.chart.node),
-      panel({ title: "One by one", note: "The latest first.", flush: true, actions: [this.retry, this.pause] }, this.trouble, this.table.node));
+      panel(
+        { title: "One by one", note: "The latest first.", flush: true, actions: [this.retry, this.pause] },
+        this.trouble,
+        this.table.node,
+      ),
+    );
     this.#options();
   }
 
   #options() {
     const { live } = this.context;
-    const apps = live.apps.all().map((row) => row.name).sort();
-    const queues = live.queues.all().filter((row) => !this.filters.app || row.app === this.filters.app).map((row) => row.name).sort();
-    const choice = (name, label, all, values) => select({
-      label, value: this.filters[name], run: (value) => this.#set({ [name]: value }),
-      options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
-    });
+    const apps = live.apps
+      .all()
+      .map((row) => row.name)
+      .sort();
+    const queues = live.queues
+      .all()
+      .filter((row) => !this.filters.app || row.app === this.filters.app)
+      .map((row) => row.name)
+      .sort();
+    const choice = (name, label, all, values) =>
+      select({
+        label,
+        value: this.filters[name],
+        run: (value) => this.#set({ [name]: value }),
+        options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
+      });
     refill(this.selects, [apps, queues, this.filters, this.hours], () => [
       select({ label: "State", value: this.filters.state, options: STATES, run: (state) => this.#set({ state }) }),
-      choice("app", "App", "All apps", apps), choice("queue", "Queue", "All queues", queues),
+      choice("app", "App", "All apps", apps),
+      choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
       select({ label: "Time", value: this.hours, options: HOURS, run: (hours) => this.#setHours(hours) }),
     ]);
@@ -107,16 +164,44 @@ class TaskList {
       label: "Recent tasks",
       key: (row) => row.uuid,
       columns: [
-        { id: "at", label: "Heard of", value: (row) => row.at, first: "down", watch: (row) => row.at, render: (row) => time(row.at) },
+        {
+          id: "at",
+          label: "Heard of",
+          value: (row) => row.at,
+          first: "down",
+          watch: (row) => row.at,
+          render: (row) => time(row.at),
+        },
         { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
-        { id: "name", label: "Task", value: (row) => row.url ?? row.name, head: true, class: "task-name-cell",
-          render: (row) => [link(row.url || row.name || row.uuid, address(row)), row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null],
-          watch: (row) => `${row.name} ${row.url} ${row.exception}` },
+        {
+          id: "name",
+          label: "Task",
+          value: (row) => row.url ?? row.name,
+          head: true,
+          class: "task-name-cell",
+          render: (row) => [
+            link(row.url || row.name || row.uuid, address(row)),
+            row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null,
+          ],
+          watch: (row) => `${row.name} ${row.url} ${row.exception}`,
+        },
         { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
         { id: "queue", label: "Queue", value: (row) => row.queue, hide: "medium", card: "none" },
-        { id: "instance", label: "Instance", value: (row) => row.instance, hide: "narrow",
-          render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING) },
-        { id: "runtime", label: "Took", value: (row) => row.runtime_s ?? null, align: "end", first: "down", render: (row) => duration(row.runtime_s) },
+        {
+          id: "instance",
+          label: "Instance",
+          value: (row) => row.instance,
+          hide: "narrow",
+          render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING),
+        },
+        {
+          id: "runtime",
+          label: "Took",
+          value: (row) => row.runtime_s ?? null,
+          align: "end",
+          first: "down",
+          render: (row) => duration(row.runtime_s),
+        },
       ],
       sort: { by: "at", down: true },
       open: (row) => go(address(row)),
@@ -127,14 +212,21 @@ class TaskList {
 
   #nothing() {
     if (Object.values(this.filters).some(Boolean)) {
-      return empty({ icon: "filter", title: `No task matches in the ${this.#period()}`, body: "Loosen a filter, or choose a longer time." });
+      return empty({
+        icon: "filter",
+        title: `No task matches in the ${this.#period()}`,
+        body: "Loosen a filter, or choose a longer time.",
+      });
     }
     const queue = this.context.live.queues.all()[0];
     return empty({
-      icon: "tasks", title: `No task was heard of in the ${this.#period()}`,
+      icon: "tasks",
+      title: `No task was heard of in the ${this.#period()}`,
       body: [
         h("p", {}, "Send one above, or from a terminal:"),
-        code(`curl ${location.origin}/${queue?.app ?? "shop"}/queue/${queue?.name ?? "orders"}/https://example.com/`, { copy: true }),
+        code(`curl ${location.origin}/${queue?.app ?? "shop"}/queue/${queue?.name ?? "orders"}/https://example.com/`, {
+          copy: true,
+        }),
       ],
     });
   }
@@ -178,13 +270,19 @@ class TaskList {
     try {
       // Who has the id of a task wants that one, however old it is.
       const since = TASK_ID.test(this.filters.q.trim()) ? "" : this.#since();
-      const rows = await this.context.api.get("/cluster/tasks/", { query: { ...this.filters, since, limit: PAGE }, signal });
+      const rows = await this.context.api.get("/cluster/tasks/", {
+        query: { ...this.filters, since, limit: PAGE },
+        signal,
+      });
       fill(this.trouble);
       this.table.setRows(rows);
       this.table.retell();
     } catch (error) {
       if (signal.aborted) return;
-      fill(this.trouble, failed(error, () => this.#look()));
+      fill(
+        this.trouble,
+        failed(error, () => this.#look()),
+      );
     }
   }
 

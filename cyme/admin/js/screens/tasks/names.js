@@ -20,10 +20,33 @@ export function taskNames({ api, signal }, { chosen }) {
     columns: [
       { id: "name", label: "Task", value: (row) => row.name, head: true, render: (row) => row.name || "unknown" },
       { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
-      { id: "ended", label: "Done", value: (row) => row.ended - row.failed, render: (row) => count(row.ended - row.failed), align: "end", first: "down" },
-      { id: "failed", label: "Failed", value: (row) => row.failed, watch: (row) => `${row.failed}/${row.ended}`, align: "end", first: "down",
-        render: (row) => (row.failed ? `${count(row.failed)} (${percent(row.failed / row.ended)})` : "0") },
-      { id: "retried", label: "Retried", value: (row) => row.retried, render: (row) => count(row.retried), align: "end", first: "down", hide: "medium", card: "none" },
+      {
+        id: "ended",
+        label: "Done",
+        value: (row) => row.ended - row.failed,
+        render: (row) => count(row.ended - row.failed),
+        align: "end",
+        first: "down",
+      },
+      {
+        id: "failed",
+        label: "Failed",
+        value: (row) => row.failed,
+        watch: (row) => `${row.failed}/${row.ended}`,
+        align: "end",
+        first: "down",
+        render: (row) => (row.failed ? `${count(row.failed)} (${percent(row.failed / row.ended)})` : "0"),
+      },
+      {
+        id: "retried",
+        label: "Retried",
+        value: (row) => row.retried,
+        render: (row) => count(row.retried),
+        align: "end",
+        first: "down",
+        hide: "medium",
+        card: "none",
+      },
       { id: "waited", label: "Waited", ...seconds((row) => mean(row.wait_s, row.waits)), card: "none" },
       { id: "ran", label: "Ran", ...seconds((row) => mean(row.run_s, row.runs)) },
       { id: "longest", label: "Longest", ...seconds((row) => row.run_s_max || null), hide: "narrow", card: "none" },
@@ -39,7 +62,11 @@ export function taskNames({ api, signal }, { chosen }) {
       fill(trouble);
       table.setRows(rows);
     } catch (error) {
-      if (error.name !== "AbortError") fill(trouble, failed(error, () => show(query)));
+      if (error.name !== "AbortError")
+        fill(
+          trouble,
+          failed(error, () => show(query)),
+        );
     }
   };
   return { node: h("div", {}, trouble, table.node), show, close: () => table.destroy() };
