@@ -86,6 +86,7 @@ Path = Annotated[
     ),
 ]
 Pool = Literal["prefork", "threads", "gevent", "eventlet", "solo"]
+RestartOrder = Literal["start-first", "stop-first"]
 Environment = Annotated[dict[str, str], Meta(description="a JSON object of names and texts")]
 Cron = Annotated[
     str, text("minute, hour, day of the month, month and day of the week, as in a crontab")
@@ -162,6 +163,7 @@ class WorkerParameters(Struct, kw_only=True):
     labels: Labels | None = None
     stop_timeout: Delay | None = None
     show_arguments: Flag | None = None
+    restart_order: RestartOrder | None = None
 
 
 class InstanceParameters(WorkerParameters, kw_only=True):

@@ -87,7 +87,8 @@ class Apps(Section[App]):
             arguments: Options of its workers.
             extra_config: Celery's settings for its workers, ``key=value``.
             options: ``pool``, ``min_concurrency``, ``max_concurrency``, ``is_enabled``,
-                ``celery_app``, ``workdir``, ``python``, ``env``, ``labels``, ``result_backend``.
+                ``celery_app``, ``workdir``, ``python``, ``env``, ``labels``, ``result_backend``,
+                ``stop_timeout``, ``restart_order``.
         """
         members = {
             "broker": broker,

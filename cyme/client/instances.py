@@ -208,7 +208,7 @@ class Instances(Section[Instance]):
                 the first one created; one is made up if None.
             options: ``pool``, ``min_concurrency``, ``max_concurrency``, ``is_enabled``,
                 ``branch``, ``pinned``, ``celery_app``, ``workdir``, ``python``, ``env``,
-                ``labels``, ``result_backend``.
+                ``labels``, ``result_backend``, ``stop_timeout``, ``restart_order``.
         """
         named = [queues] if isinstance(queues, str | Queue) else queues
         members = {

@@ -157,6 +157,7 @@ class RunsWorkers(Model):
     labels: Field[Mapping[str, str]] = Field("What a branch must have.", mapping)
     stop_timeout: Field[float | None] = Field("Seconds that tasks have at a stop.")
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
+    restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

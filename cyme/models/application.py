@@ -83,6 +83,8 @@ class Application:
     #: Of the settings that Cyme has an opinion on or shows, those that the application sets.
     said: tuple[str, ...] = ()
     worker_options: tuple[str, ...] = ()
+    #: Its own code that runs when a worker starts or ends: signal handlers, boot steps, ...
+    lifecycle_hooks: tuple[str, ...] = ()
     tasks: tuple[str, ...] = ()
     has_own_tasks: bool = True  # whether ``cyme.tasks`` can be imported beside it
     #: Its source files and when they changed, in nanoseconds since 1970.
@@ -133,6 +135,7 @@ def application_of(told: Mapping[str, Any]) -> Application:
         is_direct=told["is_direct"],
         said=tuple(told["said"]),
         worker_options=tuple(told["worker_options"]),
+        lifecycle_hooks=tuple(told.get("lifecycle_hooks", ())),
         tasks=tuple(told["tasks"]),
         has_own_tasks=told["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in told["files"]),

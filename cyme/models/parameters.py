@@ -19,6 +19,7 @@ from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.pools import POOLS, pool_named
 from cyme.models.records import Broker, WorkerSpec
+from cyme.models.restart_order import RestartOrder
 from cyme.models.worker_options import check_added, raise_faults, read_arguments, suggestion
 from cyme.models.worker_settings import read_settings
 from cyme.urls import check, parts_of, urls_in
@@ -307,6 +308,11 @@ def _check_stop_timeout(value: object) -> None:
         raise _fault(f"must be a number of seconds from 0 to {STOP_TIMEOUT_S_MAX}")
 
 
+def _check_restart_order(value: object) -> None:
+    if value not in tuple(RestartOrder):
+        raise _fault(f"must be {' or '.join(RestartOrder)}")
+
+
 def _check_queues(value: object) -> None:
     names = _items(value)
     if len(names) > QUEUES_PER_INSTANCE_MAX:
@@ -341,5 +347,6 @@ _CHECKS: Mapping[str, Callable[[object], object]] = {
     "labels": read_labels,
     "stop_timeout": _check_stop_timeout,
     "show_arguments": _check_switch,
+    "restart_order": _check_restart_order,
     "queues": _check_queues,
 }

@@ -165,6 +165,8 @@ class WorkerSpec:
     #: How long its tasks may take to finish when it stops, in seconds.
     stop_timeout: float | None = None
     show_arguments: bool | None = None  # whether operators are shown the arguments of its tasks
+    #: ``start-first`` or ``stop-first``, see ``cyme.models.restart_order``.
+    restart_order: str | None = None
 
     def over(self, defaults: WorkerSpec) -> WorkerSpec:
         """Return this spec with everything that it leaves open taken from ``defaults``."""

@@ -16,6 +16,7 @@ from cyme.application.launch import (
 )
 from cyme.errors import InvalidRequest
 from cyme.models.records import App, Broker, Instance, Queue, Record
+from cyme.models.restart_order import RestartOrder, restart_strategy
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.rules.state import DesiredState
@@ -67,8 +68,7 @@ def follow_record(
         runs_greenlets=pool.runs_greenlets,
         restarts_asked=managed.desired.restarts_asked,
         stop_timeout_s=spec.stop_timeout,
-        # Who says that it runs one task at a time may rely on that, so its next worker waits.
-        may_overlap=told.max_concurrency != 1,
+        may_overlap=restart_strategy(told, application).order is RestartOrder.START_FIRST,
     )
     if source != managed.source:
         managed.learn_at, managed.why_unknown = 0.0, ""

@@ -87,7 +87,7 @@ ORDER = {
     ),
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
-        "is_enabled celery_app workdir python env labels stop_timeout show_arguments"
+        "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -222,9 +222,10 @@ APP_PATH = (1, 0, 1)
 
 def test_an_older_branch_leaves_out_what_was_appended():
     app = records.app()
-    spec = dataclasses.replace(app.spec, stop_timeout=30.0, show_arguments=True)
+    appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
+    spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
-    *known, _, _ = body(sent)[1][0][1][1]
+    known = body(sent)[1][0][1][1][: -len(appended)]
     plain = changed(body(sent), SPEC_PATH, known)
     plain = changed(plain, APP_PATH, plain[1][0][1][:-2])
     assert unpack(frames_of(sent, plain), cluster=TAG, published=False) == items(app)
@@ -236,7 +237,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
         (BEAT, (), 2),
         (items(STATUS_UPDATE), (1, 0, 1), 0),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 2),
+        (items(records.app()), SPEC_PATH, 3),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

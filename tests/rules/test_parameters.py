@@ -53,6 +53,7 @@ def _refusal(name, value):
         ("labels", {"zone": "a"}),
         ("queues", ["a", "an application's/queue"]),
         ("queues", ()),
+        ("restart_order", "stop-first"),
         *(("stop_timeout", seconds) for seconds in (0, 2.5, 365 * 86_400)),
     ],
 )
@@ -120,6 +121,7 @@ def test_takes_what_is_right(name, value):
             ("stop_timeout", value, "number of seconds from 0")
             for value in (-1, "30", True, float("nan"), 1e9)
         ),
+        ("restart_order", "never", "must be start-first or stop-first"),
         ("max_concurency", 3, "did you mean max_concurrency?"),
     ],
 )

@@ -33,6 +33,7 @@ WORKER_PARAMETERS: Mapping[str, type] = {
     "labels": dict,
     "stop_timeout": float,
     "show_arguments": bool,
+    "restart_order": str,
 }
 
 #: Parameters of an instance besides.

@@ -258,7 +258,7 @@ STAMP = RowFormat(
 )
 SPEC = _SpecRow(
     WorkerSpec,
-    appended=2,
+    appended=3,
     env=_pairs | None,
     labels=_pairs | None,
     stop_timeout=_duration | None,

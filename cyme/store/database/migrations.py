@@ -157,4 +157,9 @@ MIGRATIONS: Sequence[Migration] = (
         + _COMMON_COLUMNS
         + ", PRIMARY KEY (app, name)) {table_options}",
     ),
+    # Whether the next worker of an instance starts before or after the old one has ended.
+    (
+        AddColumn("cyme_app", "restart_order", "{text}"),
+        AddColumn("cyme_instance", "restart_order", "{text}"),
+    ),
 )

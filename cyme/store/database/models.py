@@ -106,6 +106,7 @@ class Specified(RecordTable):
     labels = TextField(null=True)  # a JSON object
     stop_timeout = DoubleField(null=True)
     show_arguments = BooleanField(null=True)
+    restart_order = TextField(null=True)
 
 
 class AppTable(Specified):

@@ -1,0 +1,56 @@
+"""Whether the next worker of an instance starts before or after the old one has ended.
+
+The two orders have the names that Docker Swarm gives them. The parameter ``restart_order`` counts
+first. Without it, workers overlap unless they may own something that exists only once: a port, a
+lock or a file.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from cyme.models.application import Application
+from cyme.models.records import WorkerSpec
+
+#: A reason names at most this many lifecycle hooks.
+HOOKS_NAMED_MAX = 3
+
+
+class RestartOrder(StrEnum):
+    START_FIRST = "start-first"  # the next worker starts while the old one finishes its tasks
+    STOP_FIRST = "stop-first"  # the next worker starts when the old one has ended
+
+
+@dataclass(frozen=True, slots=True)
+class RestartStrategy:
+    """The order in which the workers of an instance replace each other, and the reason for it."""
+
+    order: RestartOrder
+    reason: str
+    #: Whether the order is also kept when the instance moves to another branch.
+    is_exclusive: bool = False
+
+
+def restart_strategy(given: WorkerSpec, application: Application | None) -> RestartStrategy:
+    """Return the strategy for the parameters that the user gave, without any defaults."""
+    if given.restart_order is not None:
+        # A later release may know more orders; not to overlap is the safe reading of those.
+        is_exclusive = given.restart_order != RestartOrder.START_FIRST
+        order = RestartOrder.STOP_FIRST if is_exclusive else RestartOrder.START_FIRST
+        return RestartStrategy(order, "the parameter restart_order is set", is_exclusive)
+    if application is not None and application.lifecycle_hooks:
+        hooks = _named(application.lifecycle_hooks)
+        reason = f"a worker may own a port, a lock or a file, as the application has {hooks}"
+        return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
+    if given.max_concurrency == 1:
+        return RestartStrategy(RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at once")
+    if given.celery_app is not None and application is None:
+        return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
+    reason = "the application has no handlers of worker signals and no boot steps"
+    return RestartStrategy(RestartOrder.START_FIRST, reason)
+
+
+def _named(hooks: tuple[str, ...]) -> str:
+    more = len(hooks) - HOOKS_NAMED_MAX
+    return ", ".join(hooks[:HOOKS_NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

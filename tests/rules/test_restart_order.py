@@ -1,0 +1,36 @@
+import pytest
+
+from cyme.models.application import Application
+from cyme.models.records import WorkerSpec
+from cyme.models.restart_order import restart_strategy
+
+PLAIN = Application()
+HOOKED = Application(lifecycle_hooks=("shop.serve (worker_ready)",))
+
+
+@pytest.mark.parametrize(
+    ("given", "application", "order", "is_exclusive", "reason"),
+    [
+        ({}, None, "start-first", False, "no handlers"),
+        ({"celery_app": "shop"}, PLAIN, "start-first", False, "no handlers"),
+        ({"celery_app": "shop"}, None, "start-first", False, "not loaded yet"),
+        ({}, HOOKED, "stop-first", True, "has shop.serve (worker_ready)"),
+        ({"max_concurrency": 1}, PLAIN, "stop-first", False, "max_concurrency=1"),
+        ({"max_concurrency": 1}, HOOKED, "stop-first", True, "shop.serve"),
+        ({"restart_order": "stop-first"}, PLAIN, "stop-first", True, "restart_order"),
+        ({"restart_order": "start-first"}, HOOKED, "start-first", False, "restart_order"),
+        ({"restart_order": "start-first", "max_concurrency": 1}, None, "start-first", False, "set"),
+        ({"restart_order": "of-a-later-release"}, PLAIN, "stop-first", True, "restart_order"),
+    ],
+)
+def test_the_parameter_counts_before_the_application(
+    given, application, order, is_exclusive, reason
+):
+    strategy = restart_strategy(WorkerSpec(**given), application)
+    assert (strategy.order, strategy.is_exclusive) == (order, is_exclusive)
+    assert reason in strategy.reason
+
+
+def test_a_reason_names_only_the_first_hooks():
+    strategy = restart_strategy(WorkerSpec(), Application(lifecycle_hooks=tuple("abcde")))
+    assert strategy.reason.endswith("has a, b, c and 2 more")
