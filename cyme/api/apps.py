@@ -3,21 +3,19 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 from functools import partial
-from typing import Any
 
 import msgspec
 
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
-from cyme.api.inputs import BrokerFields, DeletionParameters, ListParameters, WorkerParameters
+from cyme.api.inputs import DeletionParameters, ListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
 from cyme.api.replies import Ok, in_turns, reply
-from cyme.api.workers import AppReply, app_reply, spec_shown, worker_changes
+from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
 from cyme.models.application import Application
-from cyme.models.records import App, Broker
+from cyme.models.records import App
 
 
 class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -64,7 +62,7 @@ class AppsResource(Resource):
         headers=CONDITIONS,
     )
     def put_app(self, req: ApiRequest, app: str) -> AppReply:
-        changes = self._changes(req, app)
+        changes = app_changes(self._service, app, req.given)
         written = self._write(
             req,
             partial(self._service.apps.put, app, changes),
@@ -95,21 +93,9 @@ class AppsResource(Resource):
             error=in_use.error,
         )
 
-    def _changes(self, req: ApiRequest, name: str) -> dict[str, Any]:
-        """Return what a request changes; a broker that was shown is not told by sending it back."""
-        before = spec_shown(self._service, name)
-        if before is None or before.broker is not None:
-            return worker_changes(req.given, before)
-        shown = self._service.find.broker_of(self._service.find.app(name))
-        changes = worker_changes(req.given, replace(before, broker=shown))
-        is_as_shown = isinstance(req.given.get("broker"), BrokerFields)
-        if is_as_shown and changes["broker"] == Broker(shown.url):
-            del changes["broker"]
-        return changes
-
     def _shown(self, req: ApiRequest, app: App) -> AppReply:
         names = self._service.instances.names(app.name)
-        return app_reply(app, names, req.caller, broker=self._service.find.broker_of(app))
+        return app_reply(app, names, req.caller.clearance, broker=self._service.find.broker_of(app))
 
     def _tagged(self, req: ApiRequest, app: App) -> AppReply:
         shown = self._shown(req, app)

@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 #: So many unknown tokens are logged in a second; the others are only counted.
 _LOGGED_PER_S = 1 / 10
 
-_ANYBODY = Caller(Role.OPERATOR, "local")
+_ANYBODY = Caller(Role.OPERATOR, "local", has_token=False)
 
 #: What tells who makes a request.
 _CREDENTIALS = ("HTTP_AUTHORIZATION", "HTTP_COOKIE", "REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO")
@@ -32,7 +32,7 @@ _CREDENTIALS = ("HTTP_AUTHORIZATION", "HTTP_COOKIE", "REMOTE_ADDR", "REQUEST_MET
 class Authenticator:
     """Finds the caller of a request.
 
-    With ``open_access`` a caller without a token is taken for a local operator.
+    With ``open_access`` a caller without a token is an operator who sees no secrets.
     """
 
     def __init__(

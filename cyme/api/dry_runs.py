@@ -20,7 +20,7 @@ from cyme.api.parameters import Parameters
 from cyme.api.queues import declaration
 from cyme.api.replies import in_turns
 from cyme.api.schedules import schedule_changes
-from cyme.api.workers import spec_shown, worker_changes
+from cyme.api.workers import app_changes, instance_changes
 from cyme.controller.dry_run import DryRun
 from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest
 from cyme.http.problems import ParameterProblem
@@ -119,13 +119,13 @@ class DryRunsResource(Resource):
         given = _PARAMETERS[change.kind].accept(parameters.items())
         match change.kind:
             case "app":
-                dry_run.put_app(name, worker_changes(given, spec_shown(self._service, name)))
+                dry_run.put_app(name, app_changes(self._service, name, given))
             case "queue":
                 dry_run.put_queue(app, name, declaration(given))
             case "schedule":
                 dry_run.put_schedule(app, name, schedule_changes(given))
             case "instance":
-                changes = worker_changes(given, spec_shown(self._service, app, name))
+                changes = instance_changes(self._service, app, name, given)
                 branch = changes.pop("branch", None)
                 changes.pop("pinned", None)
                 dry_run.put_instance(app, name, changes, branch=branch)

@@ -20,7 +20,6 @@ from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
 from cyme.controller.controller import Controller
 from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
-from cyme.models.access import Role
 
 MEDIA_TYPE = "text/event-stream"
 
@@ -117,7 +116,7 @@ class EventsResource(Resource):
                 wanted=replace(wanted, since=None),
                 tasks=req.given["tasks"],
                 rows=req.given["rows"],
-                may_write=req.caller.role >= Role.OPERATOR,
+                clearance=req.caller.clearance,
                 position=position,
                 known=known,
                 may_listen=still_welcome(req),

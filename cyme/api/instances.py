@@ -21,10 +21,11 @@ from cyme.api.inputs import (
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, operation
 from cyme.api.replies import Ok, created, in_turns, ok_with, path_of, reply
 from cyme.api.streaming.frames import EventReply
-from cyme.api.workers import InstanceReply, instance_reply, spec_shown, worker_changes
+from cyme.api.workers import InstanceReply, instance_changes, instance_reply
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest
-from cyme.models.access import Caller, Role
+from cyme.masking import harmless_options
+from cyme.models.access import Clearance
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance
 
@@ -147,7 +148,7 @@ class InstancesResource(Resource):
     def show_stats(self, req: ApiRequest, app: str, name: str) -> Mapping[str, Any]:
         """Show what ``celery inspect stats`` says of an instance's worker."""
         stats = self._service.workers.stats(app, name, timeout_s=CALL_TIMEOUT_S)
-        return _without_secrets(stats, req.caller)
+        return _without_secrets(stats, req.caller.clearance)
 
     @operation("Show the concurrency limits of an instance", f"GET {_ONE}/autoscale")
     def show_limits(self, req: ApiRequest, app: str, name: str) -> Limits:
@@ -231,7 +232,7 @@ class InstancesResource(Resource):
         self, req: ApiRequest, app: str, name: str | None, given: Mapping[str, Any]
     ) -> InstanceReply:
         service = self._service
-        changes = worker_changes(given, spec_shown(service, app, name) if name else None)
+        changes = instance_changes(service, app, name, given)
         branch = changes.pop("branch", None)
         pinned = bool(changes.pop("pinned")) if "pinned" in changes else None
         wait_s = preferred_wait_s(req)
@@ -277,7 +278,7 @@ class InstancesResource(Resource):
 
     def _shown(self, req: ApiRequest, instance: Instance, status: FreshStatus) -> InstanceReply:
         spec = self._service.find.effective(instance)
-        return instance_reply(instance, spec, status, req.caller)
+        return instance_reply(instance, spec, status, req.caller.clearance)
 
 
 def _idempotency_key(req: ApiRequest) -> str | None:
@@ -289,19 +290,19 @@ def _idempotency_key(req: ApiRequest) -> str | None:
     return key
 
 
-def _without_secrets(stats: Mapping[str, Any], caller: Caller) -> Mapping[str, Any]:
+def _without_secrets(stats: Mapping[str, Any], clearance: Clearance) -> Mapping[str, Any]:
     """Return what a worker says of itself, without what it knows of its broker's secrets.
 
     Transports take passwords and keys in their options, in the user's name and in the URLs of
-    further brokers, so callers who may not write see what is known to be harmless only.
+    further brokers. Viewers see only harmless fields, and callers without a token masked options.
     """
     broker = stats.get("broker")
     if not isinstance(broker, Mapping):
         return stats
-    may_write = caller.role >= Role.OPERATOR
-    shown = {
-        name: value
-        for name, value in broker.items()
-        if name in _BROKER_STATS or (may_write and name not in _BROKER_STATS_SECRET)
-    }
+    names = broker.keys() - _BROKER_STATS_SECRET
+    if clearance is Clearance.NONE:
+        names &= _BROKER_STATS
+    shown = {name: value for name, value in broker.items() if name in names}
+    if clearance is not Clearance.ALL and isinstance(shown.get("transport_options"), Mapping):
+        shown["transport_options"] = harmless_options(shown["transport_options"])
     return {**stats, "broker": shown}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from typing import Annotated
 
 import msgspec
@@ -11,7 +12,11 @@ from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.controller.logs import LogReading
+from cyme.errors import NotFound
 from cyme.http.requests import MUST_END
+from cyme.masking import masked_text, secrets_of
+from cyme.models.access import Clearance
+from cyme.models.records import WorkerSpec, env_map
 from cyme.models.worker_log import LINES_MAX
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
@@ -53,19 +58,42 @@ class LogsResource(Resource):
         )
         must_end: Callable[[], bool] = req.env.get(MUST_END, bool)
         is_welcome = still_welcome(req)
-        req.resp.stream = _LogStream(reading, lambda: must_end() or not is_welcome())
+        shown = bytes if req.caller.clearance is Clearance.ALL else self._masking(name)
+        req.resp.stream = _LogStream(reading, shown, lambda: must_end() or not is_welcome())
+
+    def _masking(self, name: str) -> Callable[[bytes], bytes]:
+        """Return a function that masks the secrets of an instance in lines of its log."""
+        find = self._service.find
+        secrets: set[str] = set()
+
+        def masked(lines: bytes) -> bytes:
+            # The secrets may change, and the instance may go, while its log is followed.
+            with suppress(NotFound):
+                secrets.update(_secrets(find.effective(find.instance(name))))
+            return masked_text(lines.decode(errors="replace"), secrets).encode()
+
+        return masked
+
+
+def _secrets(spec: WorkerSpec) -> frozenset[str]:
+    return secrets_of(
+        env_map(spec), (spec.broker.url if spec.broker else None, spec.result_backend)
+    )
 
 
 class _LogStream:
     """What is read of a log, until it has to end; the server closes it, begun or not."""
 
-    def __init__(self, reading: LogReading, is_over: Callable[[], bool]) -> None:
+    def __init__(
+        self, reading: LogReading, shown: Callable[[bytes], bytes], is_over: Callable[[], bool]
+    ) -> None:
         self.close = reading.close
         self._reading = reading
+        self._shown = shown
         self._is_over = is_over
 
     def __iter__(self) -> Iterator[bytes]:
         for text in self._reading:
-            yield text
+            yield self._shown(text)
             if self._is_over():
                 return

@@ -1,7 +1,7 @@
 """How workers are run, as requests say it of apps and instances and as replies show it.
 
-A password is shown in full to whoever may write, and masked to a viewer; a URL is masked always.
-What replies mask may be sent back: it stays as it is.
+Operators and administrators with a token see the broker's password and the environment. All other
+callers see masks. A URL is always masked. A caller may send a mask back, and the value stays.
 """
 
 from __future__ import annotations
@@ -10,6 +10,7 @@ import dataclasses
 import functools
 import ipaddress
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -21,7 +22,7 @@ from cyme.api.replies import reply
 from cyme.controller.controller import Controller
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
-from cyme.models.access import Caller, Role
+from cyme.models.access import Clearance
 from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.status import InstanceState
 from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
@@ -103,16 +104,18 @@ class InstanceReply(WorkerReply, frozen=True, kw_only=True):
     updated_at: datetime
 
 
-def app_reply(app: App, instances: Sequence[str], caller: Caller, *, broker: Broker) -> AppReply:
-    """Return an app as ``caller`` may see it, with the broker that it uses, whoever named it."""
-    shown = _shown(replace(app.spec, broker=broker), caller)
+def app_reply(
+    app: App, instances: Sequence[str], clearance: Clearance, *, broker: Broker
+) -> AppReply:
+    """Return an app with the broker that it uses, which may be its application's or the default."""
+    shown = _shown(replace(app.spec, broker=broker), clearance)
     return reply(AppReply, app, told=_named_in(app.spec), instances=instances, **shown)
 
 
 def instance_reply(
-    instance: Instance, spec: WorkerSpec, fresh: FreshStatus, caller: Caller
+    instance: Instance, spec: WorkerSpec, fresh: FreshStatus, clearance: Clearance
 ) -> InstanceReply:
-    """Return an instance as ``caller`` may see it; ``spec`` has the defaults."""
+    """Return an instance; ``spec`` has the defaults."""
     status = fresh.status
     return reply(
         InstanceReply,
@@ -125,7 +128,7 @@ def instance_reply(
         pids=status.pids,
         restarts=status.restarts,
         as_of=fresh.as_of,
-        **_shown(spec, caller),
+        **_shown(spec, clearance),
     )
 
 
@@ -133,48 +136,77 @@ def _named_in(spec: WorkerSpec) -> Sequence[str]:
     return [name for name in _WORKER_FIELDS if getattr(spec, name) is not None]
 
 
-def _shown(spec: WorkerSpec, caller: Caller) -> dict[str, Any]:
-    may_write = caller.role >= Role.OPERATOR
+def _shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
+    sees_all = clearance is Clearance.ALL
     shown = {name: getattr(spec, name) for name in _WORKER_FIELDS}
-    shown["broker"] = _broker_reply(spec.broker.url, may_write) if spec.broker else None
+    shown["broker"] = _broker_reply(spec.broker.url, clearance) if spec.broker else None
     shown["result_backend"] = masked(spec.result_backend) if spec.result_backend else None
-    if not may_write:
+    if not sees_all:
         shown["arguments"] = masked_in(spec.arguments or "") or None
         shown["extra_config"] = masked_in(spec.extra_config or "") or None
     if spec.env is not None:
-        shown["env"] = {name: value if may_write else MASK for name, value in spec.env}
+        shown["env"] = {name: value if sees_all else MASK for name, value in spec.env}
     if spec.labels is not None:
         shown["labels"] = dict(spec.labels)
     return shown
 
 
 @functools.lru_cache(_BROKERS_CACHED_MAX)
-def _broker_reply(url: str, may_write: bool) -> BrokerReply:
+def _broker_reply(url: str, clearance: Clearance) -> BrokerReply:
     """Return a broker; reads would spend most of their time on taking its URL apart."""
     broker = Broker(url)
+    is_guest = broker.is_amqp and (broker.userid, broker.password) == ("guest", "guest")
+    may_see = clearance is Clearance.ALL or (clearance is Clearance.WELL_KNOWN and is_guest)
     # Several passwords have no place here, and one would be taken for all of them.
-    is_shown = not broker.password or (may_write and has_one_password(url))
+    is_shown = not broker.password or (may_see and has_one_password(url))
     return reply(
         BrokerReply, broker, password=broker.password if is_shown else MASK, url=broker.masked_url
     )
 
 
-def spec_shown(service: Controller, app: str, instance: str | None = None) -> WorkerSpec | None:
-    """Return what replies show of an app or an instance, None for what does not exist yet."""
+def app_changes(service: Controller, name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what parameters change of an app.
+
+    Replies show the broker that the Celery application names. Sending it back does not pin it.
+    """
     try:
-        if instance is None:
-            return service.find.app(app).spec
-        return service.find.effective(service.find.instance(instance, app))
+        app = service.find.app(name)
     except NotFound:
-        return None
+        return _first_changes(given, WorkerSpec(broker=service.parts.default_broker))
+    if app.spec.broker is not None:
+        return worker_changes(given, app.spec)
+    shown = service.find.broker_of(app)
+    changes = worker_changes(given, replace(app.spec, broker=shown))
+    if isinstance(given.get("broker"), BrokerFields) and changes["broker"] == Broker(shown.url):
+        del changes["broker"]
+    return changes
+
+
+def instance_changes(
+    service: Controller, app: str, name: str | None, given: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return what parameters change of an instance; one without a name is new."""
+    find = service.find
+    with suppress(NotFound):
+        return worker_changes(given, find.effective(find.instance(name or "", app)))
+    with suppress(NotFound):
+        record = find.app(app)
+        return _first_changes(given, replace(record.spec, broker=find.broker_of(record)))
+    return _first_changes(given, WorkerSpec(broker=service.parts.default_broker))
+
+
+def _first_changes(given: Mapping[str, Any], inherited: WorkerSpec) -> dict[str, Any]:
+    """Return the parameters of a new record. Its masks stand for the secrets that it inherits."""
+    names_broker = "broker" in given or "hostname" in given
+    return worker_changes(given, inherited if names_broker else replace(inherited, broker=None))
 
 
 def worker_changes(accepted: Mapping[str, Any], before: WorkerSpec | None = None) -> dict[str, Any]:
     """Return what parameters change of a ``WorkerSpec``; what becomes None is reset.
 
     The five fields of a broker become one. Without ``hostname`` a password is that of the broker's
-    URL, and the other three are ignored, as the reference has it. ``before`` is what replies show
-    so far, None for what is created.
+    URL, and the other three are ignored, as the reference has it. ``before`` has the secrets that
+    masks stand for.
     """
     known = before or WorkerSpec()
     changes = {name: value for name, value in accepted.items() if name not in _BROKER_FIELDS}
@@ -185,7 +217,7 @@ def worker_changes(accepted: Mapping[str, Any], before: WorkerSpec | None = None
             raise InvalidRequest.of("broker", "excludes hostname; give one of them")
         changes["broker"] = _broker(accepted["broker"], url, password)
     elif hostname is not None:
-        changes["broker"] = _broker_from_fields(accepted)
+        changes["broker"] = _broker_from_fields(accepted, url)
     elif "hostname" in accepted:
         changes["broker"] = None
     elif password is not None and url is not None:
@@ -214,10 +246,10 @@ def _broker(
             return _restored_broker(url, known, value.password if MASK in url else None)
     if value.hostname is None:
         raise InvalidRequest.of("broker", "must have a hostname or a url")
-    return _broker_from_fields(msgspec.structs.asdict(value))
+    return _broker_from_fields(msgspec.structs.asdict(value), known)
 
 
-def _broker_from_fields(given: Mapping[str, Any]) -> Broker:
+def _broker_from_fields(given: Mapping[str, Any], known: str | None) -> Broker:
     if ":" in given["hostname"]:
         try:
             ipaddress.IPv6Address(given["hostname"])
@@ -227,9 +259,16 @@ def _broker_from_fields(given: Mapping[str, Any]) -> Broker:
             ) from None
     fields: dict[str, Any] = {name: given.get(name) for name in _BROKER_FIELDS}
     broker = Broker.from_fields(**fields)
-    if broker.password == MASK:
+    if broker.password != MASK:
+        return broker
+    # The password must not follow its mask to another server, or to another user.
+    if known is None or _login_at(Broker(known)) != _login_at(broker):
         raise _masked("broker")
-    return broker
+    return Broker(known)
+
+
+def _login_at(broker: Broker) -> tuple[object, ...]:
+    return broker.hostname, broker.port, broker.userid or "guest", broker.virtual_host
 
 
 def _restored_broker(url: str, known: str | None, password: str | None) -> Broker:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from enum import IntEnum
+from enum import Enum, IntEnum
 
 from cyme.errors import Forbidden
 
@@ -24,12 +24,28 @@ class Role(IntEnum):
 CODE_CHOOSING = frozenset({"celery_app", "workdir", "python", "env"})
 
 
+class Clearance(Enum):
+    """Which secrets the replies to a caller contain."""
+
+    NONE = "none"
+    WELL_KNOWN = "well-known"  # only RabbitMQ's default login, guest:guest
+    ALL = "all"
+
+
 @dataclass(frozen=True, slots=True)
 class Caller:
-    """Who makes a request."""
+    """The sender of a request."""
 
     role: Role
     name: str  # the token's name, or ``local`` on an open loopback branch
+    has_token: bool = True
+
+    @property
+    def clearance(self) -> Clearance:
+        """Secrets need a token, because any process on the machine can call without one."""
+        if self.role < Role.OPERATOR:
+            return Clearance.NONE
+        return Clearance.ALL if self.has_token else Clearance.WELL_KNOWN
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from math import inf
 from gevent import Greenlet
 
 from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
+from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import NOT_TAKEN_UP, InstanceState, InstanceStatus
@@ -181,7 +182,9 @@ class ManagedInstance:
         is_quiet = is_starting and now - memory.since >= QUIET_START_S
         if status is None or not (observed.is_gone or is_quiet):
             return observed
-        lines = workers.log_tail(self.name, LOG_LINES_READ)
+        # The cause becomes a reason and an event, which every caller may read.
+        secrets = secrets_of(self.launch.env if self.launch else {})
+        lines = [masked_text(line, secrets) for line in workers.log_tail(self.name, LOG_LINES_READ)]
         if observed.is_gone:
             if status.exit_status is None or status.exit_status >= 0:
                 self.fitting = None  # one of its queues may have ended it

@@ -14,7 +14,7 @@ from cyme.events.event import Cursor, Event, EventFilter
 from cyme.events.subscription import Arrival
 from cyme.http import stream_client
 from cyme.http.server import ConnectionLimits, tls_context
-from cyme.models.access import Caller, Role
+from cyme.models.access import Caller, Clearance, Role
 from tests.api.branch import BRANCH_ID, OPERATOR, TOKENS, VIEWER
 from tests.api.streams import Follower, serving, tell
 from tests.api.wire import RawClient
@@ -172,7 +172,7 @@ def test_past_and_present_meet_without_a_gap_or_a_repetition(branch, served):
 
 
 def listener_of(**given):
-    usual = {"wanted": EventFilter(), "tasks": False, "rows": False, "may_write": False}
+    usual = {"wanted": EventFilter(), "tasks": False, "rows": False, "clearance": Clearance.NONE}
     usual |= {"position": 0, "known": None, "may_listen": bool, "release": bool}
     return StreamListener(**usual | given)
 

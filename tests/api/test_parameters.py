@@ -9,6 +9,7 @@ from cyme.api.tasks import WaitParameters
 from cyme.api.workers import worker_changes
 from cyme.errors import InvalidRequest
 from cyme.models.records import Broker, WorkerSpec
+from tests.api.branch import OPERATOR
 
 INSTANCE, WAIT = Parameters(InstanceParameters), Parameters(WaitParameters)
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}
@@ -117,7 +118,7 @@ def test_makes_a_broker_of_what_is_given(client):
     changed = worker_changes({"password": "n#w/"}, before)
     assert changed == {"broker": Broker("amqps://u:n%23w%2F@h:5/v?heartbeat=9")}
     for url in ("redis://:pw@h:1/2", "amqp://me:p%40x@w1:5672/%2F"):
-        printed = client.put("/foo/", params={"broker": url}).json["broker"]
+        printed = client.put("/foo/", params={"broker": url}, headers=OPERATOR).json["broker"]
         assert broker_of(broker=printed) == broker_of(broker=url) == Broker(url)
 
 

@@ -14,7 +14,7 @@ from cyme.cli import waiting
 from cyme.cli.main import run
 from cyme.http.server import HttpServer
 from cyme.models.status import InstanceState, InstanceStatus
-from tests.api.branch import BRANCH_ID, FakeBranch
+from tests.api.branch import BRANCH_ID, OPERATOR, FakeBranch
 
 
 @dataclass(frozen=True)
@@ -133,7 +133,7 @@ class served:  # noqa: N801 - used as a function
 
 def shown(branch, path):
     """Return what the API says of something."""
-    return branch.client.simulate_get(path).json
+    return branch.client.simulate_get(path, headers=OPERATOR).json
 
 
 def put_in_state(branch, instance, state, reason="", **more):

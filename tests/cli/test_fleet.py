@@ -125,6 +125,7 @@ def test_what_the_branch_would_refuse_is_told_before_anything_is_changed(cli, fi
 
 
 def test_what_is_exported_changes_nothing(cli, file, tmp_path, monkeypatch):
+    monkeypatch.setenv("CYME_TOKEN", "cyme_o_operator")
     cli("apply -f fleet.toml")
     cli("set", "app", "shop", "broker=amqp://me:s3cret'x@h:1//")
     for name, mode in (("out.toml", 0o640), ("out.env", 0o666)):

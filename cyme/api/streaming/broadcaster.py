@@ -22,6 +22,7 @@ from cyme.events.subscription import Arrival, Subscription
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient
+from cyme.models.access import Clearance
 
 #: What happens within so long goes out together, in seconds.
 GATHER_S = 0.03
@@ -65,7 +66,7 @@ class StreamListener:
     Attributes:
         tasks: Whether it wants the events of tasks.
         rows: Whether it wants the rows of lists as well.
-        may_write: Whether its caller may write, and so see all of them.
+        clearance: Which secrets the rows contain.
         position: It has what came to the feed up to here.
         known: It has what these branches told up to there; None once all that comes is later.
         release: Lets the feed go.
@@ -75,7 +76,7 @@ class StreamListener:
     wanted: EventFilter
     tasks: bool
     rows: bool
-    may_write: bool
+    clearance: Clearance
     position: int
     known: dict[str, Cursor] | None
     may_listen: Callable[[], bool]
@@ -175,7 +176,7 @@ class Broadcaster:
             client.push(b"".join(frames), len(frames))
         listener.position = self._feed.position
         if listener.rows and client.is_open:  # it may have gone at the first bytes
-            self._rows.add(client, may_write=listener.may_write)
+            self._rows.add(client, listener.clearance)
         if self._is_stopped:
             self._remove(listener)
         elif not self._sending.is_running:

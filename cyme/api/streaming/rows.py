@@ -28,7 +28,7 @@ from cyme.controller.controller import Controller
 from cyme.controller.results import FreshStatus
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.stream_client import StreamClient
-from cyme.models.access import Caller, Role
+from cyme.models.access import Clearance
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Queue
 
@@ -38,15 +38,9 @@ ROWS_S = 1.0
 #: How everything does is told so often, in seconds.
 VITALS_S = 5.0
 
-#: As whom rows are made: for those who may write they hold what is masked for others.
-_LOOKERS = {
-    False: Caller(Role.VIEWER, "whoever looks on"),
-    True: Caller(Role.OPERATOR, "whoever looks on"),
-}
-
 #: The app of a row, if its name does not tell enough, its name, what it is made of, and what makes
-#: it for a caller.
-_Row = tuple[str, str, object, Callable[[Caller], object]]
+#: it for a clearance.
+_Row = tuple[str, str, object, Callable[[Clearance], object]]
 
 
 class RowCaster:
@@ -56,7 +50,7 @@ class RowCaster:
         self._service = service
         #: What the rows were made of when they were looked at last; nothing before the first look.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}
-        self._lookers: dict[StreamClient, bool] = {}
+        self._lookers: dict[StreamClient, Clearance] = {}
         self._expected = 0
         self._looking = BoundedSemaphore(1)
         self._vitals_at = 0.0
@@ -84,9 +78,9 @@ class RowCaster:
     def _leave(self) -> None:
         self._expected -= 1
 
-    def add(self, client: StreamClient, *, may_write: bool) -> None:
-        """Send rows to somebody who was expected, with what only those see who may write."""
-        self._lookers[client] = may_write
+    def add(self, client: StreamClient, clearance: Clearance) -> None:
+        """Send rows to a client that was expected."""
+        self._lookers[client] = clearance
         self._vitals_at = 0.0
         if not self._sending.is_running:
             self._sending.start()
@@ -113,18 +107,15 @@ class RowCaster:
             vitals = reply(ClusterVitalsReply, self._service.vitals.cluster())
             self._send(named_frame("vitals", vitals))
 
-    def _send(self, frames: bytes, kind: bool | None = None, count: int = 1) -> None:
-        for client, may_write in in_turns(list(self._lookers.items())):
-            if kind in {None, may_write}:
+    def _send(self, frames: bytes, kind: Clearance | None = None, count: int = 1) -> None:
+        for client, clearance in in_turns(list(self._lookers.items())):
+            if kind in {None, clearance}:
                 client.push(frames, count)
 
     # --- what changed ---------------------------------------------------------------------------
 
-    def _changes(self, kinds: Collection[bool]) -> Iterator[dict[bool, bytes]]:
-        """Return the frame of every row that changed since the last look, by ``kinds``.
-
-        Those say for whom frames are made: callers who may write, those who may not, or both.
-        """
+    def _changes(self, kinds: Collection[Clearance]) -> Iterator[dict[Clearance, bytes]]:
+        """Return the frames of every row that changed since the last look, one a clearance."""
         instances = self._service.instances.all()
         for what, rows in (
             ("instance", self._instances(instances)),
@@ -137,7 +128,7 @@ class RowCaster:
             for app, name, made_of, show in in_turns(rows):
                 now[app, name] = made_of
                 if before.get((app, name)) != made_of:
-                    yield {kind: named_frame(what, show(_LOOKERS[kind])) for kind in kinds}
+                    yield {kind: named_frame(what, show(kind)) for kind in kinds}
             for app, name in before.keys() - now.keys():
                 key = {"app": app, "name": name} if app else {"name": name}
                 yield dict.fromkeys(kinds, named_frame(f"{what}-gone", key))
@@ -150,8 +141,8 @@ class RowCaster:
             made_of = (instance, apps.get(instance.app), fresh.status)
             yield "", instance.name, made_of, partial(self._instance, instance, fresh)
 
-    def _instance(self, instance: Instance, fresh: FreshStatus, caller: Caller) -> object:
-        return instance_reply(instance, self._service.find.effective(instance), fresh, caller)
+    def _instance(self, instance: Instance, fresh: FreshStatus, clearance: Clearance) -> object:
+        return instance_reply(instance, self._service.find.effective(instance), fresh, clearance)
 
     def _apps(self, instances: Collection[Instance]) -> Iterator[_Row]:
         names: dict[str, list[str]] = {}
@@ -175,9 +166,9 @@ class RowCaster:
             yield "", info.id, made_of, partial(_branch, info, count)
 
 
-def _queue(queue: Queue, _caller: Caller) -> object:
+def _queue(queue: Queue, _clearance: Clearance) -> object:
     return queue_reply(ListedQueueReply, queue)
 
 
-def _branch(info: BranchInfo, count: int, _caller: Caller) -> object:
+def _branch(info: BranchInfo, count: int, _clearance: Clearance) -> object:
     return branch_reply(info, count, None)

@@ -9,7 +9,8 @@ from enum import StrEnum
 from typing import Any
 
 from cyme.client.durations import duration_text
-from cyme.client.fleet.values import DURATIONS, is_secret_name, without_secrets
+from cyme.client.fleet.values import DURATIONS, without_secrets
+from cyme.masking import is_secret_name
 from cyme.urls import MASK
 
 

@@ -19,7 +19,8 @@ from cyme.client.errors import NotFound
 from cyme.client.fleet.model import SECTIONS, Fleet, Parameters
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
-from cyme.client.fleet.values import DURATIONS, is_secret_name
+from cyme.client.fleet.values import DURATIONS
+from cyme.masking import is_secret_name
 from cyme.urls import MASK, has_one_password, masked, password_in, with_password
 
 _URL_WORD = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^\s\"']+")

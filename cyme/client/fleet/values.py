@@ -10,6 +10,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from cyme.masking import is_secret_name
 from cyme.urls import MASK, masked, normal, password_in
 
 #: What is told, and compared, key by key.
@@ -23,11 +24,6 @@ _WITH_SECRETS = frozenset({"env", "kwargs"})
 
 #: What is told to operators alone.
 _HIDDEN = frozenset({"args", "kwargs"})
-
-#: Words in the name of an environment variable that tell of a secret.
-_SECRET_WORDS = (
-    "pass", "pw", "secret", "token", "key", "credential", "dsn", "auth", "private", "sig"
-)  # fmt: skip
 
 
 def is_same(name: str, old: Any, new: Any) -> bool:
@@ -67,11 +63,6 @@ def _without_blank(value: Any) -> Any:
 def _canonical(value: Any) -> str:
     """Return what is the same for what JSON calls the same; True is not 1 there."""
     return json.dumps(value, sort_keys=True)
-
-
-def is_secret_name(name: str) -> bool:
-    """Tell whether a variable of this name is likely to hold a secret."""
-    return any(word in name.lower() for word in _SECRET_WORDS)
 
 
 def without_secrets(parameter: str, value: Any) -> Any:

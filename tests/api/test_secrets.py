@@ -1,0 +1,97 @@
+"""Any process on the machine can call an open branch, so secrets need a token."""
+
+import pytest
+
+from cyme.api.streaming import rows
+from tests.api.branch import ADMIN, OPERATOR, VIEWER
+
+MASK = "********"
+SECRETS = {
+    "broker": "amqp://shop:hush-broker@mq/shop?heartbeat=9",
+    "result_backend": "redis://:hush-results@r/0",
+    "env": {"API_KEY": "hush-api-key", "DATABASE_URL": "postgres://u:hush-database@db/shop"},
+    "extra_config": "task_default_queue=redis://u:hush@h",
+}
+W1 = "/shop/instances/w1/"
+
+
+@pytest.fixture(autouse=True)
+def _shop(branch):
+    assert branch.client.put("/shop/", json=SECRETS, headers=ADMIN).status_code == 201
+    assert branch.client.put(W1).status_code == 201
+
+
+def test_no_route_shows_a_secret_to_a_caller_without_a_token(branch, monkeypatch):
+    branch.logs.write("w1", "key hush-api-key refused", "login failed: hush-database")
+    stats = {"broker": {"transport_options": {"sentinel_kwargs": {"password": "hush"}}}}
+    monkeypatch.setattr(type(branch.service.workers), "stats", lambda *_, **__: stats)
+    paths = branch.client.get("/openapi.json").json["paths"]
+    named = (
+        path.replace("{app}", "shop").replace("{name}", "w1")
+        for path, methods in paths.items()
+        if "get" in methods
+    )
+    asked = [path for path in named if "{" not in path and path != "/events/"]
+    answers = {
+        f"{path}{query}": branch.client.get(f"{path}{query}")
+        for path in asked
+        for query in ("", "?details=true")
+    }
+    answers["events"] = branch.client.get("/events/?follow=false")
+    answers["write"] = branch.client.put(W1, json={"max_concurrency": 2})
+    assert {f"{W1}log/", f"{W1}stats/", "/?details=true", "events", "write"} <= {
+        path for path, answer in answers.items() if answer.status_code == 200
+    }
+    assert [path for path, answer in answers.items() if "hush" in answer.text] == []
+
+
+def test_a_token_shows_the_secrets_on_an_open_branch(branch):
+    branch.logs.write("w1", "key hush-api-key refused")
+    shown = branch.client.get(W1, headers=OPERATOR).json
+    assert (shown["broker"]["password"], shown["env"]) == ("hush-broker", SECRETS["env"])
+    assert branch.client.get(f"{W1}log/", headers=OPERATOR).text == "key hush-api-key refused\n"
+    assert branch.client.get(f"{W1}log/", headers=VIEWER).text == f"key {MASK} refused\n"
+
+
+def test_rows_of_a_stream_are_masked_without_a_token(branch, served, monkeypatch):
+    monkeypatch.setattr(rows, "ROWS_S", 0.05)
+    as_operator = f"Authorization: {OPERATOR['Authorization']}"
+    with (
+        served.follow("/events/?rows=1") as anybody,
+        served.follow("/events/?rows=1", as_operator) as operator,
+    ):
+        branch.client.put("/shop/instances/w2/")
+        assert "hush" not in repr(anybody.rows("instance", "app"))
+        assert operator.rows("instance")["instance"]["env"] == SECRETS["env"]
+
+
+@pytest.mark.parametrize(
+    ("url", "shown"),
+    [
+        ("amqp://guest:guest@mq//", "guest"),
+        ("amqp://shop:guest@mq//", MASK),
+        ("amqp://guest:other@mq//", MASK),
+        ("redis://guest:guest@r/0", MASK),
+        ("amqp://guest:guest@a//;amqp://guest:other@b//", MASK),
+    ],
+)
+def test_only_the_default_login_of_rabbitmq_is_no_secret(client, url, shown):
+    assert client.put("/blog/", json={"broker": url}).json["broker"]["password"] == shown
+
+
+def test_masks_can_be_sent_back_without_a_token(branch, client):
+    shown = client.get("/shop/").json
+    five_fields = {name: value for name, value in shown["broker"].items() if name != "url"}
+    for members in ({name: shown[name] for name in SECRETS}, five_fields, {"broker": five_fields}):
+        kept = client.put("/shop/", json=members)
+        assert (kept.status_code, kept.json["version"]) == (200, 1), kept.text
+    assert client.put("/shop/instances/w2/", json={"broker": shown["broker"]}).status_code == 201
+    assert branch.service.find.instance("w2").spec.broker.url == SECRETS["broker"]
+
+
+@pytest.mark.parametrize("other", [{"hostname": "elsewhere"}, {"port": 1}, {"userid": "me"}])
+def test_a_password_does_not_follow_its_mask_to_another_place(client, other):
+    fields = client.get("/shop/").json["broker"] | {"url": None} | other
+    for path in ("/shop/", W1, "/shop/instances/new/", "/blog/"):
+        refused = client.put(path, json={"broker": fields})
+        assert (refused.status_code, "masked" in refused.json["detail"]) == (400, True)

@@ -1,0 +1,33 @@
+from cyme.masking import harmless_options, masked_text, secrets_of
+
+ENV = {
+    "API_KEY": "sk-0123456789",
+    "DATABASE_URL": "postgres://shop:p%40ssw0rd-1@db/shop",
+    "PRIVATE_KEY": "-- begin --\nAAAABBBBCCCC\n",
+    "PIN_SECRET": "1234",
+    "REGION": "eu-central-1",
+}
+
+
+def test_finds_secrets_by_their_names_and_in_urls():
+    assert secrets_of(ENV, [None, "redis://:broker-password@h/0"]) == {
+        "sk-0123456789", "p%40ssw0rd-1", "p@ssw0rd-1", "broker-password",
+        ENV["PRIVATE_KEY"], "-- begin --", "AAAABBBBCCCC",
+    }  # fmt: skip
+
+
+def test_masks_secrets_and_leaves_other_text():
+    text = "eu-central-1 refused sk-0123456789 (p@ssw0rd-1) at redis://:pw@h/0 after 1234 ms"
+    assert masked_text(text, secrets_of(ENV)) == (
+        "eu-central-1 refused ******** (********) at redis://:********@h/0 after 1234 ms"
+    )
+
+
+def test_masks_all_of_a_secret_that_contains_another():
+    assert masked_text("abcdefgh-tail", ["abcdefgh", "abcdefgh-tail"]) == "********"
+
+
+def test_masks_transport_options_that_could_be_secrets():
+    harmless = {"sep": ":", "priority_steps": [0, 9], "socket_timeout": 2.0}
+    secret = {"sentinel_kwargs": {"password": "hush"}, "hosts": ["hush"]}
+    assert harmless_options(harmless | secret) == harmless | dict.fromkeys(secret, "********")
