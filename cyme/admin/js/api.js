@@ -87,7 +87,8 @@ class Api {
     return this.#send("GET", path, options, options.signal);
   }
 
-  async #send(method, path, { query, body, headers = {}, ifMatch }, signal) {
+  async #send(method, path, options, signal) {
+    const { query, body, headers = {}, ifMatch } = options;
     const sent = { "X-CSRF-Token": this.csrf, ...headers };
     if (!("Accept" in sent)) sent.Accept = "application/json, application/problem+json";
     if (ifMatch) sent["If-Match"] = ifMatch;
@@ -117,7 +118,7 @@ class Api {
     }
     if (response.ok) return response;
     const problem = await problemOf(response);
-    if (response.status === 401) this.onLoggedOut(problem);
+    if (response.status === 401) this.onLoggedOut();
     throw problem;
   }
 }

@@ -6,7 +6,7 @@
 export function appNames(live) {
   return live.apps
     .all()
-    .toSorted((a, b) => Boolean(b.celery_app) - Boolean(a.celery_app) || (a.name < b.name ? -1 : 1))
+    .toSorted((a, b) => Number(!a.celery_app) - Number(!b.celery_app) || (a.name < b.name ? -1 : 1))
     .map((row) => row.name);
 }
 

@@ -26,7 +26,7 @@ function choose(theme) {
     // It holds until the page is loaded again.
   }
   for (const button of document.querySelectorAll(".theme-choice")) {
-    button.setAttribute("aria-pressed", String(button.dataset.theme === theme));
+    button.setAttribute("aria-pressed", String(button.getAttribute("data-theme") === theme));
   }
 }
 

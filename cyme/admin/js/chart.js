@@ -15,7 +15,6 @@ import { fill, h, refill, svg, write } from "./dom.js";
 import { clock, count, figure } from "./format.js";
 
 const WIDTH = 720;
-const LEFT = 40;
 const BOTTOM = 22;
 const TOP = 8;
 

@@ -27,6 +27,12 @@ import { toast } from "./toast.js";
 
 const EXISTS = 412;
 
+/**
+ * @typedef {{ label: string, kind?: string, run?: Function, disabled?: boolean, fields?: object,
+ *   taken?: string }} Action
+ * @param {{ title: string, body: any, actions?: Action[], size?: string, onClose?: Function, busy?: boolean,
+ *   once?: boolean }} content
+ */
 export function openDialog({ title, body, actions = [], size = "medium", onClose, busy = true, once = false }) {
   let result;
   const { promise: done, resolve: settle } = Promise.withResolvers();
@@ -166,6 +172,10 @@ export async function confirm({ title, body, action = "Continue", danger = false
   return (await opened.done) === true;
 }
 
+/**
+ * @param {{ name: string, label: any, type?: string, value?: any, hint?: any, required?: boolean, options?: any[],
+ *   placeholder?: string, rows?: number, attributes?: object }} description
+ */
 export function field({
   name,
   label,

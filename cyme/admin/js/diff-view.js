@@ -48,6 +48,7 @@ export function consequenceList(found) {
 
 const instances = (count) => (count === 1 ? "1 instance" : `${count} instances`);
 
+/** @type {[member: string, words: (count: number) => string, mark?: string][]} */
 const TOLD = [
   ["stopping", (n) => `${instances(n)} will stop:`, "is-grave"],
   ["restarting", (n) => `${instances(n)} will restart gracefully:`, "is-grave"],

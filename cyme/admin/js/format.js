@@ -22,6 +22,7 @@
 export const NOTHING = "–";
 
 const counts = new Intl.NumberFormat("en");
+/** @type {Intl.DateTimeFormatOptions} */
 const WHOLE = {
   day: "numeric",
   month: "short",

@@ -9,6 +9,11 @@ const AT_A_TIME = 4;
  * Args: items; job(item) returns a promise; told(done, failed) after each; signal to begin no more.
  * Returns: `{ done: [items], failed: [{ item, error }], left: [items] }`.
  */
+/**
+ * @param {any[]} items
+ * @param {(item: any) => Promise<any>} job
+ * @param {{ told?: (done: number, failed: number) => void, signal?: AbortSignal }} [options]
+ */
 export async function inTurn(items, job, { told = () => {}, signal } = {}) {
   const outcome = { done: [], failed: [], left: [] };
   const waiting = [...items];

@@ -51,7 +51,7 @@ export const ACTIONS = {
     doing: "Moving",
     done: "moved",
     refusal: () => "",
-    run: (api, row, { branch } = {}) =>
+    run: (api, row, { branch = undefined } = {}) =>
       api.post(pathOf(api, row, "move"), { query: { branch }, timeoutMs: MOVE_TIMEOUT_MS }),
   },
   remove: {

@@ -243,6 +243,7 @@ class Live {
   #watch = 0;
   #heardAt = 0;
   #queueUsage = new Map();
+  #indexed = null;
   /** There are figures of a queue for a while after it was deleted. */
   #deletedQueues = new Set();
   #changedSchedules = new Set();
@@ -485,9 +486,9 @@ class Live {
 
   #index() {
     const queues = this.vitals.get()?.queues ?? [];
-    if (this.#queueUsage.of === queues) return;
+    if (this.#indexed === queues) return;
     this.#queueUsage = new Map(queues.map((row) => [`${row.app}/${row.name}`, row]));
-    this.#queueUsage.of = queues;
+    this.#indexed = queues;
   }
 }
 

@@ -19,7 +19,7 @@ export class LogView {
    * Args: told(state) is called when something changes that controls show: `{ paused, waiting,
    * shown, kept, dropped }`; faulted(words) when what is looked for cannot be found after all.
    */
-  constructor({ told, faulted = () => {} }) {
+  constructor({ told, faulted = (_words) => {} }) {
     this.told = told;
     this.faulted = faulted;
     this.shownLines = new LogBuffer(LINES_MAX);

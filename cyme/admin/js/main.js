@@ -83,7 +83,7 @@ function leave() {
   shell?.stop();
   shell = null;
   clearToasts();
-  for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
 }
 
 start().catch((error) => {

@@ -63,6 +63,7 @@ export function toneOf(state) {
   return TONES[String(state).toLowerCase()] ?? "idle";
 }
 
+/** @param {{ title: any, lead?: any, actions?: any, back?: { href: string, label: string }, badge?: any }} head */
 export function screenHead({ title, lead, actions = [], back = null, badge: mark = null }) {
   return h(
     "header",
@@ -78,6 +79,7 @@ export function screenHead({ title, lead, actions = [], back = null, badge: mark
   );
 }
 
+/** @param {{ title?: any, actions?: any, note?: any, flush?: boolean, id?: string, level?: number }} [frame] */
 export function panel({ title, actions = [], note = "", flush = false, id, level = 2 } = {}, ...children) {
   const heading = uniqueId("panel");
   return h(
@@ -95,6 +97,11 @@ export function panel({ title, actions = [], note = "", flush = false, id, level
   );
 }
 
+/**
+ * @param {string} label
+ * @param {{ kind?: string, icon?: string, run?: Function, small?: boolean, title?: string, disabled?: boolean,
+ *   type?: string, pressed?: boolean, id?: string }} [options]
+ */
 export function button(
   label,
   { kind = "plain", icon: symbol, run, small = false, title, disabled, type = "button", pressed, id } = {},
@@ -170,6 +177,7 @@ export function stateBadge(state, reason = "") {
   return badge(state ?? NOTHING, toneOf(state), reason);
 }
 
+/** @param {{ kind?: string, title?: any, body?: any, actions?: any[] }} content */
 export function notice({ kind = "info", title, body, actions = [] }) {
   const symbol = { info: "about", warn: "warn", error: "alert", ok: "check" }[kind];
   return h(
@@ -186,6 +194,7 @@ export function notice({ kind = "info", title, body, actions = [] }) {
   );
 }
 
+/** @param {{ icon?: string, title: any, body?: any, actions?: any[] }} content */
 export function empty({ icon: symbol = "about", title, body = "", actions = [] }) {
   return h(
     "div",

@@ -14,7 +14,7 @@
 
 const ROOT = "/admin/";
 
-let onRoute = () => {};
+let onRoute = (_how) => {};
 
 export function href(screen = "", ...parts) {
   const query = typeof parts.at(-1) === "object" && parts.at(-1) !== null ? parts.pop() : {};
@@ -55,8 +55,8 @@ export function startRouting(route) {
   onRoute = route;
   addEventListener("popstate", () => route({ isBack: true }));
   document.addEventListener("click", (event) => {
-    const link = event.target.closest?.("a[href]");
-    if (!link || event.defaultPrevented || event.button !== 0) return;
+    const link = event.target instanceof Element ? event.target.closest("a") : null;
+    if (!link?.href || event.defaultPrevented || event.button !== 0) return;
     if (event.metaKey || event.ctrlKey || event.shiftKey || event.altKey) return;
     if (link.target || link.hasAttribute("download") || link.origin !== location.origin) return;
     if (!link.pathname.startsWith(ROOT) || link.pathname.startsWith(`${ROOT}static/`)) return;

@@ -42,6 +42,7 @@ const OVERLAP = [
 export async function editSchedule(context, { app = "", before = null, tag = null } = {}) {
   const { api, live } = context;
   await live.ready;
+  /** @type {{ node: any, fields: Record<string, any>, read: Function }} */
   const form = before?.source ? followerForm(before) : scheduleForm(context, app, before);
   const save = async () => {
     const { values, faults } = form.read();

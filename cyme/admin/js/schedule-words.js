@@ -10,6 +10,7 @@
 
 import { dayIn } from "./format.js";
 
+/** @type {[name: string, seconds: number][]} */
 export const UNITS = [
   ["days", 86_400],
   ["hours", 3600],

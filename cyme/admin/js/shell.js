@@ -219,7 +219,7 @@ export class Shell {
     const turn = ++this.#turn;
     this.#takeDown();
     // What was asked on one screen is not asked on another.
-    for (const dialog of document.querySelectorAll("dialog[open]")) dialog.close();
+    for (const dialog of document.querySelectorAll("dialog")) dialog.close();
     this.#drawer(false);
     const screen = screenNamed(name);
     for (const each of this.nav.querySelectorAll(".nav-link")) {
@@ -380,7 +380,7 @@ const TOLD = {
   lost: "The branch does not answer; trying again.",
 };
 
-let route = () => {};
+let route = (_how) => {};
 
 /** All keys that are in use, by their groups, and what more is given. */
 export function keyList(...more) {

@@ -255,7 +255,7 @@ class Table {
   /** Draws these rows and no others; tells whether one came. `from` is the first one's place. */
   #draw(keys, from) {
     const held = document.activeElement;
-    const focused = held?.closest?.("tr")?.cymeKey;
+    const focused = /** @type {any} */ (held?.closest("tr"))?.cymeKey;
     const wanted = new Set(keys);
     for (const [key, drawn] of this.#drawn) {
       if (wanted.has(key)) continue;

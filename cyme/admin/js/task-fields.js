@@ -11,6 +11,7 @@ import { fill, h, optionNodes, uniqueId } from "./dom.js";
 
 export const isMap = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
 
+/** @type {[name: string, isRight: (value: any) => boolean, words: string][]} */
 const KINDS = [
   ["args", Array.isArray, "A JSON list, such as [7]."],
   ["kwargs", isMap, 'A JSON object, such as {"order": 7}.'],
@@ -34,7 +35,7 @@ export function taskField({ name, value = "" }) {
   return made;
 }
 
-export function argumentFields({ args, kwargs } = {}) {
+export function argumentFields({ args = undefined, kwargs = undefined } = {}) {
   const text = (value) => (value && Object.keys(value).length ? JSON.stringify(value) : "");
   return {
     args: field({
@@ -53,10 +54,10 @@ export function argumentFields({ args, kwargs } = {}) {
 }
 
 export function readArguments(fields) {
-  const read = KINDS.map(([name, isRight, words]) => [name, readJson(fields[name], isRight, words)]);
+  const read = KINDS.map(([name, isRight, words]) => ({ name, ...readJson(fields[name], isRight, words) }));
   return {
-    values: Object.fromEntries(read.filter(([, { value }]) => value).map(([name, { value }]) => [name, value])),
-    faults: Object.fromEntries(read.map(([name, { fault }]) => [name, fault])),
+    values: Object.fromEntries(read.filter(({ value }) => value).map(({ name, value }) => [name, value])),
+    faults: Object.fromEntries(read.map(({ name, fault }) => [name, fault])),
   };
 }
 

@@ -23,8 +23,11 @@ export class TaskFollow {
   #timer = 0;
   #refusal = null;
 
-  constructor({ api, app, uuid, changed = () => {} }) {
-    Object.assign(this, { api, app, uuid, changed });
+  constructor({ api, app, uuid, changed = (_state) => {} }) {
+    this.api = api;
+    this.app = app;
+    this.uuid = uuid;
+    this.changed = changed;
     this.state = "PENDING";
     this.sighting = null;
     this.badge = h("span", { class: "task-state", role: "status" }, taskBadge("PENDING"));

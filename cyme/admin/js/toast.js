@@ -21,6 +21,10 @@ export function toastRegions() {
   return h("div", { class: "toasts" }, urgent, polite);
 }
 
+/**
+ * @param {string} message
+ * @param {{ kind?: string, detail?: string, action?: { label: string, run: Function }, timeoutMs?: number }} [options]
+ */
 export function toast(message, { kind = "ok", detail = "", action = null, timeoutMs } = {}) {
   const region = kind === "error" ? urgent : polite;
   if (!region) return () => {};

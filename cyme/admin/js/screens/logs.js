@@ -383,7 +383,7 @@ function chooseInstances({ live, go, href }, chosen) {
     const rows = live.instances
       .all()
       .filter(wordTest(text, (row) => `${row.name} ${row.app} ${row.branch} ${row.state}`))
-      .sort((a, b) => picked.has(b.name) - picked.has(a.name) || (a.name < b.name ? -1 : 1));
+      .sort((a, b) => Number(picked.has(b.name)) - Number(picked.has(a.name)) || (a.name < b.name ? -1 : 1));
     fill(list, rows.slice(0, CHOICES_MAX).map(choice));
     tell(rows.length);
   };

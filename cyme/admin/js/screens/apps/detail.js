@@ -44,7 +44,9 @@ const back = ({ href }) => ({ href: href("apps"), label: "Apps" });
 
 class AppScreen {
   constructor(root, context, name) {
-    Object.assign(this, { root, context, name });
+    this.root = root;
+    this.context = context;
+    this.name = name;
     const { live } = context;
     this.unsubscribe = [
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),

@@ -42,7 +42,9 @@ const back = ({ href }) => ({ href: href("instances"), label: "Instances" });
 
 class InstanceScreen {
   constructor(root, context, name) {
-    Object.assign(this, { root, context, name });
+    this.root = root;
+    this.context = context;
+    this.name = name;
     this.path = null;
     this.unsubscribe = [
       context.live.instances.subscribe(({ changed, gone }) => {

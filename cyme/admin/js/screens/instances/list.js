@@ -34,7 +34,8 @@ export function mount(root, context) {
 
 class InstanceList {
   constructor(root, context) {
-    Object.assign(this, { root, context });
+    this.root = root;
+    this.context = context;
     this.filters = readFilters(context.query, FILTERS);
     this.table = this.#table();
     this.tally = tally("instance");

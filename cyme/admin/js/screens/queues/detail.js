@@ -38,6 +38,7 @@ export async function mount(root, context) {
 
 const back = ({ href }) => ({ href: href("queues"), label: "Queues" });
 
+/** @type {[label: string, words: (usage: any) => string][]} */
 const FIGURES = [
   ["Waiting", (usage) => count(usage.depth)],
   ["Oldest waits for", oldestWait],
@@ -48,7 +49,10 @@ const FIGURES = [
 
 class QueueScreen {
   constructor(root, context, app, name) {
-    Object.assign(this, { root, context, app, name });
+    this.root = root;
+    this.context = context;
+    this.app = app;
+    this.name = name;
     this.key = `${app}/${name}`;
     this.path = context.api.path(app, "queues", name);
     const { live } = context;

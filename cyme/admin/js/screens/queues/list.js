@@ -20,7 +20,8 @@ export function mount(root, context) {
 
 class QueueList {
   constructor(root, context) {
-    Object.assign(this, { root, context });
+    this.root = root;
+    this.context = context;
     this.refusal = roleRefusal(context.session);
     this.filters = {
       q: context.query.get("q") ?? "",

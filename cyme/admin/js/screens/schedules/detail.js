@@ -32,7 +32,10 @@ const back = ({ href }) => ({ href: href("schedules"), label: "Schedules" });
 
 class ScheduleScreen {
   constructor(root, context, app, name) {
-    Object.assign(this, { root, context, app, name });
+    this.root = root;
+    this.context = context;
+    this.app = app;
+    this.name = name;
     const { api, live, session } = context;
     this.path = api.path(app, "schedules", name);
     this.mayChange = session.may("operator");

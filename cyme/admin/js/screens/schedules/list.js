@@ -33,7 +33,8 @@ export function mount(root, context) {
 
 class ScheduleList {
   constructor(root, context) {
-    Object.assign(this, { root, context });
+    this.root = root;
+    this.context = context;
     const { live, query, session } = context;
     this.mayChange = session.may("operator");
     this.filters = Object.fromEntries(["q", "app", "state"].map((name) => [name, query.get(name) ?? ""]));

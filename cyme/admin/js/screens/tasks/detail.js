@@ -21,10 +21,15 @@ export function mount(root, context) {
     if (await run(context, task())) begin();
   };
   const actions = [
-    ["Run again", "restart", act(retryTask), (state) => FAILED.has(state)],
-    ["Where is it?", "search", () => void showStack(context, task()), (state) => state === "STARTED"],
-    ["Cancel", "stop", act(cancelTask), (state) => !isFinal(state)],
-  ].map(([label, icon, run, fits]) => ({
+    { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => FAILED.has(state) },
+    {
+      label: "Where is it?",
+      icon: "search",
+      run: () => void showStack(context, task()),
+      fits: (state) => state === "STARTED",
+    },
+    { label: "Cancel", icon: "stop", run: act(cancelTask), fits: (state) => !isFinal(state) },
+  ].map(({ label, icon, run, fits }) => ({
     fits,
     node: button(label, { icon, run, disabled: Boolean(refusal), title: refusal }),
   }));

@@ -51,7 +51,8 @@ export async function mount(root, context) {
 
 class TaskList {
   constructor(root, context) {
-    Object.assign(this, { root, context });
+    this.root = root;
+    this.context = context;
     this.filters = Object.fromEntries(FILTERS.map((name) => [name, context.query.get(name) ?? ""]));
     this.hours = context.query.get("hours") ?? "1";
     this.isPaused = false;
