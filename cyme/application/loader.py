@@ -33,7 +33,7 @@ from cyme.urls import masked_in
 
 logger = logging.getLogger(__name__)
 
-_READER = Path(__file__).with_name("reader.py")
+_READER = "cyme.application.reader"
 
 #: An application may take so long to load, in seconds: some read models of gigabytes. Its
 #: interpreter ends then, and has a moment more to say where it was.
@@ -118,10 +118,10 @@ class ApplicationLoader:
         workdir = source.workdir or str(self._directory.parent)
         check_place(source.python, workdir)
         is_told = "told" if "CELERY_BROKER_URL" in dict(source.env) else "asked"
-        command = [source.python, str(_READER), f"{LOAD_TIMEOUT_S}", str(COMMAND)]
+        command = [source.python, str(COMMAND), "--program", _READER, f"{LOAD_TIMEOUT_S}"]
         env = {**self._environment, **dict(source.env)}
         answer, output, status = _run(
-            [*command, source.celery_app, is_told, *source.settings], env=env, workdir=workdir
+            [*command, source.celery_app, is_told, "--", *source.settings], env=env, workdir=workdir
         )
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:

@@ -1,11 +1,12 @@
-"""Tells what a Celery application says of itself; runs in the application's own interpreter.
+"""Reports the settings of a Celery application; runs in the application's own interpreter.
 
-Its arguments are how many seconds it has, the command that workers are started with, the
-application as for ``celery -A``, ``told`` where the broker in the environment is Cyme's word, and
-settings as they stand behind ``--``. It writes one literal of Python to its standard output; what
-the application prints goes to standard error. One that takes longer ends there with its traceback.
+Its arguments are how many seconds it has, the application as for ``celery -A``, ``told`` where Cyme
+has set the broker in the environment, and the arguments of ``cyme.loading.load``. It writes one
+literal of Python to its standard output; what the application prints goes to standard error. If
+loading takes longer, the program ends there with a traceback.
 
-It imports the standard library and Celery alone, connects to nothing, and runs on Python 3.8.
+It imports the standard library, Celery and ``cyme.loading`` alone, connects to nothing, and runs on
+Python 3.8.
 """
 
 from __future__ import annotations
@@ -20,6 +21,8 @@ import time
 import traceback
 from pathlib import Path
 from typing import Any
+
+from cyme.loading import load
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.
 ANY_QUEUE = "<queue>"
@@ -223,17 +226,6 @@ def has_own_tasks() -> bool:
     return True
 
 
-def loaded(name: str, settings: tuple[str, ...]) -> Any:
-    from celery.app.utils import find_app  # noqa: PLC0415 - Celery may be missing
-
-    app = find_app(name)
-    if settings:
-        app.config_from_cmdline(settings, namespace="worker")
-    app.finalize()
-    app.loader.import_default_modules()
-    return app
-
-
 def failure(exc: BaseException) -> dict[str, Any]:
     """Return why the application cannot be loaded, and which line of it is at fault."""
     reason = traceback.format_exception_only(type(exc), exc)[-1].strip()
@@ -263,20 +255,15 @@ def cause(exc: BaseException) -> BaseException:
     return exc
 
 
-def answer(command: str, name: str, told: str, *settings: str) -> dict[str, Any]:
-    """Return what there is to say, or why the application cannot be loaded."""
+def answer(name: str, told: str, *arguments: str) -> dict[str, Any]:
+    """Return the application's settings, or why it cannot be loaded."""
     began_ns = time.time_ns()
-    sys.argv = [command, "-A", name, "worker"]
-    sys.path[0] = str(Path(command).parent)
-    source = Path(command).read_text(encoding="utf-8")
-    # What the command does before it runs anything is to be done here too.
-    exec(compile(source, command, "exec"), {"__name__": "cyme", "__file__": command})  # noqa: S102
     try:
         import celery  # noqa: PLC0415 - whether it is there is the first question
     except ImportError as exc:
         return {"lacks": exc.name or str(exc)}
     try:
-        said = what_it_says(loaded(name, settings), told == "told")
+        said = what_it_says(load(name, arguments).app, told == "told")
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)
         traceback.print_exception(type(root), root, root.__traceback__)
@@ -289,12 +276,13 @@ def answer(command: str, name: str, told: str, *settings: str) -> dict[str, Any]
     }
 
 
-if __name__ == "__main__":
+def main(timeout_s: str, *question: str) -> None:
+    sys.dont_write_bytecode = True  # reading leaves no trace in the project
     # It also ends an application that loads for ever where the branch that asked was killed.
-    faulthandler.dump_traceback_later(float(sys.argv[1]), exit=True)
+    faulthandler.dump_traceback_later(float(timeout_s), exit=True)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as output:
         os.dup2(2, 1)
-        output.write(repr(answer(*sys.argv[2:])))
+        output.write(repr(answer(*question)))
     sys.stdout.flush()
     sys.stderr.flush()
     # Threads that the application has begun shall keep nobody waiting.

@@ -80,6 +80,46 @@ def test_finds_the_tasks_of_packages_that_stand_beside_it(project):
     assert applications(project).load(source(project)).tasks == ("pay", "ship")
 
 
+def test_modules_are_imported_before_the_application_is_finalized(project):
+    (project / "shop.py").write_text(f'{SHOP}\napp.conf.include = ["late"]\n')
+    (project / "late.py").write_text(
+        "from shop import app\n"
+        "def late(): pass\n"
+        "app.on_after_finalize.connect(lambda **_: app.task(name='late')(late), weak=False)\n"
+    )
+    assert applications(project).load(source(project)).tasks == ("late", "pay")
+
+
+def test_a_task_class_may_import_the_models_of_django(project):
+    (project / "site_settings.py").write_text('INSTALLED_APPS = ["django.contrib.contenttypes"]\n')
+    (project / "base.py").write_text(
+        "from django.contrib.contenttypes import models\nfrom celery import Task\n"
+    )
+    (project / "shop.py").write_text(
+        "import os\nos.environ['DJANGO_SETTINGS_MODULE'] = 'site_settings'\n"
+        + SHOP.replace('Celery("shop",', 'Celery("shop", task_cls="base:Task",')
+    )
+    assert applications(project).load(source(project)).tasks == ("pay",)
+
+
+@pytest.mark.parametrize(
+    ("name", "path"),
+    [
+        ("celery-worker", "celery-worker.py"),
+        ("cyme", "cyme.py"),
+        ("cyme", "cyme/__init__.py"),
+        ("cyme.tasks", "cyme/tasks.py"),
+        ("tasks", "tasks/__init__.py"),
+        ("loading", "loading.py"),
+    ],
+)
+def test_a_project_may_have_any_name(project, name, path):
+    (project / path).parent.mkdir(exist_ok=True)
+    (project / "shop.py").rename(project / path)
+    said = applications(project).load(source(project, celery_app=name))
+    assert (said.tasks, said.has_own_tasks) == (("pay",), True)
+
+
 def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
     env = (("CELERY_BROKER_URL", "amqp://told"),)
     told = source(project, env=env, settings=("worker_concurrency=(int)9",))

@@ -42,6 +42,21 @@ def run(**_):
         os._exit(0)
 """
 
+NAMES_OF_TASKS = """
+import os
+from celery import Celery
+from celery.signals import worker_init
+app = Celery(broker="memory://")
+
+@app.task
+def pay(): pass
+
+@worker_init.connect
+def run(**_):
+    print(*sorted(name for name in app.tasks if name.startswith("cyme")), flush=True)
+    os._exit(0)
+"""
+
 
 def test_a_worker_that_no_branch_started_is_left_as_it_is(monkeypatch):
     monkeypatch.delenv(MARK, raising=False)
@@ -97,3 +112,18 @@ def test_a_task_imports_what_stands_beside_its_application(tmp_path):
         check=False,
     )
     assert told.stdout.split() == ["42"], told.stderr
+
+
+def test_a_project_named_cyme_keeps_its_name_and_gets_the_tasks_of_cyme(tmp_path):
+    (tmp_path / "cyme").mkdir()
+    (tmp_path / "cyme" / "__init__.py").touch()
+    (tmp_path / "cyme" / "tasks.py").write_text(NAMES_OF_TASKS)
+    told = subprocess.run(
+        [sys.executable, COMMAND, "-A", "cyme.tasks", "worker", "--include=cyme.tasks"],
+        cwd=tmp_path,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert told.stdout.split() == ["cyme.tasks.pay", "cyme.tasks.webhook"], told.stderr

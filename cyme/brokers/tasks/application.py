@@ -29,7 +29,8 @@ from cyme.models.prepared_tasks import BeatSchedule, Preparation, beat_schedule_
 from cyme.models.tasks import TaskRequest
 from cyme.urls import masked_in
 
-_PROGRAM = Path(__file__).with_name("inside_application.py")
+_COMMAND = Path(__file__).resolve().parents[2] / "tasks" / "bin" / "celery"
+_PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
 
 #: An application may take so long to load and to answer, in seconds.
 ANSWER_S = 60.0
@@ -226,7 +227,7 @@ class ApplicationTasks:
             if not name.startswith(_BRANCH_PREFIX)
         }
         return Popen(
-            [source.python or sys.executable, str(_PROGRAM), source.celery_app, *source.settings],
+            [source.python or sys.executable, *_PROGRAM, source.celery_app, "--", *source.settings],
             env={**inherited, **dict(source.env)},
             cwd=source.workdir or "/",
             stdin=PIPE,

@@ -1,9 +1,11 @@
 """Does with the tasks of a Celery application what only the application can.
 
-It runs in the application's own interpreter, imports the standard library and Celery alone, and
-works on Python 3.8. Its arguments are the application as for ``celery -A``, and settings as they
-stand behind ``--``. Each line that it reads is a question in JSON, each line that it writes the
-answer, or ``{"error": why}``. What the application prints goes to standard error.
+It runs in the application's own interpreter (``cyme/tasks/bin/celery --program``) and works on
+Python 3.8. It imports the standard library, Celery, and those modules of Cyme that do the same. Its
+arguments are those of ``cyme.loading.load``.
+
+Each line that it reads is a question in JSON, each line that it writes the answer, or
+``{"error": why}``. What the application prints goes to standard error.
 
 ``{"ids": [id]}``
     ``{"found": {id: what the result backend holds}}``, with a ``note`` where none are kept.
@@ -41,9 +43,10 @@ from collections.abc import Callable, Collection
 from datetime import datetime, timedelta, timezone
 from difflib import get_close_matches
 from functools import partial
-from pathlib import Path
 from typing import Any, TextIO
 from zlib import crc32
+
+from cyme.loading import load
 
 #: After so many seconds without a question it ends.
 IDLE_S = 60.0
@@ -84,15 +87,9 @@ def told(meta: Any) -> Any:
     }
 
 
-def loaded(name: str, settings: list[str]) -> Any:
+def loaded(name: str, arguments: list[str]) -> Any:
     """Return the application as a worker loads it."""
-    from celery.app.utils import find_app
-
-    app = find_app(name)
-    if settings:
-        app.config_from_cmdline(settings, namespace="worker")
-    app.finalize()
-    app.loader.import_default_modules()
+    app = load(name, arguments).app
     app.conf.task_always_eager = False  # tasks are to be sent, not to run here
     return app
 
@@ -460,14 +457,14 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
 }
 
 
-def main(output: TextIO, name: str, *settings: str) -> None:
+def serve(output: TextIO, name: str, *arguments: str) -> None:
     app = None
     while select.select([sys.stdin], [], [], IDLE_S)[0]:
         line = sys.stdin.readline()
         if not line:
             return
         try:
-            app = app or loaded(name, list(settings))
+            app = app or loaded(name, list(arguments))
             [(question, asked)] = json.loads(line).items()
             answer = ANSWERS[question](app, asked)
         except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
@@ -477,10 +474,9 @@ def main(output: TextIO, name: str, *settings: str) -> None:
         output.flush()
 
 
-if __name__ == "__main__":
-    sys.path[0] = str(Path.cwd())  # as ``python -m celery`` has it
+def main(*arguments: str) -> None:
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as answered:
         os.dup2(2, 1)
-        main(answered, *sys.argv[1:])
+        serve(answered, *arguments)
     # Threads that the application has begun shall keep nobody waiting.
     os._exit(0)

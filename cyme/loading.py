@@ -1,0 +1,74 @@
+"""Loads a user's Celery application as ``celery -A name worker`` does, and starts no worker.
+
+Every program that Cyme runs in an application's interpreter loads the application here, so that it
+sees what a worker sees. Celery's own parser reads the options and their environment variables.
+
+This module imports the standard library and Celery alone, and runs on Python 3.8.
+"""
+
+# ruff: noqa: PLC0415 - Celery may be missing
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from typing import Any, NamedTuple
+
+#: Options of ``celery`` itself, which stand before ``worker``.
+_GLOBAL_OPTIONS = ("--config=", "--loader=")
+
+
+class Loaded(NamedTuple):
+    """An application, and the options of ``celery worker`` by the names of their parameters."""
+
+    app: Any
+    options: dict[str, Any]
+
+
+def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
+    """Load an application; raise whatever its code raises.
+
+    Args:
+        name: The application, as for ``celery -A``.
+        arguments: Options of the worker, then ``--`` and settings, as on its command line.
+    """
+    words = [*arguments, "--"]
+    end = words.index("--")
+    options, settings = words[:end], words[end + 1 : -1]
+    app, given = _parse(name, options)
+    if settings:
+        app.config_from_cmdline(settings, namespace="worker")
+    # Modules come first: they set Django up, and connect to ``on_after_finalize``.
+    app.loader.init_worker()
+    app.finalize()
+    for module in given.get("include") or ():
+        app.loader.import_task_module(module)
+    return Loaded(app, given)
+
+
+def _parse(name: str, options: Sequence[str]) -> Loaded:
+    """Do what the command does before it makes a worker."""
+    from celery.bin.base import handle_preload_options
+    from celery.bin.celery import celery
+    from celery.bin.worker import worker
+    from click import UsageError
+
+    before = ["-A", name, *(each for each in options if each.startswith(_GLOBAL_OPTIONS))]
+    after = [each for each in options if not each.startswith(_GLOBAL_OPTIONS)]
+    sys.argv[1:] = [*before, "worker", *after]  # applications look for "worker" there
+    try:
+        outer = celery.make_context("celery", [*before, "worker"], auto_envvar_prefix="CELERY")
+        with outer:
+            outer.invoked_subcommand = "worker"
+            outer.invoke(celery.callback, **outer.params)
+            # An app is loaded without the options of its instances, and the branch names an
+            # unknown option itself.
+            for parameter in worker.params:
+                parameter.required = False
+            inner = worker.make_context("worker", after, parent=outer, ignore_unknown_options=True)
+            with inner:
+                handle_preload_options(lambda *_, **__: None)(inner, **inner.params)
+    except UsageError as exc:
+        # The command turns an error in the application's code into one of its own.
+        raise exc.__context__ or exc from None
+    return Loaded(outer.obj.app, dict(inner.params))
