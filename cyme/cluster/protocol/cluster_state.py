@@ -9,8 +9,10 @@ from cyme.cluster.protocol.item_table import ItemTable
 from cyme.cluster.protocol.membership import LocalBranch, Membership
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile, Statement
-from cyme.models.records import App, BranchId, Instance, Record
+from cyme.models.records import App, BranchId, Instance, Record, Stamp
 from cyme.models.sync_items import Item, StatusUpdate, key_of
+
+Configuration = tuple[Stamp, Stamp | None]
 
 
 class ClusterState:
@@ -148,6 +150,11 @@ class ClusterState:
     def app(self, name: str) -> App | None:
         app = self.table.get(("app", name))
         return app if isinstance(app, App) and not app.deleted else None
+
+    def configuration(self, instance: Instance) -> Configuration:
+        """Return a value that changes when somebody changes the instance or its app."""
+        app = self.app(instance.app)
+        return instance.stamp, None if app is None else app.stamp
 
     def status_update(self, instance: str) -> StatusUpdate | None:
         item = self.table.get(("news", instance))

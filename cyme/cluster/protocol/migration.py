@@ -18,7 +18,7 @@ from dataclasses import dataclass, replace
 from enum import Enum
 
 from cyme.cluster.protocol.actions import Abandon, Action, Prepare, ReportEvent, Write
-from cyme.cluster.protocol.cluster_state import ClusterState
+from cyme.cluster.protocol.cluster_state import ClusterState, Configuration
 from cyme.cluster.protocol.ownership_policy import (
     OwnershipPolicy,
     Room,
@@ -76,6 +76,7 @@ class _Rest:
 
     until: float
     failures: int
+    configuration: Configuration | None = None  # a change of it may be the fix, and ends the rest
 
 
 _NO_REST = _Rest(float("-inf"), 0)
@@ -165,9 +166,6 @@ class Migrations:
 
     def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[Action]:
         """Report what was taken, give up what cannot be any more, keep what was lost unheard."""
-        if before is not None and before.stamp != after.stamp:
-            # Whatever was wrong with it may be mended by the change.
-            self._rests.pop(after.name, None)
         one = self._migrations.get(after.name)
         if one is None:
             return self._lost(now, before, after)
@@ -193,8 +191,12 @@ class Migrations:
 
     def _look(self, now: float) -> None:
         away = self._view.away_from(self._view.me)
-        names = {record.name for record in away}
-        self._rests = {name: rest for name, rest in self._rests.items() if name in names}
+        self._rests = {
+            record.name: rest
+            for record in away
+            if (rest := self._rests.get(record.name)) is not None
+            and rest.configuration == self._view.configuration(record)
+        }
         if not away or not takes(self._view):
             return
         # What a branch finds at its start may have a worker from before, which is adopted.
@@ -314,7 +316,9 @@ class Migrations:
     def _give_up(self, now: float, one: _Migration, why: str, pause_s: float = 0.0) -> list[Action]:
         record = one.record
         self._migrations.pop(record.name, None)
-        self._rests[record.name] = _Rest(now + pause_s, one.failures)
+        self._rests[record.name] = _Rest(
+            now + pause_s, one.failures, self._view.configuration(record)
+        )
         return [Abandon(record, why), _event(_kind(one, "not-"), why, record)]
 
     def _obstacle(self, one: _Migration, latest: Instance) -> str | None:

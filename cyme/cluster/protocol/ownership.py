@@ -51,7 +51,7 @@ class Ownership:
 
     def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[Action]:
         """Take in that a record changed, by this branch or by another; the view has it already."""
-        actions = self._takeovers.on_applied(before, after)
+        actions = self._takeovers.on_applied(after)
         return actions + self._migrations.on_applied(now, before, after)
 
     def on_not_written(self, now: float, instance: Instance) -> list[Action]:

@@ -45,7 +45,8 @@ class OwnershipPolicy:
         retry_s: Until an examination that came to nothing is repeated, or a write; pauses between
             attempts to take back begin with it, and double up to ``retry_s_max``.
         alive_s: Until a worker that answered although its branch is gone is asked again.
-        unfit_s: For how long a branch steps aside that lacks what an instance needs.
+        unfit_s: Until a branch that cannot run an instance looks again. It is short, because no
+            record changes when somebody repairs the code or creates the directory.
         forget_s: A home that nobody has known for so long is not expected back.
         settle_s: A branch has been with the others for so long before it takes anything.
         prepare_s: Within this a standby worker must run; a move waits no longer for its turn.
@@ -63,7 +64,7 @@ class OwnershipPolicy:
     retry_s: float = 15.0
     retry_s_max: float = 600.0
     alive_s: float = 60.0
-    unfit_s: float = 600.0
+    unfit_s: float = 20.0
     forget_s: float = 72 * 3600.0
     settle_s: float = 3.0
     prepare_s: float = 120.0

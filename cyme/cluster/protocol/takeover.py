@@ -5,7 +5,8 @@ Laws:
 * nothing is taken over from a branch that is there, nor from a worker that answers on the broker,
   unless its branch was deleted: such a worker is told to end when its instance runs elsewhere;
 * an instance of this branch's own home is not taken over but taken back (``migration``);
-* what was examined is taken over only while its owner, its epoch and the owner's fate are the same.
+* what was examined is taken over only while its owner, its epoch and the owner's fate are the same;
+* a pause after a failed attempt ends when the instance or its app changes, as that may be the fix.
 """
 
 from __future__ import annotations
@@ -15,7 +16,7 @@ from dataclasses import dataclass, replace
 from itertools import islice
 
 from cyme.cluster.protocol.actions import Action, Examine, ReportEvent, Write
-from cyme.cluster.protocol.cluster_state import ClusterState
+from cyme.cluster.protocol.cluster_state import ClusterState, Configuration
 from cyme.cluster.protocol.ownership_policy import (
     OwnershipPolicy,
     Room,
@@ -39,11 +40,13 @@ class _Takeover:
 
     Attributes:
         record: Its latest record; of the owner and epoch that it was begun with.
+        configuration: The configuration that is examined.
         rank: How many candidates came before this branch.
         deadline: When an answer is not waited for any more (monotonic seconds).
     """
 
     record: Instance
+    configuration: Configuration
     rank: int
     deadline: float
     writing: bool = False
@@ -54,6 +57,7 @@ class _Pause:
     """Why an orphan is left alone for a while, and until when (monotonic seconds)."""
 
     until: float
+    configuration: Configuration
     cause: str
     reason: str
 
@@ -136,10 +140,7 @@ class Takeovers:
         told = f"{self._fate(owner)}, but {reason}: {why}"
         return self._put_off(now, takeover, pause_s, verdict, told)
 
-    def on_applied(self, before: Instance | None, after: Instance) -> list[Action]:
-        if before is not None and before.stamp != after.stamp:
-            # Whatever was wrong with it may be mended by the change.
-            self._pauses.pop(after.name, None)
+    def on_applied(self, after: Instance) -> list[Action]:
         takeover = self._takeovers.get(after.name)
         if takeover is None:
             return []
@@ -204,7 +205,10 @@ class Takeovers:
         state_since = self._view.state_since(record.owner)
         gone_since = max(state_since, self._view.arrived_at(name), self._began)
         turn = gone_since + grace_s + rank * self._policy.rank_s
-        rests_until = self._pauses[name].until if name in self._pauses else turn
+        pause = self._pauses.get(name)
+        rests_until = turn
+        if pause is not None and pause.configuration == self._view.configuration(record):
+            rests_until = pause.until
         return (turn, name, rank) if now >= max(turn, rests_until) else None
 
     def _grace_s(self, record: Instance | None) -> float | None:
@@ -223,7 +227,12 @@ class Takeovers:
     def _begin(self, now: float, name: str, rank: int) -> list[Action]:
         record = self._view.instance(name)
         assert record is not None
-        takeover = _Takeover(record=record, rank=rank, deadline=now + self._policy.examine_s)
+        takeover = _Takeover(
+            record=record,
+            configuration=self._view.configuration(record),
+            rank=rank,
+            deadline=now + self._policy.examine_s,
+        )
         self._takeovers[name] = takeover
         return [Examine(record)]
 
@@ -267,8 +276,8 @@ class Takeovers:
         record = takeover.record
         self._takeovers.pop(record.name, None)
         last = self._pauses.get(record.name)
-        self._pauses[record.name] = _Pause(now + pause_s, cause, reason)
-        if last is not None and last.cause == cause:
+        self._pauses[record.name] = _Pause(now + pause_s, takeover.configuration, cause, reason)
+        if last is not None and (last.configuration, last.cause) == (takeover.configuration, cause):
             return []
         data = {"owner": record.owner, "epoch": record.epoch, "again_s": pause_s}
         return [

@@ -84,6 +84,14 @@ def test_pauses_double_where_the_worker_does_not_come_to_run():
     assert pauses[1:] == pytest.approx([15, 30, 60, 120, 240, 480, 600], abs=2)
 
 
+def test_a_change_of_the_app_ends_the_pause_before_the_next_attempt():
+    seat = home()
+    seat.prepared(only(Prepare, seat.wait(1)).instance, running=False)
+    assert seat.wait(5) == []
+    seat.know(edited(records.app()))
+    only(Prepare, seat.wait(2))
+
+
 def test_a_worker_has_two_minutes_to_come_to_run():
     seat = home()
     only(Prepare, seat.wait(1))

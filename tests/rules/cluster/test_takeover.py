@@ -4,7 +4,7 @@ import pytest
 
 from cyme.cluster.protocol.actions import Examine, Prepare, ReportEvent, Write
 from cyme.cluster.protocol.ownership_policy import Verdict
-from cyme.models.records import WorkerSpec
+from cyme.models.records import Stamp, WorkerSpec
 from tests.rules import records
 from tests.rules.cluster.nodes import ALIVE, FAILED, LEAVING, LEFT, SUSPECT
 from tests.rules.cluster.ownership_view import (
@@ -188,12 +188,24 @@ def test_a_worker_that_is_alive_is_left_alone_and_asked_again_later():
     only(Write, seat.examined(again, Verdict.FREE))
 
 
-@pytest.mark.parametrize(("verdict", "again_s"), [(Verdict.BROKER_AWAY, 15), (Verdict.UNFIT, 600)])
+@pytest.mark.parametrize(("verdict", "again_s"), [(Verdict.BROKER_AWAY, 15), (Verdict.UNFIT, 20)])
 def test_what_cannot_be_examined_or_run_here_is_tried_again_later(verdict, again_s):
     seat, record = examining()
     assert told(seat.examined(record, verdict)) == ["instance.not-claimed"]
     assert seat.wait(again_s - 1) == []
     only(Examine, seat.wait(2))
+
+
+@pytest.mark.parametrize("verdict", [Verdict.BROKER_AWAY, Verdict.UNFIT])
+@pytest.mark.parametrize("during_the_examination", [False, True])
+def test_a_change_of_the_app_ends_the_pause(verdict, during_the_examination):
+    seat, record = examining()
+    mended = but(records.app(), stamp=Stamp(9, 0, "b9"))
+    if during_the_examination:
+        seat.know(mended)
+    seat.examined(record, verdict)
+    seat.know(mended)
+    only(Write, seat.examined(only(Examine, seat.wait(2)).instance, Verdict.FREE))
 
 
 def test_a_later_candidate_asks_less_often():
