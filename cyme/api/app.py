@@ -14,6 +14,7 @@ from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
 from cyme.api.branches import BranchesResource
 from cyme.api.browsers import BrowserGuard, is_browser
+from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
@@ -76,6 +77,7 @@ _RESOURCES = (
     VitalsResource,
     DiagnosisResource,
     DryRunsResource,
+    ComparisonsResource,
     HealthResource,
 )
 

@@ -9,6 +9,7 @@ from cyme.cli import actions, waiting
 from cyme.cli.exits import Exit
 from cyme.client.errors import Unavailable
 from cyme.errors import StorageFull
+from tests.api.branch import ADMIN
 from tests.cli.conftest import put_in_state, shown
 
 pytestmark = pytest.mark.usefixtures("url")
@@ -149,12 +150,43 @@ def test_what_is_exported_changes_nothing(cli, file, tmp_path, monkeypatch):
     assert "There is no app named 'nope'" in cli("export nope", code=3).err
 
 
+@pytest.mark.parametrize("table", ["apps.shop", "apps.shop.instances.w1"])
+def test_a_changed_password_is_applied_though_the_branch_masks_it(cli, file, branch, table):
+    def write(broker, backend):
+        file.write_text(
+            f'[{table}]\nbroker = "redis://:{broker}@h/0"\n'
+            f'result_backend = "redis://:{backend}@h/1"\n'
+        )
+
+    write("old", "old")
+    cli("apply -f fleet.toml")
+    assert cli("diff -f fleet.toml").out == ""
+    write("old", "hush")
+    differs = cli("diff -f fleet.toml", code=Exit.FAILED).out
+    assert ("result_backend" in differs, "broker" in differs, "hush" in differs) == (1, 0, 0)
+    write("hush", "hush")
+    cli("apply -f fleet.toml")
+    find = branch.service.find
+    spec = find.instance("w1").spec if "w1" in table else find.app("shop").spec
+    assert (spec.broker.password, spec.result_backend) == ("hush", "redis://:hush@h/1")
+
+
+def test_a_changed_variable_is_refused_without_a_token_and_not_passed_over(cli, file, branch):
+    branch.client.put("/shop/", json={"env": {"A": "1", "B": "2"}}, headers=ADMIN)
+    file.write_text('[apps.shop]\nenv = { A = "1", B = "2" }')
+    assert cli("apply -f fleet.toml").out == ""
+    file.write_text('[apps.shop]\nenv = { A = "1", B = "3" }')
+    differs = cli("diff -f fleet.toml", code=Exit.FAILED).out
+    assert ("env.A" in differs, "env.B" in differs) == (False, True)
+    cli("apply -f fleet.toml", code=Exit.NOT_ALLOWED)
+
+
 def test_a_secret_that_is_not_told_is_exported_as_no_secret(cli, file, tmp_path):
     """An empty one in its place would be set where the file is applied."""
     cli("apply -f fleet.toml")
     cli("set app shop result_backend=redis://:hush@h/1")
     ran = cli("export -f out.toml --env-file out.env")
-    assert "does not tell SHOP_RESULT_BACKEND_PASSWORD, so set what is meant yourself" in ran.err
+    assert "masks SHOP_RESULT_BACKEND_PASSWORD, so set these yourself" in ran.err
     refused = cli("diff -f out.toml --env-file out.env", code=Exit.USAGE)
     assert "SHOP_RESULT_BACKEND_PASSWORD, which is not set" in refused.err
     env = (tmp_path / "out.env").read_text()

@@ -168,8 +168,8 @@ def export(session: Session, apps: Sequence[str], file: str | None, env_file: st
     untold = [name for name, value in exported.variables.items() if value is None]
     if untold:
         session.warn(
-            f"The branch does not tell {', '.join(untold)}, so set what is meant yourself: "
-            "a result_backend's password is told to nobody, other secrets to operators."
+            f"The branch masks {', '.join(untold)}, so set these yourself. It never shows the "
+            "password of a result_backend; other secrets need the token of an operator."
         )
 
 
@@ -191,7 +191,8 @@ def _plan(
     plan = Plan()
     if wanted is not None:
         try:
-            plan = fleet.plan(fleet.observe(session.client), wanted, Prune(prune or Prune.NOTHING))
+            current = fleet.observe(session.client, wanted)
+            plan = fleet.plan(current, wanted, Prune(prune or Prune.NOTHING))
             refused = fleet.refusals(session.client, plan, file=file)
             faults += [each for each in refused if to_apply or not each.is_forbidden]
         except InvalidFleet as exc:

@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from cyme.client.client import Client
 from cyme.client.errors import NotFound, NotSupported
+from cyme.client.fleet.masks import compared
 from cyme.client.fleet.model import (
     QUEUE_PARAMETERS,
     SCHEDULE_PARAMETERS,
@@ -25,8 +26,17 @@ from cyme.client.schedules import Schedule
 from cyme.urls import MASK, with_password
 
 
-def observe(client: Client) -> Fleet:
-    """Return what a cluster runs; four requests."""
+def observe(client: Client, wanted: Fleet | None = None) -> Fleet:
+    """Return what a cluster runs.
+
+    With ``wanted`` the branch also compares the secrets that it masks, so that a plan has the
+    passwords that changed.
+    """
+    current = _observed(client)
+    return current if wanted is None else compared(client, current, wanted)
+
+
+def _observed(client: Client) -> Fleet:
     apps = client.apps.all()
     queues = _by_app(client.all_queues(), queue_parameters)
     instances = _by_app(client.instances.all(), instance_parameters)

@@ -26,11 +26,19 @@ _WITH_SECRETS = frozenset({"env", "kwargs"})
 _HIDDEN = frozenset({"args", "kwargs"})
 
 
+class Outdated(str):
+    """A masked value whose secret differs from the wanted one, as the branch has reported."""
+
+    __slots__ = ()
+
+
 def is_same(name: str, old: Any, new: Any) -> bool:
     """Tell whether two values of a parameter are the same.
 
     ``old`` is as a branch told it, whose secrets may be masked.
     """
+    if isinstance(old, Outdated):
+        return False
     if old == MASK and (new is not None or name in _HIDDEN):
         return True
     if name not in MAPS:  # where an empty text is a value

@@ -1,0 +1,69 @@
+"""Finds the masked secrets of a cluster that differ from those of a fleet file."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Mapping
+from dataclasses import replace
+from typing import Any
+
+from cyme.client.client import Client
+from cyme.client.errors import Forbidden, InvalidRequest, NotFound, NotSupported, TooLarge
+from cyme.client.fleet.model import Fleet, Parameters
+from cyme.client.fleet.values import Outdated
+from cyme.urls import MASK
+
+
+def compared(client: Client, current: Fleet, wanted: Fleet) -> Fleet:
+    """Return a fleet in which each masked value that is not the wanted one is ``Outdated``."""
+    records = list(_with_masks(current, wanted))
+    differing = {(each["kind"], each["name"]): each["parameters"] for each in _ask(client, records)}
+    return Fleet(
+        {
+            name: replace(
+                app,
+                parameters=_marked(app.parameters, differing.get(("app", name), ())),
+                instances={
+                    each: _marked(parameters, differing.get(("instance", each), ()))
+                    for each, parameters in app.instances.items()
+                },
+            )
+            for name, app in current.apps.items()
+        }
+    )
+
+
+def _with_masks(current: Fleet, wanted: Fleet) -> Iterator[dict[str, Any]]:
+    """Yield the wanted values of the parameters that are masked."""
+    for app in current.apps.keys() & wanted.apps.keys():
+        now, then = current.apps[app], wanted.apps[app]
+        pairs = [("app", app, now.parameters, then.parameters)]
+        pairs += [
+            ("instance", name, now.instances[name], then.instances[name])
+            for name in now.instances.keys() & then.instances.keys()
+        ]
+        for kind, name, old, new in pairs:
+            masked = {key: new[key] for key in old.keys() & new.keys() if MASK in str(old[key])}
+            if masked:
+                yield {"kind": kind, "app": app, "name": name, "parameters": masked}
+
+
+def _ask(client: Client, records: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    if not records:
+        return []
+    try:
+        members = {"records": records}
+        return list(
+            client.calls.value("POST", "/cluster/comparison/", members=members, is_idempotent=True)
+        )
+    except (Forbidden, InvalidRequest, NotFound, NotSupported, TooLarge):
+        return []  # the caller is a viewer, or the branch is of an earlier release
+
+
+def _marked(parameters: Parameters, names: Collection[str], prefix: str = "") -> Parameters:
+    marked = dict(parameters)
+    for key, value in parameters.items():
+        if isinstance(value, Mapping):
+            marked[key] = _marked(value, names, f"{key}.")
+        elif f"{prefix}{key}" in names and MASK in str(value):
+            marked[key] = Outdated(value)
+    return marked
