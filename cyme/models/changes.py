@@ -7,15 +7,17 @@ from dataclasses import fields, replace
 from typing import TypeVar
 
 from cyme.models.labels import read_labels
-from cyme.models.records import App, Instance, Queue, Schedule, Stamp, WorkerSpec
+from cyme.models.records import App, Instance, Queue, Release, Revision, Schedule, Stamp, WorkerSpec
 
-R = TypeVar("R", App, Queue, Schedule, Instance)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release)
 #: What a tombstone has in place of what may hold secrets.
 _EMPTIED: Mapping[str, object] = {
     "spec": WorkerSpec(),
     "queues": (),
     "arguments": "[[], {}]",
     "message": None,
+    "before": Revision(spec=WorkerSpec()),
+    "after": Revision(spec=WorkerSpec()),
 }
 
 

@@ -1,23 +1,25 @@
-"""The records that Cyme keeps: apps, brokers, instances, queues and schedules.
+"""The records that Cyme keeps: apps, brokers, instances, queues, schedules and releases.
 
 All of them are values: frozen, comparable, free of behaviour that needs the world. A change is
 a new record with a higher version. A deleted record stays as a tombstone, so that a branch that
 was away cannot bring it back.
 
-Two ways of settling a disagreement between branches are built into the records:
+Three ways of settling a disagreement between branches are built into the records:
 
 * apps, queues and schedules are declarations known to all; the last writer wins, ordered by
   ``Stamp`` (a hybrid logical clock: Kulkarni and others, "Logical Physical Clocks", 2014);
 * an instance is two registers: who runs it, where the greater ``(epoch, owner)`` wins, and what
   it is, where the last writer wins. They merge apart, so that a branch that takes an instance
   over undoes no change that was made to it, and a change undoes no take-over. What was deleted
-  stays deleted, until it is created again as the next ``generation``.
+  stays deleted, until it is created again as the next ``generation``;
+* a release only moves forward: of two records with one number the later ``state`` wins.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from typing import NewType
 from urllib.parse import parse_qsl, quote, unquote
 
@@ -324,7 +326,74 @@ class Schedule:
     deleted: bool = False
 
 
-Record = App | Queue | Schedule | Instance
+class ReleaseState(StrEnum):
+    """The states of a release. When two branches disagree, the later one in this list wins."""
+
+    CHECKING = "checking"
+    FIRST = "first"
+    RUNNING = "running"
+    REVERTING = "reverting"
+    REVERTED = "reverted"
+    FAILED = "failed"
+    DONE = "done"
+
+
+class ReleaseKind(StrEnum):
+    """The request that started a release."""
+
+    DEPLOY = "deploy"
+    CHANGE = "change"  # the app itself was changed
+    ROLLBACK = "rollback"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Revision:
+    """The settings and the code of an app's workers on one side of a release."""
+
+    spec: WorkerSpec
+    #: The latest release that restarted the workers for new code in the same place; 0 for none.
+    code: int = 0
+    #: Pairs of directories. Where a symbolic link leads to the first, workers use the second.
+    links: tuple[tuple[str, str], ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Release:
+    """A change that restarts the workers of an app; ``cyme.models.releases`` explains it."""
+
+    app: AppName
+    name: str  # its number
+    kind: ReleaseKind
+    by: str
+    before: Revision
+    after: Revision
+    app_created_at: float  # distinguishes its app from a deleted one of the same name
+    app_stamp: Stamp  # of the app's record as this release last read or wrote it
+    is_declared: bool = False  # whether that record has the settings of ``after``
+    undoes: int = 0  # the release that a rollback undoes
+    gate: str | None = None  # a task that must succeed on the first worker
+    at_a_time: str = "1"  # a number of instances, or a percentage such as ``25%``
+    watch_s: float = 0.0  # the first worker's tasks are compared for at most this long
+    start_timeout_s: float | None = None  # None derives it from the earlier starts
+    state: ReleaseState = ReleaseState.CHECKING
+    reason: str = ""
+    #: Whether the code was overwritten, so that going back cannot restore it.
+    is_in_place: bool = False
+    first: str = ""  # the instance that runs with ``after`` first
+    reached: str = ""  # all instances with names up to this one run with ``after``
+    excused: tuple[str, ...] = ()  # instances that did not run before, and are not judged
+    stamp: Stamp
+    version: int = 1
+    created_at: float = 0.0
+    updated_at: float = 0.0
+    deleted: bool = False
+
+    @property
+    def number(self) -> int:
+        return int(self.name)
+
+
+Record = App | Queue | Schedule | Instance | Release
 
 
 def merged(mine: Record | None, theirs: Record) -> Record:
@@ -338,10 +407,18 @@ def merged(mine: Record | None, theirs: Record) -> Record:
             return theirs
         case Instance(), Instance():
             return _merged_instance(mine, theirs)
+        case Release(), Release():
+            return theirs if _progress(theirs) > _progress(mine) else mine
         case ((App() | Queue() | Schedule()), (App() | Queue() | Schedule())):
             # One stamp for two contents takes a copied directory; they must settle all the same.
             return theirs if (theirs.stamp, theirs.deleted) > (mine.stamp, mine.deleted) else mine
     raise AssertionError("records of different kinds share a key")
+
+
+def _progress(release: Release) -> tuple[float, bool, int, int, Stamp]:
+    # Two branches may start different releases under one number. The later start wins as a whole.
+    rank = list(ReleaseState).index(release.state)
+    return release.created_at, release.deleted, rank, release.version, release.stamp
 
 
 def _merged_instance(mine: Instance, theirs: Instance) -> Instance:

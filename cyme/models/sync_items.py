@@ -11,7 +11,16 @@ from functools import lru_cache
 from hashlib import blake2b
 
 from cyme.models.member import Statement
-from cyme.models.records import App, BranchId, Instance, InstanceName, Queue, Schedule, merged
+from cyme.models.records import (
+    App,
+    BranchId,
+    Instance,
+    InstanceName,
+    Queue,
+    Release,
+    Schedule,
+    merged,
+)
 from cyme.models.status import InstanceState
 
 
@@ -40,10 +49,12 @@ class StatusUpdate:
 PIDS_MAX = 64
 REASON_CHARS_MAX = 500
 
-Item = App | Queue | Schedule | Instance | StatusUpdate | Statement
+Item = App | Queue | Schedule | Instance | Release | StatusUpdate | Statement
 
-#: The kind of an item and its name; that of a queue or a schedule is its app's before its own.
+#: The kind of an item and its name; a queue, a schedule or a release has its app's name first.
 Key = tuple[str, ...]
+
+_KINDS_IN_APPS = {Queue: "queue", Schedule: "schedule", Release: "release"}
 
 
 def key_of(item: Item) -> Key:
@@ -51,10 +62,8 @@ def key_of(item: Item) -> Key:
     match item:
         case App():
             return ("app", item.name)
-        case Queue():
-            return ("queue", item.app, item.name)
-        case Schedule():
-            return ("schedule", item.app, item.name)
+        case Queue() | Schedule() | Release():
+            return (_KINDS_IN_APPS[type(item)], item.app, item.name)
         case Instance():
             return ("instance", item.name)
         case StatusUpdate():
@@ -72,8 +81,8 @@ def joined(mine: Item | None, theirs: Item) -> Item:
         case Statement(), Statement():
             return theirs if theirs.order > mine.order else mine
         case (
-            (App() | Queue() | Schedule() | Instance()),
-            (App() | Queue() | Schedule() | Instance()),
+            (App() | Queue() | Schedule() | Instance() | Release()),
+            (App() | Queue() | Schedule() | Instance() | Release()),
         ):
             return merged(mine, theirs)
     raise AssertionError("items of different kinds share a key")
@@ -82,7 +91,7 @@ def joined(mine: Item | None, theirs: Item) -> Item:
 def tag_of(item: Item) -> int:
     """Return 64 bits that are the same on all branches that know the same of an item."""
     match item:
-        case App() | Queue() | Schedule():
+        case App() | Queue() | Schedule() | Release():
             identity: tuple[object, ...] = (item.stamp, item.deleted)
         case Instance():
             identity = (item.generation, item.deleted, item.stamp, item.epoch, item.owner)
@@ -96,12 +105,17 @@ BUCKETS = 64
 
 #: Buckets behind those, for kinds of items that older branches do not know.
 NEWER_BUCKETS = 64
-ALL_BUCKETS = BUCKETS + NEWER_BUCKETS
 NEWER_KINDS = frozenset({"schedule"})
+
+#: Buckets behind all those, for releases: some branches know schedules and no releases.
+RELEASE_BUCKETS = 64
+ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS
 
 
 @lru_cache(maxsize=65_536)
 def bucket_of(key: Key) -> int:
+    if key[0] == "release":
+        return BUCKETS + NEWER_BUCKETS + _hash64(repr(key)) % RELEASE_BUCKETS
     if key[0] in NEWER_KINDS:
         return BUCKETS + _hash64(repr(key)) % NEWER_BUCKETS
     return _hash64(repr(key)) % BUCKETS

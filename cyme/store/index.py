@@ -9,11 +9,11 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypeVar
 
-from cyme.models.records import App, BranchId, Instance, Queue, Record, Schedule
+from cyme.models.records import App, BranchId, Instance, Queue, Record, Release, Schedule
 
-R = TypeVar("R", App, Queue, Schedule, Instance)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release)
 
-#: What the names of records are unique in: their kind, and for queues and schedules their app.
+#: What the names of records are unique in: their kind, and for some kinds their app.
 _Room = tuple[type[Record], str]
 
 
@@ -28,6 +28,7 @@ class RecordIndex:
         self._rooms: dict[_Room, dict[str, Any]] = {}
         self._names_by_app: dict[str, set[str]] = {}
         self._owned: dict[str, set[str]] = {}
+        self._release_numbers: dict[str, int] = {}  # the highest of each app
         self._counts: Counter[tuple[type[Record], bool]] = Counter()
 
     def apps(self) -> list[App]:
@@ -79,6 +80,21 @@ class RecordIndex:
     def schedule_or_tombstone(self, app: str, name: str) -> Schedule | None:
         return self._all(Schedule, app).get(name)
 
+    def release(self, app: str) -> Release | None:
+        """Return the latest release of an app: the only one that its workers follow."""
+        record, latest = self.app(app), self.release_or_tombstone(app)
+        if record is None or latest is None or latest.app_created_at != record.created_at:
+            return None
+        return _alive(latest)
+
+    def release_or_tombstone(self, app: str) -> Release | None:
+        """Return the release with the highest number, even of a deleted app of this name."""
+        return self._all(Release, app).get(str(self._release_numbers.get(app)))
+
+    def releases_of(self, app: str) -> list[Release]:
+        """Return the releases under the name of an app, the latest first."""
+        return sorted(_living(self._all(Release, app)), key=lambda each: -each.number)
+
     def queues_consumed(self, instance: Instance) -> list[Queue]:
         """Return the declarations of the queues that an instance is to consume from."""
         found = (self.queue(instance.app, name) for name in instance.queues)
@@ -110,6 +126,8 @@ class RecordIndex:
             self._counts[type(before), before.deleted] -= 1
         self._counts[type(record), record.deleted] += 1
         self._rooms.setdefault(_room_of(record), {})[record.name] = record
+        if isinstance(record, Release) and record.number > self._release_numbers.get(record.app, 0):
+            self._release_numbers[record.app] = record.number
         if isinstance(before, Instance):
             _drop(self._names_by_app, before.app, before.name)
             _drop(self._owned, before.owner, before.name)
@@ -124,10 +142,14 @@ class RecordIndex:
             del room[record.name]
             if not room:
                 del self._rooms[_room_of(record)]
+            if isinstance(record, Release):
+                self._release_numbers.pop(record.app, None)
+                if room:
+                    self._release_numbers[record.app] = max(map(int, room))
 
 
 def _room_of(record: Record) -> _Room:
-    return type(record), record.app if isinstance(record, Queue | Schedule) else ""
+    return type(record), record.app if isinstance(record, Queue | Schedule | Release) else ""
 
 
 def _alive(record: R | None) -> R | None:

@@ -25,7 +25,17 @@ from cyme.errors import DeadlineExceeded, InvalidRequest, TooLarge
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.application import Said, nothing_said
 from cyme.models.clock import Clock
-from cyme.models.records import EPOCH_STAMP, App, Instance, Queue, Record, Schedule, Stamp, merged
+from cyme.models.records import (
+    EPOCH_STAMP,
+    App,
+    Instance,
+    Queue,
+    Record,
+    Release,
+    Schedule,
+    Stamp,
+    merged,
+)
 from cyme.models.sync_items import Key, key_of
 from cyme.store.index import RecordIndex
 from cyme.store.interfaces import Store
@@ -43,6 +53,7 @@ HELD_MAX: Mapping[type[Record], int] = {
     Instance: 100_000,
     Queue: 100_000,
     Schedule: 100_000,
+    Release: 500_000,
 }
 
 #: Records are stamped with a clock that may be ahead of this one's by so much, in seconds.
@@ -85,7 +96,7 @@ class RecordStore(RecordIndex):
         self.apply(self._store.load())
         self.loaded = True
         logger.info(
-            "Read %d apps, %d instances, %d queues and %d schedules",
+            "Read %d apps, %d instances, %d queues, %d schedules and %d releases",
             *(self.count(kind, deleted=False) for kind in HELD_MAX),
         )
 

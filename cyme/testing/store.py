@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from cyme.cluster.codec.messages import ITEM, decoded, plain
+from cyme.cluster.codec.messages import ITEM, plain
+from cyme.cluster.codec.rows import decoded
 from cyme.cluster.codec.wire import packed
 from cyme.errors import CymeError, DeadlineExceeded, StorageUnavailable
 from cyme.models.records import Record

@@ -13,7 +13,7 @@ from msgspec.structs import fields
 from cyme.cluster.codec import messages as rows
 from cyme.cluster.protocol.messages import Gossip, Heartbeat, Items, Message, Sender
 from cyme.models.member import Statement
-from cyme.models.records import Broker, Schedule
+from cyme.models.records import Broker, Release, Schedule
 from cyme.models.sync_items import Item, key_of
 
 #: Machines differ, and the figure counts for each of several kinds of messages.
@@ -21,7 +21,7 @@ many = settings(deadline=None, max_examples=50, print_blob=True)
 
 #: What fits a pattern is drawn from these: by the pattern itself it takes four times as long.
 SAMPLES = (
-    *["", "a", "_B.c-9", "x" * 128, "w1", "0" * 32],
+    *["", "a", "_B.c-9", "x" * 128, "w1", "0" * 32, "7", "25%"],
     *["tcp://host:1", "tcp://[::1]:65535", "tcp://10.0.0.1:7700"],
 )
 
@@ -83,10 +83,12 @@ specs = every(rows.SPEC, broker=st.none() | st.builds(Broker, texts))
 apps, queues, schedules, instances, status_updates = map(
     every, (rows.APP, rows.QUEUE, rows.SCHEDULE, rows.INSTANCE, rows.STATUS_UPDATE)
 )
+every(rows.REVISION)
+releases = every(rows.RELEASE)
 every(rows.PROFILE)
 statements = _MADE[rows.TYPES[Statement]] = every(rows.STATEMENT)
 items: st.SearchStrategy[Item] = st.one_of(
-    apps, queues, schedules, instances, status_updates, statements
+    apps, queues, schedules, instances, releases, status_updates, statements
 )
 _MADE[rows.ITEM] = items
 _MADE[rows.KEY] = items.map(key_of)
@@ -95,7 +97,7 @@ gossip_items = every(rows.GOSSIP_ITEM)
 
 def _age(item):
     """Return what grows with items that fewer older branches know: they come last on the wire."""
-    return 2 if rows._is_oddly_named(item) else isinstance(item, Schedule)
+    return 2 if rows._is_oddly_named(item) else {Schedule: 1, Release: 3}.get(type(item), 0)
 
 
 _told_items = tuples_of(gossip_items).map(

@@ -13,7 +13,7 @@ from cyme.cluster.codec.calls import (
     decode_error,
     encode_error,
 )
-from cyme.cluster.codec.messages import DURATION_S_MAX
+from cyme.cluster.codec.rows import DURATION_S_MAX
 from cyme.cluster.codec.wire import packed
 from cyme.errors import (
     CymeError,

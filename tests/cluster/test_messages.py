@@ -4,6 +4,7 @@ from contextlib import suppress
 import pytest
 
 from cyme.cluster.codec import messages
+from cyme.cluster.codec.rows import converted
 from cyme.cluster.codec.wire import pack, unpack
 from cyme.cluster.protocol.messages import (
     GOSSIP_ITEMS_MAX,
@@ -51,7 +52,7 @@ from tests.rules import records
 from tests.rules.cluster import known
 
 ORDER = {
-    "Heartbeat": "sender head digest lag_ms wall_ms newer_digest",
+    "Heartbeat": "sender head digest lag_ms wall_ms newer_digest release_digest",
     "Gossip": "sender number gossip_items",
     "Hello": "sender profile checked",
     "Welcome": "sender admitted statements",
@@ -59,8 +60,8 @@ ORDER = {
     "Pong": "sender number about",
     "PingRequest": "sender number about",
     "Missed": "sender first last",
-    "Digest": "sender digest ages_s newer_digest",
-    "Buckets": "sender digests newer_digests",
+    "Digest": "sender digest ages_s newer_digest release_digest",
+    "Buckets": "sender digests newer_digests release_digests",
     "Summaries": "sender buckets summaries",
     "Items": "sender items wanted",
     "Call": "sender id method arguments budget_s hops target target_boot",
@@ -79,6 +80,12 @@ ORDER = {
         "name app home owner epoch generation stamp version spec queues pinned created_at "
         "updated_at deleted"
     ),
+    "Release": (
+        "app name kind by before after app_created_at app_stamp is_declared undoes gate at_a_time "
+        "watch_s start_timeout_s state reason is_in_place first reached excused stamp version "
+        "created_at updated_at deleted"
+    ),
+    "Revision": "spec code links",
     "StatusUpdate": "instance branch epoch boot seq state reason pids restarts since",
     "Statement": "branch boot incarnation state by profile",
     "Profile": (
@@ -95,7 +102,7 @@ ORDER = {
 
 def test_the_order_of_fields_on_the_wire_is_for_ever():
     rows = [*messages.MESSAGES.values(), *messages.LETTERS.values()]
-    rows += [messages.PROFILE, messages.SPEC, messages.STAMP]
+    rows += [messages.PROFILE, messages.SPEC, messages.REVISION, messages.STAMP]
     assert {row.cls.__name__: " ".join(row.names) for row in rows} == ORDER
 
 
@@ -112,14 +119,17 @@ def test_gossip_holds_nothing_that_older_branches_cannot_read():
         number=1,
         gossip_items=tuple(
             GossipItem("b", 1, number, item)
-            for number, item in enumerate([known.schedule("s"), known.app("a"), *ODDLY_NAMED])
+            for number, item in enumerate(
+                [known.release(), known.schedule("s"), known.app("a"), *ODDLY_NAMED]
+            )
         ),
     )
-    _, _, told, schedules, odd = body(gossip)
-    assert [[item[3][0] for item in each] for each in (told, schedules, odd)] == [
+    _, _, told, schedules, odd, releases = body(gossip)
+    assert [[item[3][0] for item in each] for each in (told, schedules, odd, releases)] == [
         ["a"],
         ["c"],
         ["i", "a", "c"],
+        ["r"],
     ]
     again = unpack(pack(gossip, cluster=TAG), cluster=TAG, published=True)
     assert set(again.gossip_items) == set(gossip.gossip_items)
@@ -143,7 +153,7 @@ KEY = ("instance", "w1")
 
 def _takes(type_, plain):
     with suppress(ProtocolError):
-        return messages.converted(plain, type_) == plain
+        return converted(plain, type_) == plain
     return False
 
 
@@ -234,7 +244,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
 @pytest.mark.parametrize(
     ("message", "path", "appended"),
     [
-        (BEAT, (), 2),
+        (BEAT, (), 3),
         (items(STATUS_UPDATE), (1, 0, 1), 0),
         (items(STATEMENT), (1, 0, 1, 5), 0),
         (items(records.app()), SPEC_PATH, 3),

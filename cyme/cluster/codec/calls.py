@@ -31,20 +31,23 @@ import msgpack
 from cyme import errors
 from cyme.cluster.codec.messages import (
     APP,
-    DURATION_S_MAX,
     INSTANCE,
     QUEUE,
+    RELEASE,
     SCHEDULE,
     SHORT_CHARS_MAX,
     SPEC,
     STAMP,
-    WHOLE_MAX,
     WORDS_CHARS_MAX,
+    plain,
+)
+from cyme.cluster.codec.rows import (
+    DURATION_S_MAX,
+    WHOLE_MAX,
     RowFormat,
     converted,
     listed,
     pair,
-    plain,
     real,
     text,
     whole,
@@ -85,7 +88,7 @@ _NAMES = {"PlannedMove": "Move", "TaskOutcome": "Outcome"}
 
 #: What is read within the limits of the wire, as it may be stored like what arrives by itself.
 _RECORDS: Mapping[object, RowFormat[object]] = {
-    row.cls: row for row in (APP, QUEUE, SCHEDULE, INSTANCE, SPEC, STAMP)
+    row.cls: row for row in (APP, QUEUE, SCHEDULE, INSTANCE, RELEASE, SPEC, STAMP)
 }
 
 _Read = Callable[[object], object]

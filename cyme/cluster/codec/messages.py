@@ -4,10 +4,6 @@ A value is the list of its fields, in the order of its class. That order is for 
 append fields, and know what to make of it when an older branch leaves them out. Whatever a branch
 may store or say by itself must be within the limits that stand here, else its neighbours would
 refuse it: they are wider than those of ``models.parameters`` and ``models.declarations``.
-
-msgspec checks types, lengths and ranges as it reads, before it makes anything: four bytes may say
-that four billion elements follow. A fault tells where it is, and nothing of what is there, as
-records carry passwords.
 """
 
 from __future__ import annotations
@@ -15,13 +11,27 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Mapping, Sequence
 from operator import attrgetter
-from types import NoneType
-from typing import Annotated, Any, Generic, Literal, TypeVar, get_args, get_type_hints
+from typing import Annotated, Any, Literal
 
 import msgspec
 from msgspec import Meta
 from msgspec.structs import astuple
 
+from cyme.cluster.codec.rows import (
+    DURATION_S_MAX,
+    FIELD_CHARS_MAX,
+    MOMENT_S_MAX,
+    TYPES,
+    RowFormat,
+    decoded,
+    listed,
+    made_of,
+    pair,
+    real,
+    shape,
+    text,
+    whole,
+)
 from cyme.cluster.protocol.messages import (
     GOSSIP_ITEMS_MAX,
     ITEMS_MAX,
@@ -63,6 +73,10 @@ from cyme.models.records import (
     InstanceName,
     Queue,
     QueueName,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
     Schedule,
     ScheduleName,
     Stamp,
@@ -74,26 +88,13 @@ from cyme.models.sync_items import (
     BUCKETS,
     NEWER_BUCKETS,
     PIDS_MAX,
+    RELEASE_BUCKETS,
     Item,
     StatusUpdate,
 )
 
-T_co = TypeVar("T_co", covariant=True)
-
-#: The greatest whole number that every language reads as it is.
-WHOLE_MAX = 2**53 - 1
-
-#: The end of the year 9999: the last moment that has a date, in seconds since 1970 UTC.
-MOMENT_S_MAX = 253_402_300_799
-
-#: Seconds of a call's budget, of a period and of an age.
-DURATION_S_MAX = 1e9
-
 #: Characters of what is told in words, of a label's key or value, and of a URL or a path.
 WORDS_CHARS_MAX = 8_192
-
-#: Characters of one field of a record, and of the value of one variable.
-FIELD_CHARS_MAX = 65_536
 
 #: Characters of what is short by nature: a level, a version, a nonce, the name of a call.
 SHORT_CHARS_MAX = 128
@@ -105,26 +106,6 @@ ENDPOINT_CHARS_MAX = 300
 PAIRS_MAX = 1_000
 QUEUES_MAX = 1_000
 EARLIER_MAX = 100
-
-
-def whole(highest: int) -> Any:
-    return Annotated[int, Meta(ge=0, le=highest)]
-
-
-def real(highest: float) -> Any:
-    return Annotated[float, Meta(ge=0, le=highest)]
-
-
-def text(chars_max: int, pattern: str | None = None) -> Any:
-    return Annotated[str, Meta(max_length=chars_max, pattern=pattern)]
-
-
-def listed(of: Any, most: int, least: int = 0) -> Any:
-    return Annotated[tuple[of, ...], Meta(min_length=least, max_length=most)]
-
-
-def pair(one: Any, other: Any) -> Any:
-    return tuple[one, other]
 
 
 def _name(but: str = "") -> Any:
@@ -154,13 +135,7 @@ _endpoint = text(
     r"\Atcp://([A-Za-z0-9_][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+(%[A-Za-z0-9._-]+)?\]):[1-9][0-9]{0,4}\Z",
 )
 
-#: What a field is on the wire, by its type; where that may be None, so may the field.
-TYPES: dict[object, Any] = {
-    bool: bool,
-    int: whole(WHOLE_MAX),
-    float: real(MOMENT_S_MAX),
-    str: _field,
-    bytes: bytes,
+_OWN_TYPES: Mapping[object, Any] = {
     AppName: _name(_none_of(RESERVED_APP_NAMES)),
     BranchId: _branch,
     InstanceName: _name(),
@@ -169,79 +144,10 @@ TYPES: dict[object, Any] = {
     Broker: _field,
     BranchState: BranchState,
     InstanceState: InstanceState,
+    ReleaseKind: ReleaseKind,
+    ReleaseState: ReleaseState,
 }
-
-#: What makes values of ours of those that msgspec makes, by their class.
-_MAKERS: dict[type, Callable[[Any], object]] = {}
-
-
-class RowFormat(Generic[T_co]):
-    """The shape of a class on the wire: the list of its fields, each of its type or a special one.
-
-    What follows the known fields is not read: later versions append. Older branches leave out the
-    last ``appended`` fields, which have their defaults then.
-    """
-
-    def __init__(self, cls: type[T_co], *, appended: int = 0, **special: Any) -> None:
-        self.cls = cls
-        hints = get_type_hints(cls)
-        self.names = tuple(hints)
-        self.plain: Callable[[Any], object] = attrgetter(*hints)
-        types: list[Any] = [
-            (name, special.get(name) or _type_of(hint)) for name, hint in hints.items()
-        ]
-        for place in range(len(types) - appended, len(types)):
-            types[place] += (cls.__dataclass_fields__[self.names[place]].default,)  # type: ignore[attr-defined]
-        self.type = TYPES[cls] = _shape(cls.__name__, types, self.made)
-
-    def made(self, read: Any) -> T_co:
-        return self.cls(**{name: _made(getattr(read, name)) for name in self.names})
-
-
-def _shape(name: str, fields: list[Any], maker: Callable[[Any], object]) -> Any:
-    """Return the type of lists of some fields, and have values of ours made of them."""
-    shape = msgspec.defstruct(name, fields, array_like=True)
-    _MAKERS[shape] = maker
-    return shape
-
-
-def _type_of(hint: object) -> Any:
-    if hint in TYPES:
-        return TYPES[hint]
-    kind, none = get_args(hint)
-    assert none is NoneType
-    return TYPES[kind] | None
-
-
-def _made(read: object) -> Any:
-    if type(read) is tuple:
-        return tuple(map(_made, read))
-    maker = _MAKERS.get(type(read))
-    return read if maker is None else maker(read)
-
-
-def _read(read: Callable[[], object]) -> Any:
-    try:
-        return _made(read())
-    except (msgspec.DecodeError, RecursionError) as exc:
-        # The cause may tell of the content.
-        where = str(exc).partition(" - at ")[2] or "its beginning"
-        raise ProtocolError(f"It is not as it must be at {where}.") from None
-
-
-def decoded(data: bytes, type_: Any) -> Any:
-    """Return the value of a type of the wire that bytes stand for.
-
-    Raises:
-        ProtocolError: They do not, or exceed a limit.
-    """
-    return _read(lambda: msgspec.msgpack.decode(data, type=type_))
-
-
-def converted(plain: object, type_: Any) -> Any:
-    """Return the same of a value that was made of plain types already."""
-    return _read(lambda: msgspec.convert(plain, type_, builtin_types=(bytes,)))
-
+TYPES.update(_OWN_TYPES)
 
 # --- records and other items ---------------------------------------------------------------------
 
@@ -272,6 +178,15 @@ SCHEDULE = RowFormat(
     earlier=listed(TYPES[float], EARLIER_MAX),
 )
 INSTANCE = RowFormat(Instance, queues=_queues)
+REVISION = RowFormat(Revision, links=_pairs)
+RELEASE = RowFormat(
+    Release,
+    name=text(15, r"\A[1-9][0-9]*\Z"),
+    at_a_time=text(8, r"\A[1-9][0-9]*%?\Z"),
+    watch_s=_duration,
+    start_timeout_s=_duration | None,
+    excused=listed(_branch, PAIRS_MAX),
+)
 STATUS_UPDATE = RowFormat(StatusUpdate, reason=_words, pids=listed(TYPES[int], PIDS_MAX))
 PROFILE = RowFormat(
     Profile,
@@ -295,27 +210,28 @@ LETTERS: Mapping[str, RowFormat[Item]] = {
     "q": QUEUE,
     "c": SCHEDULE,
     "i": INSTANCE,
+    "r": RELEASE,
     "n": STATUS_UPDATE,
     "s": STATEMENT,
 }
 
 
-ITEM = _shape(
+ITEM = shape(
     "Item",
-    [("letter", Literal["a", "q", "c", "i", "n", "s"]), ("fields", msgspec.Raw)],
+    [("letter", Literal["a", "q", "c", "i", "r", "n", "s"]), ("fields", msgspec.Raw)],
     lambda read: decoded(read.fields, LETTERS[read.letter].type),
 )
-TYPES[Statement] = _shape(
+TYPES[Statement] = shape(
     "Statement",
     [("letter", Literal["s"]), ("fields", STATEMENT.type)],
-    lambda read: _made(read.fields),
+    lambda read: made_of(read.fields),
 )
 
-#: The kind of an item, and its name; that of a queue or a schedule is its app's first.
-KEY = _shape(
+#: The kind of an item, and its name; a queue, a schedule or a release has its app's name first.
+KEY = shape(
     "Key",
     [
-        ("kind", Literal["app", "queue", "schedule", "instance", "news", "branch"]),
+        ("kind", Literal["app", "queue", "schedule", "instance", "release", "news", "branch"]),
         ("name", _branch),
         ("last_name", _branch | None, None),
     ],
@@ -335,7 +251,7 @@ def _sender(read: Any) -> Sender:
 
 
 #: Who sends a message stands first in it, after the versions of the protocol that it speaks.
-TYPES[Sender] = _shape(
+TYPES[Sender] = shape(
     "Sender",
     [
         ("lowest", _octet),
@@ -346,7 +262,7 @@ TYPES[Sender] = _shape(
     ],
     _sender,
 )
-SENDER_ALONE = _shape("Message", [("sender", TYPES[Sender])], lambda read: _made(read.sender))
+SENDER_ALONE = shape("Message", [("sender", TYPES[Sender])], lambda read: made_of(read.sender))
 
 
 GOSSIP_ITEM = RowFormat(GossipItem, item=ITEM)
@@ -360,22 +276,22 @@ class _GossipRow(RowFormat[Gossip]):
         items = listed(GOSSIP_ITEM.type, GOSSIP_ITEMS_MAX)
         super().__init__(Gossip, gossip_items=items)
         known = [("sender", TYPES[Sender]), ("number", TYPES[int]), ("gossip_items", items)]
-        newer = [("schedules", items, ()), ("oddly_named", items, ())]
-        self.type = _shape("Gossip", [*known, *newer], self.made)
+        newer = [("schedules", items, ()), ("oddly_named", items, ()), ("releases", items, ())]
+        self.type = shape("Gossip", [*known, *newer], self.made)
         self.plain = _plain_gossip
 
     def made(self, read: Any) -> Gossip:
-        read.gossip_items += read.schedules + read.oddly_named
+        read.gossip_items += read.schedules + read.oddly_named + read.releases
         return super().made(read)
 
 
 def _plain_gossip(gossip: Gossip) -> object:
-    kinds: tuple[list[GossipItem], ...] = ([], [], [])
+    fields: tuple[list[GossipItem], ...] = ([], [], [], [])
+    others, schedules, odd, releases = fields
+    by_kind: Mapping[type, list[GossipItem]] = {Schedule: schedules, Release: releases}
     for each in gossip.gossip_items:
-        kind = 2 if _is_oddly_named(each.item) else int(isinstance(each.item, Schedule))
-        kinds[kind].append(each)
-    others, schedules, odd = kinds
-    return (gossip.sender, gossip.number, others, *_without_end(schedules, odd))
+        (odd if _is_oddly_named(each.item) else by_kind.get(type(each.item), others)).append(each)
+    return (gossip.sender, gossip.number, others, *_without_end(schedules, odd, releases))
 
 
 class _ItemsRow(RowFormat[Items]):
@@ -383,7 +299,7 @@ class _ItemsRow(RowFormat[Items]):
         items, wanted = listed(ITEM, ITEMS_MAX), listed(KEY, SUMMARIES_MAX)
         super().__init__(Items, items=items, wanted=wanted)
         known = [("sender", TYPES[Sender]), ("items", items), ("wanted", wanted)]
-        self.type = _shape("Items", [*known, ("oddly_named", items, ())], self.made)
+        self.type = shape("Items", [*known, ("oddly_named", items, ())], self.made)
         self.plain = _plain_items
 
     def made(self, read: Any) -> Items:
@@ -420,7 +336,9 @@ def _without_end(*fields: Sequence[object]) -> Sequence[object]:
 
 #: The row of every message, by the byte that tells its kind.
 MESSAGES: Mapping[bytes, RowFormat[Message]] = {
-    b"b": RowFormat(Heartbeat, appended=2, digest=_bits, newer_digest=_bits | None),
+    b"b": RowFormat(
+        Heartbeat, appended=3, digest=_bits, newer_digest=_bits | None, release_digest=_bits | None
+    ),
     b"r": _GossipRow(),
     b"h": RowFormat(Hello),
     b"w": RowFormat(Welcome, statements=listed(TYPES[Statement], STATEMENTS_MAX)),
@@ -430,16 +348,18 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"m": RowFormat(Missed),
     b"d": RowFormat(
         Digest,
-        appended=1,
+        appended=2,
         digest=_bits,
         ages_s=listed(pair(_branch, _duration), STATEMENTS_MAX),
         newer_digest=_bits | None,
+        release_digest=_bits | None,
     ),
     b"u": RowFormat(
         Buckets,
-        appended=1,
+        appended=2,
         digests=listed(_bits, BUCKETS, BUCKETS),
         newer_digests=listed(_bits, NEWER_BUCKETS),
+        release_digests=listed(_bits, RELEASE_BUCKETS),
     ),
     b"s": RowFormat(
         Summaries,
@@ -474,6 +394,9 @@ def _lettered(letter: str) -> Callable[[Item], object]:
 _WRITERS: Mapping[type, Callable[[Any], object]] = {
     Broker: attrgetter("url"),
     Sender: lambda sender: (*PROTOCOL, sender.branch, sender.boot, sender.incarnation),
-    **{row.cls: row.plain for row in (STAMP, SPEC, PROFILE, GOSSIP_ITEM, *MESSAGES.values())},
+    **{
+        row.cls: row.plain
+        for row in (STAMP, SPEC, REVISION, PROFILE, GOSSIP_ITEM, *MESSAGES.values())
+    },
     **{row.cls: _lettered(letter) for letter, row in LETTERS.items()},
 }

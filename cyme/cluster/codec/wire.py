@@ -21,7 +21,8 @@ from typing import get_args
 
 import msgpack
 
-from cyme.cluster.codec.messages import MESSAGES, SENDER_ALONE, decoded, plain
+from cyme.cluster.codec.messages import MESSAGES, SENDER_ALONE, plain
+from cyme.cluster.codec.rows import decoded
 from cyme.cluster.protocol.messages import Directed, Message, Published
 from cyme.errors import ProtocolError, TooLarge
 from cyme.models.sync_items import Item

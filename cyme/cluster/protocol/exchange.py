@@ -106,7 +106,8 @@ class ItemExchange:
         if member is None:
             return
         table = self._cluster.table
-        digests = heartbeat.digest, heartbeat.newer_digest, table.digest, table.newer_digest
+        theirs = heartbeat.digest, heartbeat.newer_digest, heartbeat.release_digest
+        digests = *theirs, table.digest, table.newer_digest, table.release_digest
         if digests != member.digests:
             member.digests, member.compared = digests, False
         elif not (member.compared or table.is_known_to(heartbeat)):

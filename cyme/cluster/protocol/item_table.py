@@ -29,6 +29,7 @@ from cyme.models.records import Instance
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
+    NEWER_BUCKETS,
     REASON_CHARS_MAX,
     Item,
     Key,
@@ -92,15 +93,27 @@ class ItemTable:
         """The same of the kinds of items that older branches do not know."""
         return _digest_of(self.newer_digests())
 
+    @property
+    def release_digest(self) -> int:
+        """The same of releases."""
+        return _digest_of(self.release_digests())
+
     def is_known_to(self, other: Heartbeat | Digest) -> bool:
         """Tell whether the sender of a message knows the same, as far as it can."""
-        return other.digest == self.digest and other.newer_digest in {None, self.newer_digest}
+        return (
+            other.digest == self.digest
+            and other.newer_digest in {None, self.newer_digest}
+            and other.release_digest in {None, self.release_digest}
+        )
 
     def digests(self) -> tuple[int, ...]:
         return tuple(self._digests[:BUCKETS])
 
     def newer_digests(self) -> tuple[int, ...]:
-        return tuple(self._digests[BUCKETS:])
+        return tuple(self._digests[BUCKETS : BUCKETS + NEWER_BUCKETS])
+
+    def release_digests(self) -> tuple[int, ...]:
+        return tuple(self._digests[BUCKETS + NEWER_BUCKETS :])
 
     def summaries(self, buckets: Iterable[int]) -> list[tuple[Key, int]]:
         return [(key, tag) for bucket in buckets for key, (_, tag) in self._buckets[bucket].items()]

@@ -56,6 +56,7 @@ class Heartbeat:
         lag_ms: By how much its hub was late lately.
         wall_ms: The time of its clock, milliseconds since 1970 UTC; 0 from older branches.
         newer_digest: As in ``Digest``.
+        release_digest: As in ``Digest``.
     """
 
     sender: Sender
@@ -64,6 +65,7 @@ class Heartbeat:
     lag_ms: int
     wall_ms: int = 0
     newer_digest: int | None = None
+    release_digest: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -148,13 +150,15 @@ class Digest:
     """The digest of all that the sender knows; a branch that knows otherwise answers ``Buckets``.
 
     ``ages_s`` tells how many seconds ago branches were heard of, ``newer_digest`` is that of the
-    kinds of items that older branches do not know, None from such a branch.
+    kinds of items that older branches do not know, None from such a branch. ``release_digest`` is
+    the same for releases.
     """
 
     sender: Sender
     digest: int
     ages_s: tuple[tuple[BranchId, float], ...] = ()
     newer_digest: int | None = None
+    release_digest: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,12 +166,13 @@ class Buckets:
     """The digests of the sender's buckets; answered by ``Summaries`` of those that differ.
 
     ``newer_digests`` are those of the kinds of items that older branches do not know; these send
-    none.
+    none. ``release_digests`` are the same for releases.
     """
 
     sender: Sender
     digests: tuple[int, ...]
     newer_digests: tuple[int, ...] = ()
+    release_digests: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -165,6 +165,7 @@ class Node:
             digest=self.cluster.table.digest,
             lag_ms=int(self.lag_s * 1000),
             newer_digest=self.cluster.table.newer_digest,
+            release_digest=self.cluster.table.release_digest,
         )
 
     def _check_lateness(self, now: float) -> None:

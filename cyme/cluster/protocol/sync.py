@@ -58,8 +58,9 @@ SUMMARIES_BYTES_MAX = 384 * 1024
 _KEY_BYTES = 12
 _TAG_BYTES = 12
 
-#: From the bucket that is told first to that of the next time; odd, so that all have their turn.
-_STRIDE = 27
+#: The step from the bucket that comes first to that of the next exchange. It shares no factor with
+#: the number of buckets, so each has its turn.
+_STRIDE = 29
 
 #: A branch syncs with another one, any, after so long, at random, in seconds.
 SYNC_S = (8.0, 12.0)
@@ -103,6 +104,7 @@ class Sync:
                 digest=table.digest,
                 ages_s=told,
                 newer_digest=table.newer_digest,
+                release_digest=table.release_digest,
             ),
         )
 
@@ -117,6 +119,7 @@ class Sync:
                     sender=self._me.sender,
                     digests=table.digests(),
                     newer_digests=table.newer_digests(),
+                    release_digests=table.release_digests(),
                 ),
             )
         ]
@@ -124,8 +127,8 @@ class Sync:
     def on_buckets(self, link: Link, message: Buckets) -> list[Action]:
         if len(message.digests) != BUCKETS:
             return []
-        mine = self._table.digests() + self._table.newer_digests()
-        theirs = message.digests + message.newer_digests
+        mine = self._table.digests() + self._table.newer_digests() + self._table.release_digests()
+        theirs = message.digests + message.newer_digests + message.release_digests
         differing = [
             bucket
             for bucket, (one, other) in enumerate(zip(mine, theirs, strict=False))

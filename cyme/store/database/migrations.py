@@ -162,4 +162,16 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "restart_order", "{text}"),
         AddColumn("cyme_instance", "restart_order", "{text}"),
     ),
+    # Releases.
+    (
+        """
+        CREATE TABLE IF NOT EXISTS cyme_release (
+            app VARCHAR(128) NOT NULL,
+            name VARCHAR(128) NOT NULL,
+            content {text} NOT NULL,
+        """
+        + _STAMP_COLUMNS
+        + _COMMON_COLUMNS
+        + ", PRIMARY KEY (app, name)) {table_options}",
+    ),
 )

@@ -171,6 +171,16 @@ class ScheduleTable(RecordTable):
         primary_key = CompositeKey("app", "name")
 
 
+class ReleaseTable(RecordTable):
+    app = CharField(max_length=NAME_CHARS_MAX)
+    name = CharField(max_length=NAME_CHARS_MAX)
+    content = TextField()  # a JSON object of its other fields
+
+    class Meta:
+        table_name = "cyme_release"
+        primary_key = CompositeKey("app", "name")
+
+
 class KeptResult(BaseTable):
     """The result of a task, kept for those who ask later."""
 

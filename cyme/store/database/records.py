@@ -1,7 +1,8 @@
 """Records to rows and back.
 
 A field has a column of its name, but for those that are no plain values: the stamp has three, the
-spec one for each of its fields; brokers are referred to, and the rest is JSON.
+spec one for each of its fields; brokers are referred to, and the rest is JSON. A release
+contains two specs, so most of it is one JSON object: a new field of a spec needs no column there.
 """
 
 from __future__ import annotations
@@ -13,6 +14,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import fields
 from typing import Any
 
+import msgspec
+
 from cyme.errors import InvalidRequest
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.records import (
@@ -21,6 +24,7 @@ from cyme.models.records import (
     Instance,
     Queue,
     Record,
+    Release,
     Schedule,
     Stamp,
     WorkerSpec,
@@ -40,7 +44,7 @@ _NOT_PLAIN = frozenset({"stamp", "spec", "broker", "env", "labels", *_LISTS.valu
 _PLAIN: Mapping[type, Sequence[str]] = {
     kind: tuple(field.name for field in fields(kind) if field.name not in _NOT_PLAIN)
     for kind in (App, Queue, Schedule, Instance, WorkerSpec)
-}
+} | {Release: ("app", "name", "version", "created_at", "updated_at", "deleted")}
 
 #: What the URL of a broker says, in columns of their own for who reads the database.
 _BROKER_COLUMNS = ("url", "hostname", "port", "userid", "password", "virtual_host")
@@ -68,6 +72,9 @@ def row_of(record: Record) -> Row:
         row["env"], row["labels"] = _text_of(spec.env), _text_of(spec.labels)
     if name := _LISTS.get(type(record)):
         row[name] = json.dumps(getattr(record, name))
+    if isinstance(record, Release):
+        content = msgspec.to_builtins(record).items()
+        row["content"] = json.dumps({k: v for k, v in content if k not in (*row, "stamp")})
     _check(row)
     return row
 
@@ -76,6 +83,9 @@ def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Re
     """Return the record of a row; ``brokers`` are all of them by digest."""
     values = {name: row[name] for name in _PLAIN[kind]}
     values["stamp"] = Stamp(row["stamp_ms"], row["stamp_counter"], row["stamp_origin"])
+    if kind is Release:
+        content = json.loads(row["content"]) | msgspec.to_builtins(values)
+        return msgspec.convert(content | {"deleted": bool(row["deleted"])}, Release)
     if kind in (App, Instance):
         digest = row["broker"]
         values["spec"] = WorkerSpec(

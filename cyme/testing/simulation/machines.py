@@ -10,7 +10,7 @@ from enum import StrEnum
 from random import Random
 from typing import TYPE_CHECKING
 
-from cyme.models.records import EPOCH_STAMP, App, Instance, Queue, Record, Stamp
+from cyme.models.records import EPOCH_STAMP, Instance, Record, Stamp
 from cyme.models.sync_items import Key, joined, key_of
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Disk:
         key = key_of(record)
         before = self.records.get(key)
         after = joined(before, record)
-        assert isinstance(after, App | Queue | Instance)
+        assert isinstance(after, Record)
         self.records[key] = after
         return before, after
 

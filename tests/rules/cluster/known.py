@@ -13,6 +13,10 @@ from cyme.models.records import (
     App,
     Instance,
     Queue,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
     Schedule,
     Stamp,
     WorkerSpec,
@@ -49,6 +53,21 @@ def schedule(name, time_ms=1):
     )
 
 
+def release(number=1, time_ms=1, state=ReleaseState.CHECKING):
+    return Release(
+        app="shop",
+        name=str(number),
+        kind=ReleaseKind.DEPLOY,
+        by="anna",
+        before=Revision(spec=WorkerSpec(workdir="/srv/42")),
+        after=Revision(spec=WorkerSpec(workdir="/srv/43")),
+        app_created_at=0.0,
+        app_stamp=Stamp(1, 0, "b1"),
+        state=state,
+        stamp=Stamp(time_ms, list(ReleaseState).index(state), "b1"),
+    )
+
+
 def instance(name, time_ms=1, epoch=1, generation=1, *, deleted=False):
     return Instance(
         name=name,
@@ -82,6 +101,7 @@ items: st.SearchStrategy[Item] = st.one_of(
     st.builds(app, _names, _numbers),
     st.builds(queue, _names, _numbers),
     st.builds(schedule, _names, _numbers),
+    st.builds(release, _numbers, _numbers, st.sampled_from(ReleaseState)),
     st.builds(instance, _names, _numbers, _numbers, st.integers(1, 2), deleted=st.booleans()),
     st.builds(status_update, _names, _numbers, _numbers),
     st.builds(

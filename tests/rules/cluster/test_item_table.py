@@ -15,7 +15,8 @@ def _table(items):
 
 
 def _digests(table):
-    return table.digests() + table.newer_digests(), (table.digest, table.newer_digest)
+    buckets = table.digests() + table.newer_digests() + table.release_digests()
+    return buckets, (table.digest, table.newer_digest, table.release_digest)
 
 
 @given(st.lists(st.tuples(known.items, st.booleans()), max_size=40))

@@ -123,7 +123,7 @@ def test_branches_come_to_know_the_same_whatever_is_lost_doubled_or_late(knowled
     network = Network(branches, seed=seed, faults=faults)
     for _ in range(500):
         tables = [branch.table for branch in branches]
-        if len({(table.digest, table.newer_digest) for table in tables}) == 1:
+        if len({(table.digest, table.newer_digest, table.release_digest) for table in tables}) == 1:
             break
         network.exchange(*network.chance.sample(branches, 2))
     expected = _join([item for items in knowledge for item in items])
@@ -166,6 +166,7 @@ def test_what_was_heard_of_branches_lately_is_told_at_the_beginning():
             digest=a.table.digest,
             ages_s=tuple(ages[:STATEMENTS_MAX]),
             newer_digest=a.table.newer_digest,
+            release_digest=a.table.release_digest,
         ),
     )
 
@@ -273,3 +274,15 @@ def test_a_bucket_that_never_comes_to_agree_holds_up_no_other(monkeypatch):
     for _ in range(ALL_BUCKETS):
         network.exchange(a, b)
     assert {key_of(item) for item in apps[1::2]} <= b.known().keys()
+
+
+def test_a_branch_that_knows_no_releases_is_never_sent_their_keys():
+    a, older = Branch("a", [known.release(), known.schedule("s")]), Branch("b", [])
+    table = older.table
+    buckets = Buckets(sender=older.me, digests=table.digests(), newer_digests=table.newer_digests())
+    [answer] = a.sync.on_buckets(b"link", buckets)
+    assert [key for key, _ in answer.message.summaries] == [("schedule", "shop", "s")]
+    table.put(known.schedule("s"))
+    assert a.table.is_known_to(
+        Digest(sender=older.me, digest=table.digest, newer_digest=table.newer_digest)
+    )

@@ -8,6 +8,7 @@ from hypothesis import given
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
+    NEWER_BUCKETS,
     Item,
     bucket_of,
     joined,
@@ -94,4 +95,6 @@ def test_every_key_has_its_bucket_and_every_bucket_its_keys():
     assert found == [bucket_of(("app", f"a{number}")) for number in range(1000)]
     assert set(found) == set(range(BUCKETS))
     found = [bucket_of(("schedule", "shop", f"s{number}")) for number in range(1000)]
-    assert set(found) == set(range(BUCKETS, ALL_BUCKETS))
+    assert set(found) == set(range(BUCKETS, BUCKETS + NEWER_BUCKETS))
+    found = [bucket_of(("release", "shop", f"{number}")) for number in range(1000)]
+    assert set(found) == set(range(BUCKETS + NEWER_BUCKETS, ALL_BUCKETS))

@@ -10,6 +10,10 @@ from cyme.models.records import (
     Instance,
     Queue,
     Record,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
     Schedule,
     Stamp,
     WorkerSpec,
@@ -87,4 +91,7 @@ def _made(kind):
 
 
 _MADE["WorkerSpec"] = _made(WorkerSpec)
-records = st.one_of(*map(_made, (App, Queue, Schedule, Instance)))
+_MADE["Revision"] = _made(Revision)
+_MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))
+_MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
+records = st.one_of(*map(_made, (App, Queue, Schedule, Instance, Release)))

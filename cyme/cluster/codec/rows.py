@@ -1,0 +1,133 @@
+"""Values on the wire as rows: the lists of their fields, each within its limits.
+
+msgspec checks types, lengths and ranges as it reads, before it makes anything: four bytes may say
+that four billion elements follow. An error names the place of a fault and not its content, because
+records carry passwords.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from operator import attrgetter
+from types import NoneType
+from typing import Annotated, Any, Generic, TypeVar, get_args, get_type_hints
+
+import msgspec
+from msgspec import Meta
+
+from cyme.errors import ProtocolError
+
+T_co = TypeVar("T_co", covariant=True)
+
+#: The greatest whole number that every language reads as it is.
+WHOLE_MAX = 2**53 - 1
+
+#: The end of the year 9999: the last moment that has a date, in seconds since 1970 UTC.
+MOMENT_S_MAX = 253_402_300_799
+
+#: Seconds of a call's budget, of a period and of an age.
+DURATION_S_MAX = 1e9
+
+#: Characters of one field of a record, and of the value of one variable.
+FIELD_CHARS_MAX = 65_536
+
+
+def whole(highest: int) -> Any:
+    return Annotated[int, Meta(ge=0, le=highest)]
+
+
+def real(highest: float) -> Any:
+    return Annotated[float, Meta(ge=0, le=highest)]
+
+
+def text(chars_max: int, pattern: str | None = None) -> Any:
+    return Annotated[str, Meta(max_length=chars_max, pattern=pattern)]
+
+
+def listed(of: Any, most: int, least: int = 0) -> Any:
+    return Annotated[tuple[of, ...], Meta(min_length=least, max_length=most)]
+
+
+def pair(one: Any, other: Any) -> Any:
+    return tuple[one, other]
+
+
+#: The wire type of a field, by its own type. Where that may be None, so may the field.
+TYPES: dict[object, Any] = {
+    bool: bool,
+    int: whole(WHOLE_MAX),
+    float: real(MOMENT_S_MAX),
+    str: text(FIELD_CHARS_MAX),
+    bytes: bytes,
+}
+
+#: What makes values of ours of those that msgspec makes, by their class.
+_MAKERS: dict[type, Callable[[Any], object]] = {}
+
+
+class RowFormat(Generic[T_co]):
+    """The shape of a class on the wire: the list of its fields, each of its type or a special one.
+
+    What follows the known fields is not read: later versions append. Older branches leave out the
+    last ``appended`` fields, which have their defaults then.
+    """
+
+    def __init__(self, cls: type[T_co], *, appended: int = 0, **special: Any) -> None:
+        self.cls = cls
+        hints = get_type_hints(cls)
+        self.names = tuple(hints)
+        self.plain: Callable[[Any], object] = attrgetter(*hints)
+        types: list[Any] = [
+            (name, special.get(name) or _type_of(hint)) for name, hint in hints.items()
+        ]
+        for place in range(len(types) - appended, len(types)):
+            types[place] += (cls.__dataclass_fields__[self.names[place]].default,)  # type: ignore[attr-defined]
+        self.type = TYPES[cls] = shape(cls.__name__, types, self.made)
+
+    def made(self, read: Any) -> T_co:
+        return self.cls(**{name: made_of(getattr(read, name)) for name in self.names})
+
+
+def shape(name: str, fields: list[Any], maker: Callable[[Any], object]) -> Any:
+    """Return the type of lists of some fields, and have values of ours made of them."""
+    struct = msgspec.defstruct(name, fields, array_like=True)
+    _MAKERS[struct] = maker
+    return struct
+
+
+def _type_of(hint: object) -> Any:
+    if hint in TYPES:
+        return TYPES[hint]
+    kind, none = get_args(hint)
+    assert none is NoneType
+    return TYPES[kind] | None
+
+
+def made_of(read: object) -> Any:
+    if type(read) is tuple:
+        return tuple(map(made_of, read))
+    maker = _MAKERS.get(type(read))
+    return read if maker is None else maker(read)
+
+
+def _read(read: Callable[[], object]) -> Any:
+    try:
+        return made_of(read())
+    except (msgspec.DecodeError, RecursionError) as exc:
+        # The cause may tell of the content.
+        where = str(exc).partition(" - at ")[2] or "its beginning"
+        raise ProtocolError(f"It is not as it must be at {where}.") from None
+
+
+def decoded(data: bytes, type_: Any) -> Any:
+    """Return the value of a type of the wire that bytes stand for.
+
+    Raises:
+        ProtocolError: They do not, or exceed a limit.
+    """
+    return _read(lambda: msgspec.msgpack.decode(data, type=type_))
+
+
+def converted(plain: object, type_: Any) -> Any:
+    """Return the same of a value that was made of plain types already."""
+    return _read(lambda: msgspec.convert(plain, type_, builtin_types=(bytes,)))
