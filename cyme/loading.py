@@ -10,8 +10,10 @@ This module imports the standard library and Celery alone, and runs on Python 3.
 
 from __future__ import annotations
 
+import socket
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 #: Options of ``celery`` itself, which stand before ``worker``.
@@ -23,6 +25,7 @@ class Loaded(NamedTuple):
 
     app: Any
     options: dict[str, Any]
+    ports: Sequence[int] = ()  # that it asked for while it was loaded, and did not get
 
 
 def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
@@ -35,15 +38,38 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
     words = [*arguments, "--"]
     end = words.index("--")
     options, settings = words[:end], words[end + 1 : -1]
-    app, given = _parse(name, options)
-    if settings:
-        app.config_from_cmdline(settings, namespace="worker")
-    # Modules come first: they set Django up, and connect to ``on_after_finalize``.
-    app.loader.init_worker()
-    app.finalize()
-    for module in given.get("include") or ():
-        app.loader.import_task_module(module)
-    return Loaded(app, given)
+    with _ports_spared() as ports:
+        app, given, _ = _parse(name, options)
+        if settings:
+            app.config_from_cmdline(settings, namespace="worker")
+        # Modules come first: they set Django up, and connect to ``on_after_finalize``.
+        app.loader.init_worker()
+        app.finalize()
+        for module in given.get("include") or ():
+            app.loader.import_task_module(module)
+    return Loaded(app, given, ports)
+
+
+@contextmanager
+def _ports_spared() -> Iterator[list[int]]:
+    """Bind sockets to any free port, and yield the ports that they asked for.
+
+    An application may open a port for metrics as it is imported. That port belongs to its worker.
+    """
+    ports: list[int] = []
+    original = socket.socket.bind
+
+    def bind(self: socket.socket, address: Any) -> None:
+        if self.family in (socket.AF_INET, socket.AF_INET6) and address[1]:
+            ports.append(address[1])
+            address = (address[0], 0, *address[2:])
+        original(self, address)
+
+    socket.socket.bind = bind  # type: ignore[assignment,method-assign]
+    try:
+        yield ports
+    finally:
+        socket.socket.bind = original  # type: ignore[method-assign]
 
 
 def _parse(name: str, options: Sequence[str]) -> Loaded:

@@ -16,6 +16,7 @@ from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
 from cyme.models.application import Application
 from cyme.models.records import App
+from cyme.models.restart_order import RestartOrder
 
 
 class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,7 +31,8 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     """What the workers of an app run with.
 
     ``error`` says why its Celery application cannot be loaded. All but the settings is empty then,
-    as it is for an app without one.
+    as it is for an app without one. ``restart_order`` is the one in use, whether the parameter is
+    set or it follows from the ``lifecycle_hooks`` of the application.
     """
 
     celery: str | None
@@ -38,6 +40,9 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     queues: Sequence[QueueReply]
     consumed: Sequence[str]
     worker_options: Sequence[str]
+    lifecycle_hooks: Sequence[str]
+    restart_order: RestartOrder
+    restart_order_reason: str
     tasks: Sequence[str]
     doubts: Sequence[str]
     error: str
@@ -89,6 +94,8 @@ class AppsResource(Resource):
             celery=said.celery or None,
             settings=in_use.settings,
             queues=[queue_reply(QueueReply, each) for each in said.queues],
+            restart_order=in_use.restarts.order,
+            restart_order_reason=in_use.restarts.reason,
             doubts=in_use.doubts,
             error=in_use.error,
         )

@@ -65,6 +65,7 @@ class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
     labels: Mapping[str, str] | None
     stop_timeout: float | None
     show_arguments: bool | None
+    restart_order: str | None
 
 
 class AppReply(WorkerReply, frozen=True, kw_only=True):

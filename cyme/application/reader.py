@@ -5,8 +5,8 @@ has set the broker in the environment, and the arguments of ``cyme.loading.load`
 literal of Python to its standard output; what the application prints goes to standard error. If
 loading takes longer, the program ends there with a traceback.
 
-It imports the standard library, Celery and ``cyme.loading`` alone, connects to nothing, and runs on
-Python 3.8.
+It imports the standard library, Celery, ``cyme.loading`` and ``lifecycle`` alone, connects to
+nothing, and runs on Python 3.8.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ import traceback
 from pathlib import Path
 from typing import Any
 
+from cyme.application.lifecycle import lifecycle_hooks
 from cyme.loading import load
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.
@@ -100,8 +101,9 @@ def arguments_of(queue: Any) -> dict[str, Any]:
 def declaration(queue: Any) -> dict[str, Any]:
     """Return the declaration of a queue; options are left out where they are the usual ones."""
     exchange = queue.exchange
-    # A worker makes up a new name for its end of a broadcast each time.
-    name = queue.alias if exchange.type == "fanout" and queue.alias else queue.name
+    # Each worker makes up a name for a queue of its own, such as its end of a broadcast.
+    is_private = exchange.type == "fanout" or queue.auto_delete or queue.exclusive
+    name = queue.alias if queue.alias and is_private else queue.name
     options = {
         "queue_arguments": arguments_of(queue),
         "exchange_arguments": exchange.arguments,
@@ -263,7 +265,9 @@ def answer(name: str, told: str, *arguments: str) -> dict[str, Any]:
     except ImportError as exc:
         return {"lacks": exc.name or str(exc)}
     try:
-        said = what_it_says(load(name, arguments).app, told == "told")
+        loaded = load(name, arguments)
+        said = what_it_says(loaded.app, told == "told")
+        said["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)
         traceback.print_exception(type(root), root, root.__traceback__)

@@ -25,6 +25,10 @@ _QUEUES = (
     column("routing_key", flexible=True),
     column("consumed"),
 )
+_ORDERS = {
+    "start-first": "the next worker starts while the old one finishes its tasks",
+    "stop-first": "the next worker starts when the old one has ended",
+}
 
 
 def warn_of(session: Session, app: Row) -> None:
@@ -43,6 +47,10 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
+    if order := said.get("restart_order"):  # an older branch does not report it
+        yield "restarts"
+        yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
+        yield f"  reason: {one_line(said['restart_order_reason'])}"
     yield "settings"
     yield from table(session, _SETTINGS, said["settings"], indent="  ")
     if said["queues"]:

@@ -18,6 +18,7 @@ from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
+from cyme.models.restart_order import RestartStrategy, restart_strategy
 
 #: How long one branch may take to answer, in seconds.
 ASK_S = 2.0
@@ -45,6 +46,7 @@ class Applications(UseCases):
                 record, known, self._default_broker, self._parts.default_result_backend
             ),
             doubts=() if application is None else doubts(record, application, self._default_broker),
+            restarts=restart_strategy(record.spec, known),
             error=error,
         )
 
@@ -206,6 +208,7 @@ class ApplicationInUse:
     application: Application | None
     settings: Sequence[SettingInUse]
     doubts: Sequence[str]  # what somebody should know who expects it to run as it is
+    restarts: RestartStrategy
     error: str  # why it cannot be loaded; empty if it can
 
 

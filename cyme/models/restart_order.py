@@ -41,7 +41,7 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         return RestartStrategy(order, "the parameter restart_order is set", is_exclusive)
     if application is not None and application.lifecycle_hooks:
         hooks = _named(application.lifecycle_hooks)
-        reason = f"a worker may own a port, a lock or a file, as the application has {hooks}"
+        reason = f"a worker may own a port, a lock or a file through {hooks}"
         return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
     if given.max_concurrency == 1:
         return RestartStrategy(RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at once")

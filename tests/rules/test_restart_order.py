@@ -14,7 +14,7 @@ HOOKED = Application(lifecycle_hooks=("shop.serve (worker_ready)",))
         ({}, None, "start-first", False, "no handlers"),
         ({"celery_app": "shop"}, PLAIN, "start-first", False, "no handlers"),
         ({"celery_app": "shop"}, None, "start-first", False, "not loaded yet"),
-        ({}, HOOKED, "stop-first", True, "has shop.serve (worker_ready)"),
+        ({}, HOOKED, "stop-first", True, "through shop.serve (worker_ready)"),
         ({"max_concurrency": 1}, PLAIN, "stop-first", False, "max_concurrency=1"),
         ({"max_concurrency": 1}, HOOKED, "stop-first", True, "shop.serve"),
         ({"restart_order": "stop-first"}, PLAIN, "stop-first", True, "restart_order"),
@@ -33,4 +33,4 @@ def test_the_parameter_counts_before_the_application(
 
 def test_a_reason_names_only_the_first_hooks():
     strategy = restart_strategy(WorkerSpec(), Application(lifecycle_hooks=tuple("abcde")))
-    assert strategy.reason.endswith("has a, b, c and 2 more")
+    assert strategy.reason.endswith("through a, b, c and 2 more")

@@ -41,6 +41,7 @@ function view(told, load) {
             h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`),
           ),
         ]),
+      ["Restart order", `${told.restart_order}: ${told.restart_order_reason}`],
       told.celery && ["Celery", told.celery],
       told.consumed.length > 0 && ["Queues by default", told.consumed.join(", ")],
       told.worker_options.length > 0 && ["Options of its own", told.worker_options.join(", ")],

@@ -80,6 +80,16 @@ export const FIELDS = [
     hint: "What runs longer when the worker stops is dropped.",
   },
   {
+    name: "restart_order",
+    label: "Restart order",
+    kind: "choice",
+    choices: ["start-first", "stop-first"],
+    group: "Work",
+    effect: "live",
+    usual: "as its Celery application needs",
+    hint: "With stop-first the next worker waits for the old one to end, as it must if that owns a port or a lock.",
+  },
+  {
     name: "show_arguments",
     label: "Show arguments of tasks",
     kind: "flag",
