@@ -33,15 +33,30 @@ class EvidenceReply(Figures, frozen=True, kw_only=True):
     age_s: float
 
 
+class RemedyReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The action of a command as data; the arguments that it does not take are empty."""
+
+    action: str
+    app: str
+    instances: Sequence[str]
+    queue: str
+    task: str
+    branch: str
+    name: str
+    size: int | None
+
+
 class FindingReply(msgspec.Struct, frozen=True, kw_only=True):
     """A cause in one sentence, what speaks for it, and the command that mends it."""
 
     cause: str
     queue: str
     app: str
+    name: str
     reason: str
     evidence: Sequence[EvidenceReply]
     command: str
+    remedy: RemedyReply | None
     advice: str
     instances: Sequence[str]
     tasks: Sequence[str]
@@ -49,9 +64,9 @@ class FindingReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Why something is stuck: the first finding is the cause, without any nothing is stuck.
+    """The diagnosis: the first finding is the cause, and without findings all is well.
 
-    ``is_whole`` says whether all brokers could be looked at that it is about.
+    ``is_whole`` is false where a broker or a branch could not be checked.
     """
 
     stuck: bool
@@ -60,6 +75,7 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     findings: Sequence[FindingReply]
     ruled_out: Sequence[str]
     unknown: Sequence[str]
+    as_of: datetime
 
 
 class TaskNowReply(Figures, frozen=True, kw_only=True):
@@ -118,7 +134,7 @@ class DiagnosisResource(Resource):
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
         """Find out within three seconds why tasks are not done, with what mends it."""
         found = self._service.diagnoses.why(req.given.get("subject") or "")
-        return reply(DiagnosisReply, found)
+        return reply(DiagnosisReply, found, as_of=self._service.parts.clock.wall())
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)
     def list_running(self, req: ApiRequest) -> Sequence[WorkerTasksReply]:

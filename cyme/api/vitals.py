@@ -57,13 +57,14 @@ class BranchVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that somebody should look at."""
+    """Something that somebody should look at; ``holds`` is false once the trouble is gone."""
 
     kind: str
     subject: str
     app: str | None
     reason: str
     since: datetime
+    holds: bool
 
 
 class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,16 +1,20 @@
-"""Use cases that tell why something is stuck.
+"""The one diagnosis behind ``cyme status``, ``cyme why``, the page's Overview and the alerts.
 
-The branch that listens to the events of a broker knows most of its queues, and finds out the rest.
+The event leader of each broker diagnoses its queues, workers and tasks. The branch that is asked
+adds the findings about branches and instances. A question about a subject gets a part of the same.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from typing import Final
 
+import gevent
+
 from cyme.brokers.keys import Access
+from cyme.controller.cluster_facts import ClusterFactFinder
 from cyme.controller.diagnosis_facts import Asked
 from cyme.controller.schedule_runs import queue_of
 from cyme.controller.use_cases import UseCases, remote
@@ -18,8 +22,10 @@ from cyme.errors import CymeError, NotFound, NotSupported
 from cyme.greenlets.gather import for_all
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
+from cyme.monitoring.diagnosis.cluster import with_cluster
+from cyme.monitoring.diagnosis.compatibility import as_received, for_any_release
 from cyme.monitoring.diagnosis.diagnose import diagnose, over
-from cyme.monitoring.diagnosis.findings import Diagnosis, together
+from cyme.monitoring.diagnosis.findings import Diagnosis, Finding, together
 from cyme.monitoring.diagnosis.words import duration
 from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
 from cyme.monitoring.task_filter import TaskFilter
@@ -56,11 +62,52 @@ class Diagnoses(UseCases):
             )
         deadline = self._deadlines.after(TIMEOUT_S)
         if not subject:
-            return self._ask(self._places(None), TIMEOUT_S)
+            return _shortened(self._with_cluster(lambda: self._ask(self._places(None), TIMEOUT_S)))
         if asked := self._named(subject):
-            return self._ask(asked, TIMEOUT_S)
+            return self._with_cluster(lambda: self._ask(asked, TIMEOUT_S), self._concerns(subject))
         if (schedule := self._schedule(subject)) is not None:
-            return self._of_schedule(schedule, deadline)
+            return self._with_cluster(
+                lambda: self._of_schedule(schedule, deadline),
+                lambda each: each.app == schedule.app and each.name == schedule.name,
+            )
+        if self._records.app(subject) is not None:  # it has neither queues nor instances
+            return self._with_cluster(Diagnosis, self._concerns(subject))
+        return self._of_tasks(subject, deadline)
+
+    def _with_cluster(
+        self, ask: Callable[[], Diagnosis], concerns: Callable[[Finding], bool] | None = None
+    ) -> Diagnosis:
+        """Return the diagnosis of brokers with the findings of the cluster, or some of these."""
+        gathering = gevent.spawn(ClusterFactFinder(self._controller).gather)
+        try:
+            brokers = ask()
+            whole = with_cluster(brokers, gathering.get())
+        finally:
+            gathering.kill(block=False)
+        if concerns is None:
+            return whole
+        wanted = (each for each in whole.findings if each in brokers.findings or concerns(each))
+        return replace(brokers, findings=tuple(wanted))
+
+    def _concerns(self, subject: str) -> Callable[[Finding], bool]:
+        """Return a test for the findings of the cluster that concern a queue, instance or app."""
+        instances = {
+            each.name: each.app
+            for each in self._records.instances()
+            if subject in {each.name, each.app, *self._queues_with(each)}
+        }
+
+        def concerns(finding: Finding) -> bool:
+            if subject in {finding.app, finding.queue}:
+                return True
+            if finding.instances:
+                return not instances.keys().isdisjoint(finding.instances)
+            return not (finding.queue or finding.name) and finding.app in instances.values()
+
+        return concerns
+
+    def _of_tasks(self, subject: str, deadline: float) -> Diagnosis:
+        """Return the diagnosis of a task's id or name, or of a queue that only the broker knows."""
         tasks = self._tasks(subject)
         is_one = bool(_TASK_ID.fullmatch(subject)) or any(each.uuid == subject for each in tasks)
         queues = self._queues_of(subject, tasks)
@@ -115,7 +162,15 @@ class Diagnoses(UseCases):
         facts = self._controller.facts
         gathered = [facts.gather(each, timeout_s=timeout_s / len(places)) for each in places]
         found = together(diagnose(replace(each, task=task)) for each in gathered)
-        return found if queues is not None else _shortened(found, found.state if task else "")
+        if queues is None:
+            found = replace(_shortened(found), state=found.state if task else "")
+        return for_any_release(found)
+
+    def of_brokers_led(self, timeout_s: float) -> Diagnosis:
+        """Return the diagnosis of the brokers whose events this branch reads."""
+        here = self._records.branch_id
+        led = (each for each in self._places(None) if self._owners.leader_of(each.broker) == here)
+        return self._ask(led, timeout_s)
 
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}
@@ -128,7 +183,7 @@ class Diagnoses(UseCases):
             queues = [each.queues for each in places if each.queues is not None]
             broker = places[0].broker
             try:
-                told[key] = self._owners.at_leader(
+                received = self._owners.at_leader(
                     broker,
                     self.diagnosis_here,
                     key=key,
@@ -137,6 +192,7 @@ class Diagnoses(UseCases):
                     task=task,
                     timeout_s=timeout_s,
                 )
+                told[key] = as_received(received)
             except CymeError as exc:
                 gap = f"what is on {broker.masked_url}: {exc.detail}"
                 told[key] = Diagnosis(unknown=(gap,), is_whole=False)
@@ -246,16 +302,13 @@ class Diagnoses(UseCases):
         )
 
 
-def _shortened(found: Diagnosis, state: str) -> Diagnosis:
-    """Return what was found of all queues without what would bury it."""
+def _shortened(found: Diagnosis) -> Diagnosis:
+    """Return the diagnosis of everything without the details that would bury its findings."""
     left_out = len(found.findings) - FINDINGS_MAX
-    gap = (
-        () if left_out <= 0 else (f"{left_out} more queues that are stuck: ask for each by itself",)
-    )
+    gap = () if left_out <= 0 else (f"{left_out} more findings: ask about a queue or an app",)
     return replace(
         found,
         findings=found.findings[:FINDINGS_MAX],
         ruled_out=(),
         unknown=(*found.unknown[:FINDINGS_MAX], *gap),
-        state=state,
     )

@@ -22,6 +22,7 @@ from cyme.models.inspection import Inspection
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
+from cyme.monitoring.diagnosis.cluster import START_S
 from cyme.monitoring.diagnosis.consuming import FAILING, slips
 from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.seen import (
@@ -61,9 +62,6 @@ HISTORIES_MAX: Final = 10
 HISTORY_SINCE_S: Final = 900.0
 LOG_LINES_MAX: Final = 400
 HISTORY_S: Final = 0.8
-
-#: An instance that waits longer to be started is stuck, in seconds.
-PENDING_S: Final = 30.0
 
 _FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
 
@@ -128,7 +126,7 @@ class DiagnosisFacts(UseCases):
             each.instance
             for each in facts
             if each.state in FAILING
-            or (each.state is InstanceState.PENDING and each.state_s > PENDING_S)
+            or (each.state is InstanceState.PENDING and each.state_s > START_S)
         ]
         return Facts(
             now=now,

@@ -17,7 +17,7 @@ from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
-from cyme.monitoring.alerts.rules import Alert, gravest_first
+from cyme.monitoring.alerts.rules import NEWER_KINDS, Alert, gravest_first
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import (
     BranchFigures,
@@ -79,7 +79,9 @@ class Vitals(UseCases):
             },
             queues=tuple(queues[key] for key in sorted(queues)),
             tasks=merged_totals(share.tasks for share in told),
-            alerts=_each_once(alert for share in told for alert in share.alerts),
+            alerts=_each_once(
+                alert for share in told for alert in share.alerts + share.newer_alerts
+            ),
             missing=tuple(branch for branch in asked if branch not in shares),
         )
 
@@ -89,6 +91,7 @@ class Vitals(UseCases):
         now = self._clock.wall()
         collecting = self._telemetry.collecting
         ledgers, listening = collecting.ledgers(), collecting.listening()
+        alerts = self._parts.alerts()
         return BranchShare(
             branch=self._controller.branches.vitals_here(),
             instances=tuple(map(self._with_slots, self._supervisor.vitals())),
@@ -101,7 +104,8 @@ class Vitals(UseCases):
                 for worker in ledger.workers(now)
                 if worker.is_up
             },
-            alerts=self._parts.alerts(),
+            alerts=tuple(each for each in alerts if each.kind not in NEWER_KINDS),
+            newer_alerts=tuple(each for each in alerts if each.kind in NEWER_KINDS),
         )
 
     @remote(writes=False)

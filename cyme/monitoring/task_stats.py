@@ -304,6 +304,11 @@ class TaskLedger:
             interruptions=self.interruptions,
         )
 
+    def is_busy(self, now: float) -> bool:
+        """Tell whether a worker runs a task, or a task ended within the last minute."""
+        running = (each.active and each.online for each in self._workers.values())
+        return any(running) or self._series.totals(now).rate > 0
+
     def counts(self) -> list[TaskCount]:
         return [TaskCount(*key, count) for key, count in self._rows.items()]
 

@@ -155,6 +155,7 @@ class BranchShare:
         queues: How the queues do on the brokers that it collects for all.
         tasks: How the tasks went whose events it collects, or collected lately.
         busy: On how many tasks the workers work whose events it collects, by their node names.
+        newer_alerts: Alerts of the ``NEWER_KINDS``; an older release ignores this field.
     """
 
     branch: BranchVitals
@@ -163,6 +164,7 @@ class BranchShare:
     tasks: TaskTotals = NO_TASKS
     busy: Mapping[str, int] = field(default_factory=dict)
     alerts: tuple[Alert, ...] = ()
+    newer_alerts: tuple[Alert, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

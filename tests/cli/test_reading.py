@@ -243,7 +243,7 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
         assert "\n  trouble        so many\n" in out
         assert re.search(r"^  oldest +1m15s$", out, re.MULTILINE)
         assert re.search(r"^  in rate +0.50/s$", out, re.MULTILINE)
-    assert "'cyme why QUEUE' tells" in cli("status", code=Exit.FAILED).err
+    assert "orders is too deep: so many." in cli("status", code=Exit.FAILED).out
 
 
 def test_status_tells_what_is_not_well(cli, branch):
@@ -265,6 +265,32 @@ def test_status_tells_of_a_lost_broker_before_the_instances_that_are_unknown_for
     branch.alerts = (lost,)
     out = cli("status", code=Exit.FAILED).out
     assert out.index("broker-lost") < out.index("w3")
+
+
+def test_status_and_why_give_one_verdict(cli, branch):
+    def causes(code):
+        told = [json.loads(cli(f"{name} -o json", code=code).out) for name in ("status", "why")]
+        assert told[0]["findings"] == told[1]["findings"]
+        branch.clock.advance(3.0)
+        return [each["cause"] for each in told[0]["findings"]]
+
+    branch.supervisor.runs("w3")
+    assert causes(0) == []
+    branch.watching.depths = {"orders": 3}
+    cli("delete consumer w1 orders")
+    assert causes(1) == ["no-consumer"]
+    assert "consumes from orders" in cli("status", code=1).out
+    branch.watching.depths = {}
+    late = Alert(
+        id="a", kind=AlertKind.SCHEDULE_LATE, subject="nightly", app="shop", reason="so", since=1.0
+    )
+    branch.alerts = (late,)
+    branch.members.change("branch2", state=BranchState.FAILED)
+    branch.clock.advance(3.0)
+    assert causes(1) == ["branch-failed", "schedule-late"]
+    branch.members.change("branch2", state=BranchState.LEFT)
+    branch.alerts = (replace(late, holds=False),)
+    assert causes(0) == []
 
 
 def test_a_branch_that_is_looked_at_without_running_is_not_fenced(cli, branch):

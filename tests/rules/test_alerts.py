@@ -123,7 +123,10 @@ def test_what_was_told_before_a_restart_is_told_by_the_same_id_or_is_over_after_
     told = [alert for _, alert in looking.see(DISABLED, FAILED, occurrence="3.0")]
     looking.book = AlertBook("default", "b1")
     looking.book.resume(told, looking.now)
-    assert looking.book.firing() == (told[1], told[0])
+    assert [(each.id, each.holds) for each in looking.book.firing()] == [
+        (told[1].id, False),
+        (told[0].id, False),
+    ]
     assert looking.see(DISABLED) == [("firing", told[0])]
     state, ended, seconds = looking.until_told(DISABLED)
     assert (state, ended) == ("resolved", told[1])

@@ -78,7 +78,7 @@ def troubled(**facts):
 STUCK = {
     "the broker is away": (
         facts(failure="Connection refused", failure_s=60.0),
-        Cause.BROKER_AWAY, "amqp://mq// cannot be used: Connection refused.", "cyme status",
+        Cause.BROKER_AWAY, "amqp://mq// cannot be used: Connection refused.", "",
     ),
     "Redis is out of memory": (
         facts(failure="command not allowed when used memory > 'maxmemory'"),
@@ -90,7 +90,7 @@ STUCK = {
     ),
     "Redis has too many clients": (
         facts(failure="max number of clients reached"),
-        Cause.BROKER_FULL, "no more connections", "cyme status",
+        Cause.BROKER_FULL, "no more connections", "",
     ),
     "RabbitMQ blocks who publishes": (
         facts(failure="it takes no messages, as it is short of memory or disk"),
@@ -267,7 +267,7 @@ STUCK = {
     },
     "its only instance cannot be asked": (
         facts(down(InstanceState.UNKNOWN)), Cause.INSTANCE_NOT_RUNNING,
-        "No worker of orders is known to run: w1 cannot be asked.", "cyme status",
+        "No worker of orders is known to run: w1 cannot be asked.", "cyme describe instance w1",
     ),
     "the branch of its only instance has failed": (
         facts(down(InstanceState.UNKNOWN, lost_branch="b1")),

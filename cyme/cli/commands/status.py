@@ -1,4 +1,4 @@
-"""``cyme status``: is all well?"""
+"""``cyme status``: is all well? The verdict is that of ``cyme why``."""
 
 from __future__ import annotations
 
@@ -10,34 +10,27 @@ from typing import Any
 import click
 
 from cyme.cli import kinds
+from cyme.cli.commands.why import finding_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_told, table
 from cyme.cli.reading import Wanted, rows_of, vitals
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
-from cyme.cli.text.figures import parsed
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
-from cyme.client.errors import ClientError
+from cyme.client.errors import ClientError, NotSupported, Unavailable
 
-#: States in which nobody need do anything.
-_WELL = frozenset({"running", "starting", "pending", "stopping"})
+#: States before a worker has answered.
+_STARTING = frozenset({"starting", "pending"})
 
-#: States before a worker has answered: well at its first start, and to be proved after others.
-_UNPROVED = frozenset({"starting", "pending"})
-
-#: A restart that somebody asked for is usual for so long, in seconds.
-_RESTART_S = 60.0
-_FAILED = ("instance.failed", "instance.disabled")
-_ANSWERED = ("instance.started", "instance.adopted", "instance.answers")
-_EVENTS_MAX = 1000
+#: So many findings are printed; ``cyme why`` prints all.
+_FINDINGS_MAX = 5
 
 #: What is shown of those that are not well.
 _OF_BRANCHES = ("ID", "STATE", "URL", "INSTANCES", "IN STATE")
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "RESTARTS", "IN STATE", "REASON")
 
-_OF_QUEUES = frozenset({"queue-deep", "queue-unconsumed"})
 _WELL_BRANCHES = frozenset({"alive", "leaving", "left"})
 
 
@@ -67,6 +60,7 @@ def status(session: Session, names: Sequence[str], quiet: bool) -> int:
 
 
 def _cluster(session: Session) -> dict[str, Any]:
+    diagnosis = _diagnosis(session)
     instances = rows_of(session, kinds.INSTANCES, Wanted())
     branches = session.get("branches", details=True)
     cluster = session.get("cluster")
@@ -74,98 +68,87 @@ def _cluster(session: Session) -> dict[str, Any]:
     unheard: Sequence[str] = [str(cluster.get("branch"))]
     with suppress(ClientError):
         told = vitals(session)
-        alerts, unheard = told.get("alerts", []), told.get("missing", [])
-    restarting = _restarting(session, instances)
-    bad = [row for row in instances if not _is_well(row) and row["name"] not in restarting]
+        alerts = [each for each in told.get("alerts", []) if each.get("holds", True)]
+        unheard = told.get("missing", [])
+    findings: Sequence[Row] = diagnosis.get("findings", [])
     lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES]
     here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})
     # A branch whose directory is read without it catches up with nobody.
     is_fenced = bool(cluster.get("fenced")) and here.get("state") != "left"
+    is_ok = not findings and diagnosis.get("is_whole", True)
+    if "as_of" in diagnosis:
+        down = (each for each in findings if each["cause"] == "instance-not-running")
+        named = {name for each in down for name in each["instances"]}
+        bad = [row for row in instances if row["name"] in named]
+    else:  # the branch does not run, or its release diagnoses queues alone
+        bad = [row for row in instances if not _seems_well(row)]
+        is_ok = is_ok and not (bad or lost or alerts or unheard or is_fenced)
     return {
-        "ok": not (bad or lost or alerts or unheard or is_fenced),
+        "ok": is_ok,
         "cluster": cluster.get("name"),
         "branch": cluster.get("branch"),
         "fenced": is_fenced,
         "branches": dict(Counter(str(row.get("state")) for row in branches)),
-        "instances": dict(
-            Counter(
-                "restarting" if row["name"] in restarting else str(row.get("state"))
-                for row in instances
-            )
-        ),
+        "instances": dict(Counter(_state(row, is_well=row not in bad) for row in instances)),
+        "findings": list(findings),
+        "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
         "not_well": {"instances": bad, "branches": lost},
         "alerts": list(alerts),
         "not_heard": list(unheard),
     }
 
 
-def _is_well(row: Row) -> bool:
+def _diagnosis(session: Session) -> Row:
+    """Return the diagnosis; it is empty where the branch does not run."""
+    try:
+        found: Row = session.get("cluster", "why")
+    except NotSupported:
+        return {}
+    except Unavailable as exc:
+        return {"is_whole": False, "unknown": [exc.detail]}
+    return found
+
+
+def _seems_well(row: Row) -> bool:
     if row.get("state") == "stopped":
         return not row.get("is_enabled", True)
-    if row.get("state") in _UNPROVED:
-        # One that fails again and again starts now and then, and none should wait for long.
-        return not row.get("restarts") and (not row.get("since") or _is_recent(row))
-    return row.get("state") in _WELL
+    if row.get("state") in _STARTING:
+        return not row.get("restarts")
+    return row.get("state") in {"running", "stopping"}
 
 
-def _restarting(session: Session, rows: Sequence[Row]) -> frozenset[str]:
-    """Return the instances that restart because that was asked for, or what they run with changed.
-
-    It shows in what happened to them: such a worker was stopped, and has not failed since.
-    """
-    candidates = {
-        str(row["name"])
-        for row in rows
-        if row.get("state") in _UNPROVED and row.get("restarts") and _is_recent(row)
-    }
-    events: Sequence[Row] = []
-    if candidates:
-        kinds_told = ",".join(("instance.stopped", *_FAILED, *_ANSWERED))
-        with suppress(ClientError):
-            events = session.get("events", follow=0, kind=kinds_told, limit=_EVENTS_MAX)
-    calm: dict[str, bool] = {}
-    for event in events:
-        if event["kind"] != "instance.stopped" or event["instance"] not in calm:
-            calm[event["instance"]] = event["kind"] not in _FAILED
-    return frozenset(name for name in candidates if calm.get(name))
-
-
-def _is_recent(row: Row) -> bool:
-    since, as_of = parsed(row.get("since")), parsed(row.get("as_of"))
-    if since is None or as_of is None:
-        return False
-    return (as_of - since).total_seconds() <= _RESTART_S
+def _state(row: Row, *, is_well: bool) -> str:
+    is_restarting = is_well and row.get("state") in _STARTING and row.get("restarts")
+    return "restarting" if is_restarting else str(row.get("state"))
 
 
 def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"branches   {_counted(session, found['branches'])}"
     yield f"instances  {_counted(session, found['instances'])}"
-    if found["fenced"]:
-        told = f"The branch {found['branch']} is fenced: it is catching up with the cluster, and "
-        yield session.painted(f"{told}starts nothing.", Paint.BUSY)
+    if found["ok"]:
+        yield session.painted("All is well.", Paint.GOOD)
+        return
+    if findings := found["findings"]:
+        yield ""
+        yield from finding_lines(session, findings[:_FINDINGS_MAX])
+    if len(findings) > _FINDINGS_MAX:
+        yield f"... and {len(findings) - _FINDINGS_MAX} more: 'cyme why' lists all."
     if found["not_heard"]:
         branches = ", ".join(found["not_heard"])
         yield f"Alerts and queues are not known of: {branches}. Ask again in a moment."
-    not_well, alerts = found["not_well"], found["alerts"]
-    # The cause before what follows from it: of a broker that is away all its instances are unknown.
+    elif found["unknown"]:
+        yield f"Not known: {one_line('; '.join(found['unknown']))}."
+    not_well = found["not_well"]
     for columns, rows in (
-        (kinds.ALERTS.columns, alerts),
+        (kinds.ALERTS.columns, found["alerts"]),
         (kinds.BRANCHES.titled(*_OF_BRANCHES), not_well["branches"]),
         (kinds.INSTANCES.titled(*_OF_INSTANCES), not_well["instances"]),
     ):
         if rows:
             yield ""
             yield from table(session, columns, rows)
-    for is_so, hint in (
-        (not_well["instances"], "'cyme describe instance NAME' tells what happened"),
-        (not_well["branches"], "'cyme describe branch ID' tells of a branch"),
-        (_OF_QUEUES & {alert.get("kind") for alert in alerts},
-         "'cyme why QUEUE' tells why a queue is stuck"),
-    ):  # fmt: skip
-        if is_so:
-            session.say(f"{hint}, and what to do.")
-    if found["ok"]:
-        yield session.painted("All is well.", Paint.GOOD)
+    if not_well["instances"]:
+        session.say("'cyme describe instance NAME' tells what happened, and what to do.")
 
 
 def _counted(session: Session, states: Mapping[str, int]) -> str:

@@ -41,10 +41,18 @@ def why(session: Session, subject: str | None) -> int:
 
 
 def _diagnosis(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
-    findings: Sequence[Mapping[str, Any]] = found["findings"]
-    if not findings:
+    if not found["findings"]:
         paint = Paint.GOOD if found["is_whole"] else Paint.BUSY
         yield session.painted(one_line(found["summary"]), paint)
+    yield from finding_lines(session, found["findings"])
+    for title, texts in (("Ruled out", found["ruled_out"]), ("Not known", found["unknown"])):
+        if texts:
+            yield ""
+            yield f"{title}: {one_line('; '.join(texts))}."
+
+
+def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield each finding with its evidence and its remedy."""
     for index, finding in enumerate(findings):
         if index:
             yield ""
@@ -59,10 +67,6 @@ def _diagnosis(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
             yield f"  -> {session.painted(one_line(finding['command']), Paint.BOLD)}"
         if finding["advice"]:
             yield f"  {one_line(finding['advice'])}"
-    for title, texts in (("Ruled out", found["ruled_out"]), ("Not known", found["unknown"])):
-        if texts:
-            yield ""
-            yield f"{title}: {one_line('; '.join(texts))}."
 
 
 @command(

@@ -20,6 +20,7 @@ from cyme.models.records import App, Broker, Instance, Schedule
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
 from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition, Unseen
+from cyme.monitoring.diagnosis.alerting import DIAGNOSED
 from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
@@ -61,6 +62,7 @@ class AlertSources:
         schedules: Returns what is wrong with the schedules that this branch looks at.
         is_schedule_known: Tells whether all else is well with one, as far as that kind goes.
         clock_ahead_s: Returns by how much the clock here is ahead of those of others, in seconds.
+        diagnosed: Returns the conditions of the latest diagnosis; None before the first.
     """
 
     records: RecordStore
@@ -76,6 +78,7 @@ class AlertSources:
     schedules: Callable[[], Iterable[Condition]] = tuple
     is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
     clock_ahead_s: Callable[[], float] = float
+    diagnosed: Callable[[], Iterable[Condition] | None] = tuple
 
 
 class Observed:
@@ -103,6 +106,7 @@ class Observed:
 
     def conditions(self) -> Iterator[Condition]:
         """Return all that holds and is this branch's to tell."""
+        yield from self._sources.diagnosed() or ()
         yield from self._of_instances()
         yield from self._of_branches()
         yield from self._of_queues()
@@ -114,7 +118,8 @@ class Observed:
     def unseen(self, key: AlertKey) -> Unseen:
         """Say why something is not among the conditions."""
         subject, app = key.subject, self._records.app(key.app or "")
-        is_mine = is_known = True
+        is_mine = True
+        is_known = key.kind not in DIAGNOSED or self._sources.diagnosed() is not None
         match key.kind:
             case kind if kind in OF_INSTANCES.values() or kind is AlertKind.BEAT_DOUBLED:
                 instance = self._records.instance(subject)

@@ -12,15 +12,16 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import Final
 
-from cyme.errors import CymeError
+from cyme.errors import CymeError, ProtocolError
 from cyme.greenlets.gather import for_all
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-from cyme.monitoring.alerts.rules import Alert
+from cyme.monitoring.alerts.rules import NEWER_KINDS, Alert
 from cyme.monitoring.leader import leader_of
 
 logger = logging.getLogger(__name__)
@@ -67,12 +68,7 @@ class AlertCopies:
 
         def give_to(life: _Life) -> None:
             try:
-                answer = self._members.forward(
-                    life[0],
-                    "keep_alerts_here",
-                    {"branch": self._here, "alerts": copied},
-                    timeout_s=GIVE_S,
-                )
+                answer = self._send(life[0], copied)
             except CymeError as exc:  # it may run an older Cyme
                 logger.debug("branch %s takes no alerts: %s", life[0], exc.detail)
                 return
@@ -86,6 +82,17 @@ class AlertCopies:
         lacking = [life for life, before in self._given.items() if before != given]
         for_all(lacking, give_to, at_once_max=AT_ONCE_MAX, timeout_s=GIVE_S)
         return ended
+
+    def _send(self, branch: BranchId, alerts: tuple[Alert, ...]) -> object:
+        """Send alerts to a branch; an older release gets the kinds that it knows."""
+
+        def send(some: tuple[Alert, ...]) -> object:
+            arguments = {"branch": self._here, "alerts": some}
+            return self._members.forward(branch, "keep_alerts_here", arguments, timeout_s=GIVE_S)
+
+        with suppress(ProtocolError):
+            return send(alerts)
+        return send(tuple(each for each in alerts if each.kind not in NEWER_KINDS))
 
     def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> None:
         """Keep the open alerts of another branch, in place of those that it gave before."""

@@ -43,16 +43,37 @@ class AlertKind(StrEnum):
     """What an alert is about; its subject is a name of that. The gravest come first."""
 
     BROKER_LOST = "broker-lost"
+    RESULT_BACKEND_LOST = "result-backend-lost"
     DATABASE_LOST = "database-lost"
     BRANCH_FAILED = "branch-failed"
+    APP_NOT_LOADING = "app-not-loading"
     INSTANCE_DISABLED = "instance-disabled"
     INSTANCE_UNRESPONSIVE = "instance-unresponsive"
     QUEUE_UNCONSUMED = "queue-unconsumed"
+    QUEUE_STUCK = "queue-stuck"
+    UNMANAGED_WORKER = "unmanaged-worker"
+    TASKS_NOT_RUN = "tasks-not-run"
+    TASKS_FAILING = "tasks-failing"
     QUEUE_DEEP = "queue-deep"
+    SCHEDULE_NOT_SENT = "schedule-not-sent"
     SCHEDULE_LATE = "schedule-late"
     SCHEDULE_FAILING = "schedule-failing"
     BEAT_DOUBLED = "beat-doubled"
     CLOCK_DIFFERS = "clock-differs"
+
+
+#: A branch of the release before refuses a message that contains one of these kinds.
+NEWER_KINDS: Final = frozenset(
+    {
+        AlertKind.RESULT_BACKEND_LOST,
+        AlertKind.APP_NOT_LOADING,
+        AlertKind.QUEUE_STUCK,
+        AlertKind.UNMANAGED_WORKER,
+        AlertKind.TASKS_NOT_RUN,
+        AlertKind.TASKS_FAILING,
+        AlertKind.SCHEDULE_NOT_SENT,
+    }
+)
 
 
 class AlertState(StrEnum):
@@ -86,6 +107,14 @@ DELAYS: Final = {
     AlertKind.CLOCK_DIFFERS: (30.0, 30.0),
     AlertKind.BROKER_LOST: (15.0, 30.0),
     AlertKind.DATABASE_LOST: (10.0, 10.0),
+    AlertKind.APP_NOT_LOADING: (0.0, 10.0),
+    # These come from a diagnosis every 30 s, so a delay over 30 s takes two diagnoses that agree.
+    AlertKind.QUEUE_STUCK: (35.0, 35.0),
+    AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),
+    AlertKind.UNMANAGED_WORKER: (0.0, 35.0),
+    AlertKind.TASKS_NOT_RUN: (0.0, 10.0),
+    AlertKind.TASKS_FAILING: (0.0, 35.0),
+    AlertKind.SCHEDULE_NOT_SENT: (0.0, 10.0),
 }
 
 
@@ -126,6 +155,7 @@ class Alert:
     Attributes:
         id: The same for all that is told of this trouble, and never used again.
         since: Since when, seconds since 1970 UTC.
+        holds: False while the trouble is gone and the alert waits to be resolved.
     """
 
     id: str
@@ -134,6 +164,7 @@ class Alert:
     app: str | None
     reason: str
     since: float
+    holds: bool = True
 
     @property
     def is_shared(self) -> bool:
@@ -182,7 +213,11 @@ class AlertBook:
 
     def firing(self) -> tuple[Alert, ...]:
         """Return what was told and is not over, the gravest first."""
-        return gravest_first(each.alert for each in self._known.values() if each.is_open)
+        return gravest_first(
+            replace(each.alert, holds=each.over_since is None)
+            for each in self._known.values()
+            if each.is_open
+        )
 
     def is_open(self, key: AlertKey) -> bool:
         """Tell whether something was told and is not over."""

@@ -1,1 +1,1 @@
-"""Why a queue is stuck: rules that turn what is known into a cause, its evidence and a remedy."""
+"""The diagnosis: rules that turn what is known into causes, their evidence and their remedies."""

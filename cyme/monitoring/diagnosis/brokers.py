@@ -8,6 +8,7 @@ from typing import Final
 from cyme.monitoring.diagnosis.case import Case, Verdict
 from cyme.monitoring.diagnosis.facts import Facts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration, listed
 
 #: How brokers say that they are short of something, and what to do about it.
@@ -27,7 +28,7 @@ _SHORT_OF: Final = (
     (
         re.compile(r"max number of clients|connection limit|connection_max"),
         "The broker takes no more connections",
-        "cyme status",
+        "",
         "Raise maxclients (Redis) or the connection limit (RabbitMQ), or find who opens so many.",
     ),
     (
@@ -54,6 +55,7 @@ def broker_trouble(facts: Facts) -> Finding | None:
         if pattern.search(facts.failure):
             return Finding(
                 cause=Cause.BROKER_FULL,
+                broker=facts.broker,
                 reason=f"{reason}.",
                 evidence=evidence,
                 command=command,
@@ -61,10 +63,10 @@ def broker_trouble(facts: Facts) -> Finding | None:
             )
     return Finding(
         cause=Cause.BROKER_AWAY,
+        broker=facts.broker,
         reason=f"The broker {facts.broker} cannot be used: {facts.failure}.",
         evidence=(Evidence(f"it does not answer{since or ' now'}"),),
-        command="cyme status",
-        advice="Start it, or mend its URL or password. Workers come back to it by themselves.",
+        advice="Start it, or correct its URL or password. Workers reconnect by themselves.",
     )
 
 
@@ -77,7 +79,7 @@ def sent_elsewhere(case: Case) -> Verdict:
             reason=f"Tasks were sent to {case.facts.broker}, and the workers of {queue.name} "
             f"consume from another broker: {listed(queue.consumed_at)}.",
             evidence=case.evidence(),
-            command=f"cyme describe app {queue.app}",
+            remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
             advice=_SAME_BROKER,
         )
     if queue.depth or not queue.elsewhere:
@@ -93,7 +95,7 @@ def sent_elsewhere(case: Case) -> Verdict:
             ),
             Evidence(f"{queue.name} is empty on {case.facts.broker}"),
         ),
-        command=f"cyme describe app {queue.app}",
+        remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
         advice=_SAME_BROKER,
         is_certain=False,
     )

@@ -9,6 +9,7 @@ from typing import Final
 from cyme.models.inspection import HeldTask
 from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration
 
 #: A worker that took no task for so long while messages wait is not about to take one, in seconds.
@@ -77,10 +78,10 @@ class Case:
         """Tell whether a task came by this queue, as far as is known."""
         return task.queue in {"", self.queue.name}
 
-    def one_more(self, worker: WorkerFacts) -> str:
-        """Return the command that adds a worker like one that there is."""
+    def one_more(self, worker: WorkerFacts) -> Remedy:
+        """Return the remedy that adds a worker like an existing one."""
         size = self.facts.sizes.get(worker.app, len(self.facts.workers))
-        return f"cyme scale {worker.app} {size + 1} --like {worker.instance}"
+        return Remedy(Action.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1)
 
     def evidence(self, *seen: str) -> tuple[Evidence, ...]:
         """Return what was seen as evidence, and last what is known of the messages that wait."""

@@ -11,6 +11,7 @@ from cyme.models.status import InstanceState
 from cyme.monitoring.diagnosis.case import Case, Verdict, names
 from cyme.monitoring.diagnosis.facts import QueueFacts, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
 
 #: How alike two names are that one of them may be a slip.
@@ -24,14 +25,14 @@ DEFAULT_QUEUE: Final = "celery"
 
 #: How instances are that do not run, and what mends that; of several the first here is told of.
 _DOWN: Final = {
-    InstanceState.DISABLED: ("was given up", "cyme start {}"),
-    InstanceState.BACKOFF: ("failed and waits for its next start", "cyme logs {}"),
-    InstanceState.UNRESPONSIVE: ("does not answer", "cyme restart {}"),
-    InstanceState.UNKNOWN: ("cannot be asked", "cyme status"),
-    InstanceState.STOPPED: ("is stopped", "cyme start {}"),
-    InstanceState.STOPPING: ("is stopping", "cyme start {}"),
-    InstanceState.STARTING: ("is starting", "cyme logs {}"),
-    InstanceState.PENDING: ("waits to be started", "cyme describe instance {}"),
+    InstanceState.DISABLED: ("was given up", Action.START),
+    InstanceState.BACKOFF: ("failed and waits for its next start", Action.LOGS),
+    InstanceState.UNRESPONSIVE: ("does not answer", Action.RESTART),
+    InstanceState.UNKNOWN: ("cannot be asked", Action.DESCRIBE_INSTANCE),
+    InstanceState.STOPPED: ("is stopped", Action.START),
+    InstanceState.STOPPING: ("is stopping", Action.START),
+    InstanceState.STARTING: ("is starting", Action.LOGS),
+    InstanceState.PENDING: ("waits to be started", Action.DESCRIBE_INSTANCE),
 }
 
 #: How instances are that should run and do not, of which somebody asks who asks about their queues.
@@ -60,13 +61,14 @@ def slips(name: str) -> list[str]:
 
 
 def instance_down(worker: WorkerFacts) -> Finding:
-    how, mends = _DOWN[worker.state]
+    how, action = _DOWN[worker.state]
+    remedy = Remedy(action, app=worker.app, instances=(worker.instance,))
     advice = ""
     if worker.state is InstanceState.DISABLED:
         advice = "Mend the cause before you start it again."
     if worker.lost_branch:
         how = f"is on the branch {worker.lost_branch}, which has failed"
-        mends = f"cyme describe branch {worker.lost_branch}"
+        remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)
         advice = (
             "Start the branch again on its machine. Workers that ended with it run elsewhere soon."
         )
@@ -76,7 +78,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
         app=worker.app,
         reason=f"{worker.instance} {how}.",
         evidence=(Evidence(f"{told}: {worker.reason}" if worker.reason else told, worker.heard_s),),
-        command=mends.format(worker.instance),
+        remedy=remedy,
         advice=advice,
         instances=(worker.instance,),
     )
@@ -90,7 +92,7 @@ def paused(case: Case) -> Verdict:
         cause=Cause.QUEUE_PAUSED,
         reason=f"{queue.name} is paused.",
         evidence=case.evidence(),
-        command=f"cyme resume {queue.name} -a {queue.app}",
+        remedy=Remedy(Action.RESUME, app=queue.app, queue=queue.name),
     )
 
 
@@ -154,17 +156,16 @@ def _nobody(case: Case) -> Finding:
         app=app,
         reason=f"No {_worker(case)} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
-        command=_consume(queue.name, app, names(able), is_declared=bool(queue.app)),
+        remedy=_consume(queue.name, app, names(able), is_declared=bool(queue.app)),
         instances=names(others),
         is_certain=queue.consumers == 0,
     )
 
 
-def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> str:
-    """Return the command that has an instance consume from a queue, which its app must know."""
-    instance = instances[0] if instances else "INSTANCE"
-    declare = "" if is_declared else f"cyme create queue {queue} -a {app or 'APP'} && "
-    return f"{declare}cyme create consumer {instance} {queue}"
+def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> Remedy:
+    """Return the remedy that has an instance consume from a queue, which its app must know."""
+    action = Action.CONSUME if is_declared else Action.DECLARE_AND_CONSUME
+    return Remedy(action, app=app, instances=tuple(instances[:1]), queue=queue)
 
 
 def _left_out(case: Case) -> Finding:
@@ -175,7 +176,7 @@ def _left_out(case: Case) -> Finding:
         cause=Cause.NO_CONSUMER,
         reason=f"{worker.instance} runs, and does not consume from {case.queue.name} as it should.",
         evidence=case.evidence(f"{worker.instance} consumes from {listed(consumed) or 'no queue'}"),
-        command=f"cyme restart {worker.instance}",
+        remedy=worker.remedy(Action.RESTART),
         instances=names(case.running),
     )
 
@@ -190,7 +191,7 @@ def _slip_of_sender(case: Case) -> Finding:
         reason=f"{queue.name} is empty, and tasks wait in {other}, from which no {_worker(case)} "
         "consumes.",
         evidence=(Evidence(f"{counted(depth, 'message')} in {other}"),),
-        command=_consume(other, queue.app, workers, is_declared=False),
+        remedy=_consume(other, queue.app, workers, is_declared=False),
         advice=f"Send tasks to {queue.name}: by queue= or by task_routes.",
         instances=workers,
     )

@@ -41,6 +41,7 @@ from cyme.monitoring.diagnosis.redelivery import (
     tasks_stranded,
     visibility_timeout,
 )
+from cyme.monitoring.diagnosis.remedies import Action
 from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.vitals import TaskSighting
 
@@ -157,7 +158,7 @@ def _hanging(worker: WorkerFacts, task: HeldTask, runs: str) -> Finding:
         app=worker.app,
         reason=f"{task.name} runs much longer than usual on {worker.instance}.",
         evidence=(Evidence(runs),),
-        command=f"cyme stack {task.uuid}",
+        remedy=worker.remedy(Action.STACK, task.uuid),
         advice=f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; a "
         "time limit does so by itself (task_time_limit).",
         instances=(worker.instance,),

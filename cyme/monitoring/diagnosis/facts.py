@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.models.status import InstanceState
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -85,6 +86,10 @@ class WorkerFacts:
     failure: str = ""
     timeouts: int = 0
     losses: int = 0
+
+    def remedy(self, action: Action, task: str = "") -> Remedy:
+        """Return an action on this instance, or on one of its tasks."""
+        return Remedy(action, app=self.app, instances=(self.instance,), task=task)
 
     @property
     def runs(self) -> bool:

@@ -7,12 +7,21 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from cyme.monitoring.diagnosis.remedies import Remedy
+
 
 class Cause(StrEnum):
-    """Why tasks are not done; what explains the others comes first."""
+    """Why something is not well; a cause comes before the causes that it explains.
+
+    A new cause that the diagnosis of a broker can find needs an entry in ``compatibility``.
+    """
 
     BROKER_AWAY = "broker-away"
     BROKER_FULL = "broker-full"
+    RESULT_BACKEND_DOWN = "result-backend-down"
+    BRANCH_FAILED = "branch-failed"
+    DATABASE_LOST = "database-lost"
+    APP_NOT_LOADING = "app-not-loading"
     CONSUMER_TIMEOUT = "consumer-timeout"
     VISIBILITY_TIMEOUT = "visibility-timeout"
     TASK_ENDS_WORKERS = "task-ends-workers"
@@ -20,16 +29,34 @@ class Cause(StrEnum):
     QUEUE_PAUSED = "queue-paused"
     INSTANCE_NOT_RUNNING = "instance-not-running"
     NO_CONSUMER = "no-consumer"
+    SUBTASK_DEADLOCK = "subtask-deadlock"
     PREFETCH_FULL = "prefetch-full"
     CONSUMER_STALLED = "consumer-stalled"
+    SLOTS_UNUSED = "slots-unused"
     TASKS_HELD = "tasks-held"
     TASK_HANGS = "task-hangs"
     SLOTS_BUSY = "slots-busy"
+    UNMANAGED_WORKER = "unmanaged-worker"
+    QUEUE_SHARED = "queue-shared"
     TASK_NOT_REGISTERED = "task-not-registered"
+    MESSAGE_REFUSED = "message-refused"
+    TASKS_EXPIRED = "tasks-expired"
     SENT_ELSEWHERE = "sent-elsewhere"
+    WORKFLOW_BROKEN = "workflow-broken"
+    TASKS_FAILING = "tasks-failing"
+    SCHEDULE_NOT_SENT = "schedule-not-sent"
+    BEAT_DOUBLED = "beat-doubled"
+    BRANCH_FENCED = "branch-fenced"
+    CLOCK_DIFFERS = "clock-differs"
+    SCHEDULE_LATE = "schedule-late"
+    SCHEDULE_FAILING = "schedule-failing"
+    QUEUE_DEEP = "queue-deep"
 
 
 _ORDER: Final = {cause: place for place, cause in enumerate(Cause)}
+
+#: These are effects of other causes, so they come last, even after causes that were only concluded.
+_EFFECTS: Final = frozenset({Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING, Cause.QUEUE_DEEP})
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,22 +73,34 @@ class Finding:
 
     Attributes:
         queue: The queue that is stuck; empty where it is not about one.
+        broker: The masked URL of the broker, where the broker itself is the cause.
+        name: The name of the task, schedule or unmanaged worker that it is about, if any.
         reason: The cause in one sentence.
-        command: The command that mends it; empty if none does.
+        remedy: The action that mends it or shows more; None if Cyme has no such action.
+        command: The remedy as a command line, or a command of another program; may be empty.
         advice: What keeps it from coming back, in words; empty if there is nothing to say.
         is_certain: Whether it was seen, and not only concluded.
+        newer_cause: Carries the cause between branches; see ``compatibility``.
     """
 
     cause: Cause
     queue: str = ""
     app: str = ""
+    broker: str = ""
+    name: str = ""
     reason: str
     evidence: tuple[Evidence, ...] = ()
+    remedy: Remedy | None = None
     command: str = ""
     advice: str = ""
     instances: tuple[str, ...] = ()
     tasks: tuple[str, ...] = ()
     is_certain: bool = True
+    newer_cause: str = ""
+
+    def __post_init__(self) -> None:
+        if self.remedy is not None and not self.command:
+            object.__setattr__(self, "command", self.remedy.command)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -94,8 +133,12 @@ class Diagnosis:
         return self.state or "Nothing is stuck."
 
 
+def _rank(finding: Finding) -> tuple[bool, bool, int]:
+    return finding.cause in _EFFECTS, not finding.is_certain, _ORDER[finding.cause]
+
+
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:
-    """Return several diagnoses as one: what is certain first, and nothing twice."""
+    """Return several diagnoses as one: certain causes first, and each only once."""
     told = list(parts)
     findings: dict[object, Finding] = {}
     for each in (finding for part in told for finding in part.findings):
@@ -104,9 +147,7 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         if key not in findings or len(each.evidence) > len(findings[key].evidence):
             findings[key] = each
     return Diagnosis(
-        findings=tuple(
-            sorted(findings.values(), key=lambda each: (not each.is_certain, _ORDER[each.cause]))
-        ),
+        findings=tuple(sorted(findings.values(), key=_rank)),
         ruled_out=tuple(dict.fromkeys(text for part in told for text in part.ruled_out)),
         unknown=tuple(dict.fromkeys(text for part in told for text in part.unknown)),
         state=" ".join(dict.fromkeys(part.state for part in told if part.state)),

@@ -10,6 +10,7 @@ from cyme.models.status import InstanceState
 from cyme.monitoring.diagnosis.case import BUSY_S, PATIENCE_S, Case, Verdict, names
 from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
 
 #: A task that runs so many times longer than usual, and so long at least, may hang.
@@ -59,7 +60,9 @@ def slots_busy(case: Case) -> Verdict:
         evidence=case.evidence(
             *(f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in running[:_TOLD_MAX])
         ),
-        command=f"cyme stack {hanging.uuid}" if hanging else case.one_more(case.consuming[0]),
+        remedy=Remedy(Action.STACK, task=hanging.uuid)
+        if hanging
+        else case.one_more(case.consuming[0]),
         advice="" if hanging is None else "It runs much longer than usual: see where it hangs.",
         instances=names(case.consuming),
         tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
@@ -84,7 +87,7 @@ def _blocks(case: Case, worker: WorkerFacts) -> Finding:
             *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
             f"{name} does not answer meanwhile",
         ),
-        command=f"cyme restart {name} --stop-timeout 0",
+        remedy=worker.remedy(Action.RESTART_NOW),
         advice="That drops the tasks that it runs. Code in C that waits stops all greenlets of a "
         f"worker, the pool prefork does not mind. 'cyme stack {name}' shows where it hangs.",
         instances=(name,),
@@ -98,7 +101,7 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
         cause=Cause.SLOTS_BUSY,
         reason=f"{worker.instance} is busy, and does not answer meanwhile.",
         evidence=(Evidence(worker.reason, age_s=worker.heard_s), *case.evidence()),
-        command=f"cyme stack {worker.instance}",
+        remedy=worker.remedy(Action.STACK),
         advice="A solo worker answers between two tasks only. The stack shows what it does; the "
         "pool prefork or threads lets it answer.",
         instances=(worker.instance,),
@@ -140,7 +143,7 @@ def tasks_held(case: Case) -> Verdict:
             Evidence(runs_text(case.facts, busy, busy.active[0])),
             Evidence(f"{does(names(idle), 'idle')}"),
         ),
-        command=f"cyme restart {holder}",
+        remedy=busy.remedy(Action.RESTART),
         advice="The restart gives them back to the queue. Set worker_prefetch_multiplier=1, and "
         "task_acks_late=True for tasks that may run twice, so that a worker takes no more than it "
         "can do.",
@@ -184,7 +187,7 @@ def _full_of_etas(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> Find
             f"countdown{soonest}",
             f"it takes {counted(answer.prefetch or 0, 'message')} at most",
         ),
-        command=case.one_more(worker),
+        remedy=case.one_more(worker),
         advice="Send tasks with an ETA to a queue with workers of its own, or raise "
         "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for them.",
         instances=(worker.instance,),
@@ -200,7 +203,7 @@ def _full_of_limited(
         cause=Cause.PREFETCH_FULL,
         reason=f"The rate limit of {name} holds {worker.instance} up: {limits[name]}.",
         evidence=case.evidence(waits if held else f"{worker.instance} idles, though messages wait"),
-        command=case.one_more(worker),
+        remedy=case.one_more(worker),
         advice=f"The limit holds for each worker. Raise the rate_limit of {name}, or send it to a "
         "queue of its own.",
         instances=(worker.instance,),
@@ -231,7 +234,7 @@ def consumer_stalled(case: Case) -> Verdict:
         evidence=case.evidence(
             f"{stalled[0].instance} answers, lists {case.queue.name} and holds no task", *counts
         ),
-        command=f"cyme restart {' '.join(names(stalled))}",
+        remedy=Remedy(Action.RESTART, app=stalled[0].app, instances=names(stalled)),
         advice="Celery's workers come to that after some lost connections. Cyme mends it by itself "
         "within about two minutes.",
         instances=names(stalled),

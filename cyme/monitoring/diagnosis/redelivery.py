@@ -10,6 +10,7 @@ from cyme.monitoring.diagnosis.case import Case, Verdict, names
 from cyme.monitoring.diagnosis.consuming import near
 from cyme.monitoring.diagnosis.facts import TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration, listed
 
 #: RabbitMQ's ``consumer_timeout``, unless its configuration says otherwise, in seconds.
@@ -112,7 +113,7 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
             Evidence(f"{task.name} {does} ({task.uuid})"),
             *([Evidence(times)] if deliveries > 1 else []),
         ),
-        command=f"cyme describe app {worker.app}",
+        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
         advice="Set broker_transport_options = {'visibility_timeout': SECONDS} of the application, "
         "and of who sends the tasks, to more than the longest task runs and the longest countdown.",
         instances=(worker.instance,),
@@ -149,7 +150,7 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
             ),
             Evidence(ended),
         ),
-        command=f"cyme cancel {task.uuid}",
+        remedy=worker.remedy(Action.CANCEL, task.uuid),
         advice=f"Then see in 'cyme logs {worker.instance}' what its worker ran out of: memory is "
         "the usual cause.",
         instances=(worker.instance,),
@@ -173,7 +174,7 @@ def tasks_stranded(case: Case) -> Verdict:
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
             for each in tasks[:_TOLD_MAX]
         ),
-        command=f"cyme logs {instance}",
+        remedy=Remedy(Action.LOGS, app=case.queue.app, instances=(instance,)),
         advice="That is the visibility_timeout of the application: shorten it, but not below the "
         "longest task and countdown. Find out what ended the worker.",
         instances=(instance,),
@@ -207,7 +208,8 @@ def not_registered(case: Case) -> Verdict:
                 age_s=task.at_s,
             ),
         ),
-        command=f"cyme restart -a {worker.app} --all",
+        name=task.name,
+        remedy=Remedy(Action.RESTART_APP, app=worker.app),
         advice="Workers know the tasks of the code that they were started with. If the restart "
         "does not help, import the task's module in the application (include, autodiscover_tasks).",
         instances=(worker.instance,),

@@ -1,0 +1,55 @@
+"""Diagnoses the brokers that this branch leads at intervals, so that findings become alerts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cyme.controller.diagnoses import TIMEOUT_S
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.monitoring.alerts.rules import Condition
+from cyme.monitoring.diagnosis.alerting import conditions_of
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: Seconds between two diagnoses while there is work or trouble, and while the brokers are idle.
+PERIOD_S: Final = 30.0
+IDLE_PERIOD_S: Final = 300.0
+
+
+class DiagnosisWatch(PeriodicTask):
+    """Keeps the conditions of the latest diagnosis.
+
+    A diagnosis questions every worker, so an idle cluster gets one seldom.
+    """
+
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
+        self._controller = controller
+        self._conditions: list[Condition] | None = None
+        self._looked_at = 0.0
+
+    def conditions(self) -> list[Condition] | None:
+        """Return the conditions that hold; None before the first diagnosis."""
+        return self._conditions
+
+    def look(self) -> None:
+        """Diagnose the brokers if it is time."""
+        now = self._controller.parts.clock.monotonic()
+        if self._conditions == [] and now - self._looked_at < IDLE_PERIOD_S and self._is_idle():
+            return
+        self._looked_at = now
+        found = self._controller.diagnoses.of_brokers_led(TIMEOUT_S)
+        # An incomplete diagnosis resolves no alert.
+        before = [] if found.is_whole else self._conditions or []
+        latest = {each.key: each for each in (*before, *conditions_of(found.findings))}
+        self._conditions = list(latest.values())
+
+    def _is_idle(self) -> bool:
+        parts = self._controller.parts
+        now = parts.clock.wall()
+        ledgers = self._controller.telemetry.collecting.ledgers().values()
+        return not (
+            any(row.depth for row in parts.watching.known())
+            or any(ledger.is_busy(now) for ledger in ledgers)
+        )
