@@ -37,6 +37,7 @@ from cyme.api.task_actions import TaskActionsResource
 from cyme.api.task_charts import TaskChartsResource
 from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
+from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
 from cyme.controller.controller import Controller
 from cyme.errors import CymeError, NotSupported
@@ -76,6 +77,7 @@ _RESOURCES = (
     TokensResource,
     VitalsResource,
     DiagnosisResource,
+    UnmanagedWorkersResource,
     DryRunsResource,
     ComparisonsResource,
     HealthResource,

@@ -33,6 +33,7 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_supervisor
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
+from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
@@ -71,6 +72,8 @@ LEARN_S = 5.0
 
 #: Another branch is asked so often for the cancelled tasks that this one has missed, in seconds.
 CANCELLED_S = 60.0
+#: The branch checks this often whether a broker is due for a survey of its workers, in seconds.
+UNMANAGED_S = 5.0
 
 #: Alerts that wait have so long to arrive, in seconds.
 ALERTS_STOP_TIMEOUT_S = 2.0
@@ -219,6 +222,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         learning=known,
         task_history=history,
         inspections=CeleryInspections(branch_id),
+        surveys=CelerySurveys(branch_id),
         read_stacks=read_stacks,
     )
     controller = Controller(parts)
@@ -267,6 +271,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     for learn, period_s, is_due, what in (
         (controller.applications.learn, LEARN_S, False, "asking others for their applications"),
         (controller.task_cancelling.learn, CANCELLED_S, True, "asking which tasks were cancelled"),
+        (controller.unmanaged_workers.refresh, UNMANAGED_S, False, "looking for unmanaged workers"),
         (
             controller.beat_schedules.follow,
             FOLLOW_S,

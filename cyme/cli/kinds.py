@@ -299,8 +299,24 @@ ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
     age("since"),
     column("reason", flexible=True, folds=True),
 ))  # fmt: skip
+UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node", (
+    column("node", flexible=True),
+    state(),
+    column("queues", flexible=True),
+    column("apps", flexible=True),
+    number("taken"),
+    number("discarded"),
+    number("slots", wide=True),
+    number("pid", wide=True),
+    number("uptime_s", "UP", figures.age, wide=True),
+    column("broker", wide=True, flexible=True),
+    column("problems", write=" ".join, flexible=True, folds=True),
+))  # fmt: skip
 
-KINDS = (APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS)
+KINDS = (
+    *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
+    UNMANAGED_WORKERS,
+)
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
 #: What begins a word that names a queue with its type; ``a/b`` is the name of a queue.
 _BEFORE_QUEUES = {*QUEUES.names, *(each for kind in KINDS for each in (kind.plural, kind.singular))}

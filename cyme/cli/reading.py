@@ -217,6 +217,19 @@ def _alerts(session: Session, wanted: Wanted) -> list[Row]:
     return [row for row in rows if not wanted.names or row.get("subject") in wanted.names]
 
 
+def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
+    rows: list[Row] = session.get("cluster", "unmanaged-workers")
+    nodes = [str(row["node"]) for row in rows]
+    for name in wanted.names:
+        if name not in nodes:
+            raise CommandFailed(
+                f"There is no unmanaged worker {name!r}.{did_you_mean(name, nodes)}", Exit.NOT_FOUND
+            )
+    if wanted.names:
+        return [row for row in rows if row["node"] in wanted.names]
+    return [row for row in rows if session.given.app in {None, *row["apps"]}]
+
+
 def vitals(session: Session) -> Mapping[str, Any]:
     """Return how the cluster does: instances, queues, tasks, branches and alerts."""
     found: Mapping[str, Any] = session.get("cluster", "vitals")
@@ -284,4 +297,5 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.EVENTS: _events,
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,
+    kinds.UNMANAGED_WORKERS: _unmanaged_workers,
 }

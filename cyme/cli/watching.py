@@ -39,6 +39,7 @@ _ROOM_OF_EVENTS = {"KIND": len("instance.disabled"), "SUBJECT": 16}
 #: What changes at every poll.
 _RESTLESS = frozenset(
     {"as_of", "heard_s", "load", "hub_lag_s", "memory_bytes", "oldest_s", "in_rate", "out_rate"}
+    | {"seen_at", "uptime_s"}
 )
 
 #: Rows by what tells them apart.

@@ -218,6 +218,10 @@ class Client(Apps):
         query = {"app": app, "instance": instance}
         return self._calls.infos("GET", "/cluster/tasks/running/", query=query)
 
+    def unmanaged_workers(self) -> list[Info]:
+        """Return the workers on the cluster's brokers that no branch has started."""
+        return self._calls.infos("GET", "/cluster/unmanaged-workers/")
+
     def stack(self, uuid: str) -> Info:
         """Return where in its code a running task is."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid, "stack"))

@@ -32,6 +32,7 @@ from cyme.controller.task_retries import TaskRetries
 from cyme.controller.task_sending import TaskSending
 from cyme.controller.tasks import Tasks
 from cyme.controller.tokens import Tokens
+from cyme.controller.unmanaged_workers import UnmanagedWorkers
 from cyme.controller.use_cases import ControllerParts, RemoteCall, UseCases, calls_of
 from cyme.controller.vitals import Vitals
 from cyme.controller.workers import WorkerCommands
@@ -117,6 +118,7 @@ class Controller:
         self.task_sending = TaskSending(self)
         self.tasks = Tasks(self)
         self.tokens = Tokens(self)
+        self.unmanaged_workers = UnmanagedWorkers(self)
         self.vitals = Vitals(self)
         self.workers = WorkerCommands(self)
         use_cases = [each for each in vars(self).values() if isinstance(each, UseCases)]

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.monitor import Brokers
+from cyme.brokers.surveys import WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
@@ -79,6 +80,7 @@ class ControllerParts:
     #: Writes down what became of tasks; None where that is not to be.
     task_history: HistoryWriter | None = None
     inspections: Inspections | None = None  # asks workers what they do; None where nobody is asked
+    surveys: WorkerSurveys | None = None  # None where no worker is asked
     #: Reads the stacks of the workers of this branch; None where it runs none.
     read_stacks: ReadStacks | None = None
 

@@ -30,6 +30,11 @@ SKEW_S_MAX = 3600.0
 #: The task that requests a queued URL, whose arguments are told without secrets.
 QUEUED_URL_TASK: Final = "cyme.tasks.webhook"
 
+#: The exception classes of messages that a worker discarded because it could not run them.
+REFUSALS: Final = frozenset(
+    {"NotRegistered", "ContentDisallowed", "DecodeError", "InvalidTaskError", "UnknownMessage"}
+)
+
 _QUEUED_URL = re.compile(r"""['"]url['"]: (['"])(.*?)\1""")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 

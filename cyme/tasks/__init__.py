@@ -34,6 +34,7 @@ from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, W
 from cyme.tasks.handover import make_room
 from cyme.tasks.queues import consume_declared
 from cyme.tasks.reach import Reach
+from cyme.tasks.refused_messages import keep_refused_messages
 from cyme.tasks.release import tell_release
 from cyme.tasks.requests import OutgoingRequest, follow
 from cyme.tasks.results import WebhookTask
@@ -60,6 +61,7 @@ ADDED = (
     tell_at_once,
     tell_groups,
     keep_failed_tasks,
+    keep_refused_messages,
     make_room,
     consume_declared,
     tell_release,

@@ -24,6 +24,8 @@ from celery.worker import request as worker_request
 from kombu.compression import compress
 from kombu.utils.json import dumps
 
+from cyme.tasks.deliveries import chain_options, workflow_of
+
 logger = logging.getLogger(__name__)
 
 #: Is ``0`` for the workers of a branch that keeps none; the application's own setting wins.
@@ -109,6 +111,7 @@ class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
     def start(self, consumer: Any) -> None:
         """Prepare to keep messages: later on others may wait for an answer on the connection."""
         self.keeper.connect(consumer.event_dispatcher)
+        consumer.failed_task_keeper = self.keeper
 
 
 class FailedTaskKeeper:
@@ -146,42 +149,50 @@ class FailedTaskKeeper:
         if getattr(request, "is_kept_by_cyme", False):
             return
         request.is_kept_by_cyme = True
+        self.keep_message(request.id, request.message, is_in_chord=_is_in_chord(request))
+
+    def keep_message(self, task_id: str, message: Any, *, is_in_chord: bool = False) -> None:
+        """Keep a message under the id of its task; never raises."""
         if time.monotonic() < self._rests_until:
             return
         try:
-            self._keep(request)
+            self._keep(task_id, message, is_in_chord)
         except Exception:  # noqa: BLE001 - the worker goes on all the same
             self._rests_until = time.monotonic() + REST_S
             self._tell("The message of a failed task could not be kept", exc_info=True)
 
-    def _keep(self, request: Any) -> None:
-        message = request.message
+    def _keep(self, task_id: str, message: Any, is_in_chord: bool) -> None:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # to send it again would have all workers run it
         body = _body_sent(message)
         if len(body) > MESSAGE_BYTES_MAX:
-            logger.info("The message of the failed task %s is too large to be kept", request.id)
+            logger.info("The message of the failed task %s is too large to be kept", task_id)
             return
         connection = getattr(self._eventer, "connection", None)
         if connection is None:
             self._tell("A worker that sends no events keeps no messages of failed tasks")
             return
         kind = connection.transport.driver_type
+        about = {
+            "id": task_id,
+            "worker": getattr(self._eventer, "hostname", None),
+            "is_in_chord": is_in_chord,
+        }
         with self._eventer.mutex:
             if kind == "amqp":
-                self._publish(request.id, message, body, exchange)
+                self._publish(about, message, body, exchange)
             elif kind == "redis":
-                self._store(request.id, message, exchange, connection.default_channel)
+                self._store(about, message, exchange, connection.default_channel)
             else:
                 self._tell(f"Messages of failed tasks are not kept on a broker of the kind {kind}")
 
-    def _publish(self, task_id: str, message: Any, body: bytes, exchange: str) -> None:
+    def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
         if self._channel is None or self._is_blocked:
             return  # a broker that takes nothing at the moment would have the worker wait
         described = {"application_headers", "content_type", "content_encoding"}
         sent = {
-            "id": task_id,
+            **about,
             "at": time.time(),
             "exchange": exchange,
             "routing_key": message.delivery_info.get("routing_key") or "",
@@ -215,10 +226,11 @@ class FailedTaskKeeper:
         self._is_blocked = False
         connection.on_blocked, connection.on_unblocked = on_blocked, on_unblocked
 
-    def _store(self, task_id: str, message: Any, exchange: str, channel: Any) -> None:
-        kept = dumps({"message": message._raw, "exchange_type": self._exchange_type(exchange)})  # noqa: SLF001 - as kombu keeps what is not acknowledged
+    def _store(self, about: dict[str, Any], message: Any, exchange: str, channel: Any) -> None:
+        raw = message._raw  # noqa: SLF001 - as kombu keeps what is not acknowledged
+        kept = dumps({**about, "message": raw, "exchange_type": self._exchange_type(exchange)})
         limits = (COUNT_MAX, BYTES_MAX, AGE_S_MAX)
-        evaluate(channel, KEEP_SCRIPT, (MESSAGES, MOMENTS), task_id, kept, time.time(), *limits)
+        evaluate(channel, KEEP_SCRIPT, (MESSAGES, MOMENTS), about["id"], kept, time.time(), *limits)
 
     def _exchange_type(self, name: str) -> str:
         queues = self._app.amqp.queues.consume_from.values()
@@ -231,13 +243,20 @@ class FailedTaskKeeper:
             logger.warning("%s; this is said once", what, exc_info=exc_info)
 
 
+def _is_in_chord(request: Any) -> bool:
+    """Return whether a chord waits for a task, or for the chain that the task belongs to."""
+    return bool(workflow_of(request).get("chord")) or any(
+        options.get("chord") for options in chain_options(request)
+    )
+
+
 def _body_sent(message: Any) -> bytes:
     """Return the body of a message as it was sent; Kombu has decompressed and maybe decoded it."""
     body = message.body
     if isinstance(body, str):
         body = body.encode(message.content_encoding or "utf-8")
     compression = message.headers.get("compression")
-    return bytes(compress(body, compression)[0] if compression else body)
+    return bytes(compress(body, compression)[0] if compression and not message.errors else body)
 
 
 def evaluate(channel: Any, script: str, keys: Any, *arguments: Any) -> Any:

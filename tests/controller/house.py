@@ -32,6 +32,7 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
+from cyme.testing.surveys import FakeSurveys
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
 RESULTS = "redis://:hush@127.0.0.1:7000/1"
@@ -110,6 +111,7 @@ class House:
         self.logs = FakeWorkerLogs()
         self.machine = FakeMachine()
         self.inspections = FakeInspections()
+        self.surveys = FakeSurveys()
         self.stacks = FakeStacks()
         self.kept_tokens = FakeTokenKeeping()
         self.members = FakeMembers(*infos)
@@ -137,6 +139,7 @@ class House:
             cancelled_tasks=self.cancelled,
             learning=self.known,
             inspections=self.inspections,
+            surveys=self.surveys,
             read_stacks=self.stacks.read,
         )
         self.service = Controller(replace(parts, **options))

@@ -122,14 +122,14 @@ def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own,
 def test_a_fault_is_told_once_and_harms_nobody(caplog, monkeypatch):
     keeper = failed_tasks.FailedTaskKeeper(celery.Celery(broker="memory://", set_as_current=False))
     tried = []
-    monkeypatch.setattr(keeper, "_keep", lambda request: tried.append(request) or 1 / 0)
-    requests = [SimpleNamespace(id=number) for number in range(3)]
+    monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
+    requests = [SimpleNamespace(id=number, message=None) for number in range(3)]
     keeper.keep(requests[0])
     keeper.keep(requests[1])
     monkeypatch.setattr(keeper, "_rests_until", 0.0)
     keeper.keep(requests[2])
     keeper.keep(requests[2])
-    assert tried == [requests[0], requests[2]]
+    assert tried == [0, 2]
     assert len(caplog.records) == 1
 
 

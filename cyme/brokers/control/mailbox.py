@@ -48,6 +48,7 @@ class PendingCommand:
     """A command to some workers, or to all, who do not answer then; and their answers so far.
 
     Attributes:
+        collects_all: Whether all workers are to answer, however many there are.
         answers: What came back, by node name.
         asked_at: When it was asked (monotonic seconds).
     """
@@ -56,12 +57,13 @@ class PendingCommand:
     arguments: Mapping[str, object]
     nodes: frozenset[str]
     is_for_all: bool = False
+    collects_all: bool = False
     answers: dict[str, object] = field(default_factory=dict)
     asked_at: float = field(default_factory=time.monotonic)
 
     @property
     def is_answered(self) -> bool:
-        return self.answers.keys() >= self.nodes
+        return not self.collects_all and self.answers.keys() >= self.nodes
 
 
 class Mailbox:
@@ -160,7 +162,7 @@ class Mailbox:
             "matcher": None,
             "ticket": ticket,
             "reply_to": None
-            if pending.is_for_all
+            if pending.is_for_all and not pending.collects_all
             else {"exchange": "", "routing_key": self._replies.name},
             ANSWER_IN: "json",
         }
@@ -189,7 +191,8 @@ class Mailbox:
     def _take(self, body: object, message: Message) -> None:
         pending = self._asked.get(message.headers.get("ticket", ""))
         if pending is not None and isinstance(body, dict):
-            pending.answers |= {node: body[node] for node in body if node in pending.nodes}
+            nodes = body.keys() if pending.collects_all else body.keys() & pending.nodes
+            pending.answers |= {node: body[node] for node in nodes}
 
 
 def _illegible(message: Message, exc: Exception) -> None:

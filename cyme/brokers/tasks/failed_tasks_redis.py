@@ -60,7 +60,7 @@ class FailedTaskHash:
             return  # it has made room for newer ones
         kept = loads(kept)
         message = kept["message"]
-        message["headers"] = renewed(message["headers"], time.time())
+        message["headers"] = renewed(message.get("headers") or {}, time.time())
         properties = message["properties"]
         properties["delivery_tag"] = self._channel._next_delivery_tag()  # noqa: SLF001 - as kombu
         way = properties["delivery_info"]

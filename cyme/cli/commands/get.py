@@ -52,7 +52,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List things of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
-    "events, alerts or tokens, by singular, plural or short name (a, i, q, s, c, b, t, e).",
+    "events, alerts, tokens or unmanaged-workers, by singular, plural or short name "
+    "(a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -61,6 +62,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get queues -o wide                     with rates and declarations too
     cyme get schedules                          periodic tasks: the next run, how the last one went
     cyme get tasks --state FAILURE --since 2d --until 1d
+    cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get instances -w                       and every change from now on
     """,
 )

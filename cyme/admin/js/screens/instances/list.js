@@ -12,6 +12,7 @@ import { createInstance } from "../../instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
 import { createTable } from "../../table.js";
 import { selectionBar, tally } from "../../table-bars.js";
+import { unmanagedWorkers } from "./unmanaged.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
 const STATES = [
@@ -39,6 +40,7 @@ class InstanceList {
     this.filters = readFilters(context.query, FILTERS);
     this.table = this.#table();
     this.tally = tally("instance");
+    this.unmanaged = unmanagedWorkers(context);
     this.#build();
     this.#filter();
     const { live } = context;
@@ -54,6 +56,7 @@ class InstanceList {
   close() {
     for (const each of this.unsubscribe) each();
     this.table.destroy();
+    this.unmanaged.close();
   }
 
   // --- building ----------------------------------------------------------------------------------
@@ -95,6 +98,7 @@ class InstanceList {
       this.states,
       this.trouble,
       this.table.node,
+      this.unmanaged.node,
       this.bar.node,
     );
   }

@@ -1,0 +1,67 @@
+"""Works out from the records which apps, queues and workers there are on each broker."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence, Set
+from dataclasses import dataclass, field
+
+from cyme.brokers.keys import broker_key, queues_at
+from cyme.models.names import DIRECT_QUEUE_PREFIX
+from cyme.models.records import Broker, Instance
+from cyme.monitoring.leader import brokers_in_use
+from cyme.monitoring.queue_plan import queues_by_broker
+from cyme.store.records import RecordStore
+
+
+@dataclass(frozen=True, slots=True)
+class BrokerPlan:
+    """A broker with the apps that share its queues and its remote control.
+
+    Attributes:
+        queues: The apps that use each queue.
+        tasks: The registered tasks of each of those apps.
+        instances: The instances on the broker, by node name.
+    """
+
+    broker: Broker
+    queues: dict[str, set[str]] = field(default_factory=dict)
+    tasks: dict[str, Set[str]] = field(default_factory=dict)
+    instances: dict[str, Instance] = field(default_factory=dict)
+
+    def is_of(self, broker: Broker) -> bool:
+        """Return whether another URL leads to the same queues and workers."""
+        return _place(broker) == _place(self.broker)
+
+    def apps_of(self, queue: str, name: str) -> Set[str]:
+        """Return the apps that a task in a queue may belong to."""
+        apps = self.queues.get(queue)
+        known = {app for app in apps or self.tasks if name in self.tasks[app]}
+        return known or apps or set()
+
+
+def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[BrokerPlan]:
+    """Return a plan for each broker that has a queue or an instance."""
+    apps, instances, said = records.apps(), records.instances(), records.said
+    brokers, _ = brokers_in_use(apps, instances, default_broker, said)
+    declared = (queue for app in apps for queue in records.queues_of(app.name))
+    by_name: Mapping[str, Instance] = {each.name: each for each in instances}
+    tasks: Mapping[str, Set[str]] = {
+        app.name: frozenset(its.tasks) for app in apps if (its := said(app.spec)) is not None
+    }
+    plans: dict[object, BrokerPlan] = {}
+    found = queues_by_broker(apps, declared, instances, default_broker, said)
+    for access, queues in found.items():
+        broker = brokers.get(access, default_broker)
+        plan = plans.setdefault(_place(broker), BrokerPlan(broker))
+        users = dict(queues.queues)
+        for instance in map(by_name.__getitem__, queues.consumers):
+            plan.instances[instance.node] = instance
+            users[f"{DIRECT_QUEUE_PREFIX}{instance.name}"] = (instance.app,)
+        for queue, names in users.items():
+            plan.queues.setdefault(queue, set()).update(names)
+            plan.tasks.update({name: tasks.get(name, frozenset()) for name in names})
+    return list(plans.values())
+
+
+def _place(broker: Broker) -> object:
+    return queues_at((broker_key(broker), broker.options)), broker.options.control_exchange

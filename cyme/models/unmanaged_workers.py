@@ -1,0 +1,106 @@
+"""Workers that use a broker of the cluster and that no branch has started."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from enum import StrEnum
+from typing import Final
+
+from cyme.models.task_events import REFUSALS
+
+#: A sentence names at most this many tasks or queues.
+NAMED_MAX: Final = 5
+
+
+class Presence(StrEnum):
+    """Whether a worker answers, only sends events, or has ended."""
+
+    RUNNING = "running"
+    SILENT = "silent"
+    GONE = "gone"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerProfile:
+    """A worker's answers about itself; None is a figure that it does not report."""
+
+    queues: tuple[str, ...] = ()
+    registered: tuple[str, ...] = ()
+    slots: int | None = None
+    pid: int | None = None
+    uptime_s: float | None = None
+    taken: int | None = None  # tasks that it has begun since it started
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnmanagedWorker:
+    """A worker that Cyme does not manage.
+
+    Attributes:
+        broker: The URL of its broker, with the password masked.
+        apps: The apps whose queues it consumes from; ``shared_queues`` are those queues.
+        missing_tasks: Tasks of those apps that it has not registered.
+        failures: How many tasks failed on it, by exception class, according to its events.
+        sends_events: Whether it sends task events; None until it has run a task.
+        seen_at: When it last answered or sent an event, in seconds since 1970 UTC.
+    """
+
+    node: str
+    broker: str
+    state: Presence
+    seen_at: float
+    queues: tuple[str, ...] = ()
+    apps: tuple[str, ...] = ()
+    shared_queues: tuple[str, ...] = ()
+    missing_tasks: tuple[str, ...] = ()
+    failures: Mapping[str, int] = field(default_factory=dict)
+    sends_events: bool | None = None
+    slots: int | None = None
+    pid: int | None = None
+    uptime_s: float | None = None
+    taken: int | None = None
+
+    @property
+    def answers(self) -> bool:
+        return self.state is Presence.RUNNING
+
+    @property
+    def discarded(self) -> int:
+        """How many messages it discarded because it could not run them."""
+        return sum(count for name, count in self.failures.items() if name in REFUSALS)
+
+    @property
+    def failed(self) -> int:
+        """How many tasks it ran that failed."""
+        return sum(self.failures.values()) - self.discarded
+
+    @property
+    def problems(self) -> tuple[str, ...]:
+        """What goes wrong on it, a sentence each, the gravest first."""
+        by_count = sorted(self.failures, key=lambda name: -self.failures[name])
+        refusals = [name for name in by_count if name in REFUSALS]
+        errors = [name for name in by_count if name not in REFUSALS]
+        sentences = (
+            refusals
+            and f"It discarded {_counted(self.discarded, 'message')} ({_named(refusals)}) "
+            "and kept none.",
+            self.missing_tasks
+            and f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
+            f"has not registered: {_named(self.missing_tasks)}.",
+            errors and f"{_counted(self.failed, 'task')} failed on it ({_named(errors)}).",
+            self.state is Presence.SILENT and "It does not answer, so its queues are not known.",
+            self.shared_queues
+            and self.sends_events is False
+            and "It sends no task events, so the task list lacks its tasks and their failures.",
+        )
+        return tuple(each for each in sentences if isinstance(each, str))
+
+
+def _counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 else 's'}"
+
+
+def _named(names: Sequence[str]) -> str:
+    more = len(names) - NAMED_MAX
+    return ", ".join(names[:NAMED_MAX]) + (f" and {more} more" if more > 0 else "")

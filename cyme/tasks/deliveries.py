@@ -1,0 +1,46 @@
+"""Reads where a worker's message came from, and which workflow its task belongs to."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+
+def queue_of(consumer: Any, message: Any) -> str:
+    """Return the name of the queue that delivered a message; empty if it cannot be found."""
+    delivery = message.delivery_info or {}
+    tags = getattr(consumer.task_consumer, "_active_tags", None) or {}
+    for name, tag in tags.items():
+        if tag == delivery.get("consumer_tag"):
+            return str(name)
+    # Redis has no consumer tags.
+    exchange, key = delivery.get("exchange"), delivery.get("routing_key") or ""
+    if not exchange:
+        return str(key)
+    queues = consumer.app.amqp.queues.consume_from.values()
+    bound = [queue for queue in queues if queue.exchange and queue.exchange.name == exchange]
+    matching = [queue for queue in bound if _routes(queue.routing_key or "", key)]
+    return next((str(queue.name) for queue in (*matching, *bound)), "")
+
+
+def _routes(pattern: str, key: str) -> bool:
+    """Return whether a routing key matches the key or the topic pattern of a binding."""
+    wildcards = {"*": r"[^.]+", "#": r".*"}
+    words = [wildcards.get(word) or re.escape(word) for word in pattern.split(".")]
+    return re.fullmatch(r"\.".join(words), key) is not None
+
+
+def workflow_of(request: Any) -> Mapping[str, Any]:
+    """Return the last part of a task's body: its ``chain``, ``chord`` and callbacks."""
+    payload = getattr(request, "_payload", None)
+    embedded = payload[-1] if isinstance(payload, (list, tuple)) and payload else None
+    return embedded if isinstance(embedded, Mapping) else {}
+
+
+def chain_options(request: Any) -> list[Mapping[str, Any]]:
+    """Return the options of the tasks that follow a task in its chain."""
+    chain = workflow_of(request).get("chain")
+    links = chain if isinstance(chain, (list, tuple)) else ()
+    options = [link.get("options") for link in links if isinstance(link, Mapping)]
+    return [each for each in options if isinstance(each, Mapping)]

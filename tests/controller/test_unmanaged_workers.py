@@ -1,0 +1,69 @@
+"""Workers that no branch has started are found by their answers and by their events."""
+
+import pytest
+
+from cyme.models.application import Application
+from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
+from cyme.models.unmanaged_workers import WorkerProfile
+from tests.controller.house import BROKER
+from tests.controller.town import put, running_application
+
+
+@pytest.fixture
+def town():
+    with running_application("shop") as town:
+        for house in town:
+            house.code.there["shop"] = Application(tasks=("shop.add", "shop.charge", "celery.map"))
+            house.service.applications.insist_on(house.records.app("shop"), 5.0)
+        town["b1"].declare("orders", app="shop")
+        town.gossip()
+        put(town, queues=["orders"])
+        town.gossip()
+        yield town
+
+
+def listed(town):
+    return {each.node: each for each in town["b1"].service.unmanaged_workers.list()}
+
+
+def test_a_worker_that_answers_is_compared_with_the_apps_of_its_queues(town):
+    old = WorkerProfile(queues=("orders", "own"), registered=("shop.add",))
+    town["b2"].surveys.workers = {"w1@b2": old, "w1@laptop": old, "else@box": WorkerProfile()}
+    found = listed(town)
+    assert found.keys() == {"w1@laptop", "else@box"}
+    its = found["w1@laptop"]
+    assert (its.apps, its.shared_queues) == (("shop",), ("orders",))
+    assert its.missing_tasks == ("shop.charge",)
+    assert found["else@box"].problems == ()
+
+
+def test_a_worker_that_has_ended_is_listed_only_if_tasks_failed_on_it(town):
+    leader = town["b2"]
+    now = leader.clock.wall()
+    failed = TaskEvent(
+        TaskEventKind.FAILED, "a", "old@box", now, queue="orders", exception="NotRegistered('x')"
+    )
+    leader.listeners.tell(BROKER, failed, WorkerEvent("idle@box", now, online=True))
+    assert {each.state for each in listed(town).values()} == {"silent"}
+    ends = [WorkerEvent(node, now, online=False) for node in ("old@box", "idle@box")]
+    leader.listeners.tell(BROKER, *ends)
+    (gone,) = listed(town).values()
+    assert (gone.node, gone.state, gone.discarded) == ("old@box", "gone", 1)
+
+
+def test_the_leader_surveys_once_a_minute_and_when_a_new_worker_is_heard(town):
+    leader = town["b2"]
+    refresh = leader.service.unmanaged_workers.refresh
+    for _ in range(3):
+        refresh()
+        town["b1"].service.unmanaged_workers.refresh()
+        leader.clock.advance(5.0)
+    assert (leader.surveys.pings, town["b1"].surveys.pings) == (1, 0)
+    leader.surveys.workers["new@box"] = WorkerProfile(queues=("orders",))
+    leader.listeners.tell(BROKER, WorkerEvent("new@box", leader.clock.wall(), online=True))
+    refresh()
+    (known,) = leader.service.unmanaged_workers.known_here(BROKER)
+    assert (known.queues, leader.surveys.pings) == (("orders",), 2)
+    leader.clock.advance(60.0)
+    refresh()
+    assert leader.surveys.pings == 3

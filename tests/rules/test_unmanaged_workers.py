@@ -1,0 +1,33 @@
+"""The problems of a worker that Cyme does not manage are put into sentences."""
+
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+
+
+def worker(state=Presence.RUNNING, **fields):
+    return UnmanagedWorker(node="celery@box", broker="redis://", state=state, seen_at=0.0, **fields)
+
+
+def test_a_worker_on_its_own_queues_has_no_problem():
+    assert worker(queues=("mail",), sends_events=False).problems == ()
+    assert worker().answers
+
+
+def test_discarded_messages_come_first_and_are_not_counted_as_failed_runs():
+    old = worker(
+        failures={"ValueError": 1, "DecodeError": 1, "NotRegistered": 400},
+        shared_queues=("orders",),
+        missing_tasks=tuple("abcdefg"),
+    )
+    assert old.problems == (
+        "It discarded 401 messages (NotRegistered, DecodeError) and kept none.",
+        (
+            "It consumes from orders and discards the tasks that it has not registered: "
+            "a, b, c, d, e and 2 more."
+        ),
+        "1 task failed on it (ValueError).",
+    )
+
+
+def test_the_limits_of_the_survey_are_named():
+    assert "does not answer" in worker(Presence.SILENT).problems[0]
+    assert "no task events" in worker(shared_queues=("a",), sends_events=False).problems[0]

@@ -1,0 +1,71 @@
+"""Messages that a worker cannot run are kept, and workers that discard them are listed."""
+
+import json
+
+import pytest
+
+from tests.system.post_office import PostOffice
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+
+
+@pytest.fixture(params=["rabbitmq", "redis"])
+def post(request, start_branch, room, redis_url):
+    office = PostOffice(
+        start_branch(), room, request.getfixturevalue(f"{request.param}_url"), redis_url
+    )
+    yield office
+    office.app.close()
+
+
+def publish(post, body, **options):
+    options = {"content_type": "application/json", "content_encoding": "utf-8", **options}
+    with post.app.producer_or_acquire() as producer:
+        producer.publish(body, exchange="", routing_key=post.queue, **options)
+
+
+def test_refused_messages_are_listed_and_run_after_the_cause_is_fixed(post):
+    def headers(uuid, **more):
+        return {"id": uuid, "task": "post.mail", **more}
+
+    body = json.dumps([["x"], {}, {}])
+    refused = {
+        post.send("renamed", "old-name"): ("post.renamed", "NotRegistered"),
+        post.send("mail", "pickled", serializer="pickle"): ("post.mail", "ContentDisallowed"),
+        **dict.fromkeys(("cut", "zipped"), ("post.mail", "DecodeError")),
+        **dict.fromkeys(("eta", "shape", "no-id"), ("post.mail", "InvalidTaskError")),
+        "alien": ("", "UnknownMessage"),
+    }
+    publish(post, "[[", headers=headers("cut"))
+    publish(post, body, headers=headers("zipped", compression="application/x-gzip"))
+    publish(post, body, headers=headers("eta", eta="tomorrow"))
+    publish(post, "[1]", headers=headers("shape"))
+    publish(post, body, headers={"task": "post.mail"}, correlation_id="no-id")
+    publish(post, '{"hello": 1}', correlation_id="alien")
+
+    def failures():
+        tasks = post.tasks(f"state=FAILURE&app=post&queue={post.queue}")
+        return {each["uuid"]: (each["name"], each["exception"].partition("(")[0]) for each in tasks}
+
+    eventually(lambda: len(failures()) == len(refused), 30)
+    assert failures() == refused
+    assert post.branch.instance("post", "w1")["restarts"] == 0
+
+    with post.stopped():
+        (post.place / "mended").touch()
+    assert "8 were sent again" in post.cyme("retry -a post --yes")
+    eventually(lambda: (post.runs("renamed"), post.runs("mail")) == (["old-name"], ["pickled"]), 30)
+    eventually(lambda: len(failures()) == 6, 30)
+    assert "6 were sent again" in post.cyme("retry -a post --yes")
+
+
+def test_a_worker_started_by_hand_is_listed_with_the_messages_that_it_discarded(post):
+    assert post.branch.get("/cluster/unmanaged-workers/") == []
+    with post.worker_by_hand("-E"), post.stopped():
+        for number in range(3):
+            post.send("renamed", number)
+        eventually(lambda: post.branch.get("/cluster/unmanaged-workers/")[0]["discarded"] == 3, 30)
+        listed = post.cyme("get unmanaged-workers")
+        assert f"hand@box running {post.queue} post" in listed
+        assert "It discarded 3 messages (NotRegistered)" in listed
