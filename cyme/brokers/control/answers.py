@@ -22,6 +22,9 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
 #: ``registered`` tells of a task as ``name [rate_limit=10/m]``.
 _REGISTERED = re.compile(r"(?P<name>\S+)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
 
+#: A UUID, with or without its dashes.
+_MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
+
 
 def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
     """Return what a worker said, by the names of the questions that it answered."""
@@ -44,8 +47,15 @@ def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
 
 
 def queue_names(told: object) -> tuple[str, ...]:
-    """Return the names in an answer to ``active_queues``; an error names none."""
-    return tuple(str(each["name"]) for each in _maps(told) if "name" in each)
+    """Return the names and aliases in an answer to ``active_queues``; an error has none.
+
+    A name that the worker made up, as for its end of a broadcast, is left out for its alias.
+    """
+    names: list[str] = []
+    for each in _maps(told):
+        name, alias = str(each.get("name") or ""), str(each.get("alias") or "")
+        names += [alias] if alias and _MADE_UP.search(name) else [name, alias]
+    return tuple(dict.fromkeys(filter(None, names)))
 
 
 def limits(stats: object) -> tuple[int, int] | None:
