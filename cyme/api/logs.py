@@ -17,12 +17,22 @@ from cyme.http.requests import MUST_END
 from cyme.masking import masked_text, secrets_of
 from cyme.models.access import Clearance
 from cyme.models.records import WorkerSpec, env_map
-from cyme.models.worker_log import LINES_MAX
+from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
 
 #: Lines that are shown where nobody says how many.
 LINES = 100
+
+
+Cursor = Annotated[
+    str,
+    msgspec.Meta(
+        pattern=r"^[0-9]{1,11}:([0-9]{1,20}-[0-9]{1,10}-[0-9]{1,18}-[01])?:.+$",
+        max_length=400,
+        description="the cursor of the previous chunk",
+    ),
+]
 
 
 class LogParameters(msgspec.Struct, kw_only=True):
@@ -31,6 +41,22 @@ class LogParameters(msgspec.Struct, kw_only=True):
     lines: Annotated[int, whole(0, LINES_MAX)] | None = None
     since: Since | None = None
     follow: Flag = False
+
+
+class ChunkParameters(msgspec.Struct, kw_only=True):
+    """Where a chunk begins: behind a cursor, or else as ``lines`` and ``since`` say."""
+
+    lines: Annotated[int, whole(0, LINES_MAX)] | None = None
+    since: Since | None = None
+    cursor: Cursor | None = None
+
+
+class ChunkReply(msgspec.Struct, frozen=True):
+    """Whole lines of a log. ``has_more`` is true if more lines stand behind the cursor already."""
+
+    text: str
+    cursor: str
+    has_more: bool
 
 
 class LogsResource(Resource):
@@ -58,8 +84,27 @@ class LogsResource(Resource):
         )
         must_end: Callable[[], bool] = req.env.get(MUST_END, bool)
         is_welcome = still_welcome(req)
-        shown = bytes if req.caller.clearance is Clearance.ALL else self._masking(name)
+        shown = self._shown(req, name)
         req.resp.stream = _LogStream(reading, shown, lambda: must_end() or not is_welcome())
+
+    @operation(
+        "Read the next lines of the log of a worker",
+        "GET /instances/{name}/log/chunk",
+        takes=ChunkParameters,
+    )
+    def read_chunk(self, req: ApiRequest, name: str) -> ChunkReply:
+        lines, since, cursor = (req.given.get(each) for each in ("lines", "since", "cursor"))
+        chunk = self._service.logs.chunk(
+            name,
+            lines=LINES if lines is None and since is None else lines,
+            since=moment_meant(since, self._service.events.now()),
+            cursor=None if cursor is None else _cursor_of(cursor),
+        )
+        text = self._shown(req, name)(chunk.text).decode()
+        return ChunkReply(text, _text_of(chunk.cursor), chunk.has_more)
+
+    def _shown(self, req: ApiRequest, name: str) -> Callable[[bytes], bytes]:
+        return bytes if req.caller.clearance is Clearance.ALL else self._masking(name)
 
     def _masking(self, name: str) -> Callable[[bytes], bytes]:
         """Return a function that masks the secrets of an instance in lines of its log."""
@@ -79,6 +124,21 @@ def _secrets(spec: WorkerSpec) -> frozenset[str]:
     return secrets_of(
         env_map(spec), (spec.broker.url if spec.broker else None, spec.result_backend)
     )
+
+
+def _text_of(cursor: LogCursor) -> str:
+    at = cursor.position
+    place = "" if at is None else f"{at.inode}-{at.head}-{at.offset}-{at.in_line:d}"
+    return f"{int(cursor.read_at)}:{place}:{cursor.branch}"
+
+
+def _cursor_of(text: str) -> LogCursor:
+    read_at, place, branch = text.split(":", 2)
+    position = None
+    if place:
+        inode, head, offset, in_line = map(int, place.split("-"))
+        position = LogPosition(inode=inode % 2**64, head=head, offset=offset, in_line=bool(in_line))
+    return LogCursor(branch=branch, position=position, read_at=float(read_at))
 
 
 class _LogStream:

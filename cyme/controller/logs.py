@@ -7,6 +7,7 @@ it was, and so does a reader whose instance moves away and comes back.
 
 from __future__ import annotations
 
+import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -26,7 +27,7 @@ from cyme.errors import (
     Unavailable,
 )
 from cyme.models.records import BranchId
-from cyme.models.worker_log import LogPiece, LogPosition
+from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -49,6 +50,12 @@ PIECE_TIMEOUT_S = 5.0
 
 #: A branch that cannot be asked is asked again after so long, in seconds.
 RETRY_S = 1.0
+
+#: A chunk ends with the piece that makes it this large.
+CHUNK_BYTES = 256 * 1024
+
+#: A worker starts on its new branch before the move is complete, up to this long before.
+_MOVE_OVERLAP_S = 60.0
 
 #: When to try again where there are too many readers, in seconds.
 _RETRY_AFTER_S = 10.0
@@ -143,6 +150,14 @@ class Logs(UseCases):
             raise
         return reading
 
+    def chunk(
+        self, name: str, *, lines: int | None, since: float | None, cursor: LogCursor | None
+    ) -> LogChunk:
+        """Return the lines behind a cursor, or the first lines as for ``open``. It never waits."""
+        self._find.instance(name)
+        reading = LogReading(self._controller, name, lines=lines, since=since, follow=True)
+        return reading.chunk(cursor)
+
     def leave(self) -> None:
         self._followers -= 1
 
@@ -186,6 +201,27 @@ class LogReading:
             owner = BranchId(exc.owner)
             self._first = self._read(owner, wait_s=0.0)
         self._branch = owner
+
+    def chunk(self, cursor: LogCursor | None) -> LogChunk:
+        """Read one chunk, in place of ``begin`` and iterating."""
+        read_at, text = self._opened_at, b""
+        if cursor is not None:
+            self._branch = BranchId(cursor.branch)
+            self._positions[self._branch] = cursor.position
+            self._opened_at = cursor.read_at - _MOVE_OVERLAP_S
+        owner = self._owner() or self._branch
+        if cursor is not None and owner != self._branch:
+            text = b"".join(self._move_to(owner, rest_bytes_max=CHUNK_BYTES))
+        while True:
+            try:
+                piece = self._read(owner, wait_s=0.0)
+            except NotOwner as exc:
+                raise Unavailable(f"Instance {self._name!r} is moving. Try again.") from exc
+            text += b"".join(self._told(piece))
+            has_more = bool(piece.read_bytes and piece.left_bytes)
+            if not has_more or len(text) >= CHUNK_BYTES:
+                after = LogCursor(branch=owner, position=piece.position, read_at=read_at)
+                return LogChunk(text=text, cursor=after, has_more=has_more)
 
     def close(self) -> None:
         if self._is_open and self._follow:
@@ -261,13 +297,15 @@ class LogReading:
                 if not piece.text and waited_s < min(WAIT_S, POLL_PERIOD_S):
                     gevent.sleep(RETRY_S)  # there was no room to wait
 
-    def _move_to(self, owner: BranchId) -> Iterator[bytes]:
+    def _move_to(self, owner: BranchId, rest_bytes_max: int = sys.maxsize) -> Iterator[bytes]:
         """Read what is left where the worker ran, and go on where it runs."""
         # It is often because that branch is away that the worker runs elsewhere.
         with suppress(CymeError):
             piece = self._read(self._branch, wait_s=0.0, left=True)
             yield from self._told(piece)
-            yield from self._rest(piece.left_bytes)
+            yield from self._rest(min(piece.left_bytes, rest_bytes_max))
+            if piece.left_bytes > rest_bytes_max:
+                yield _note(f"the last lines on branch {self._branch} are left out")
         yield _note(f"{self._name} runs on branch {owner} now")
         self._branch, self._silent = owner, False
         self._lines, self._since = None, self._opened_at

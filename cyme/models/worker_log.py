@@ -41,4 +41,22 @@ class LogPiece:
     lost: bool = False  # whether lines before this piece were rotated away unread
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogCursor:
+    """Where a client that polls a log continues."""
+
+    branch: str
+    position: LogPosition | None  # None if that branch has no log yet
+    read_at: float  # if the worker moves, its log on the new branch is read from this time on
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LogChunk:
+    """The next lines of a log for a client that polls."""
+
+    text: bytes
+    cursor: LogCursor
+    has_more: bool
+
+
 NO_LOG = LogPiece(text=b"", position=None)

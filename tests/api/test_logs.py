@@ -93,3 +93,26 @@ def test_it_ends_when_the_token_is_revoked(branch, follower, monkeypatch):
     monkeypatch.delitem(TOKENS, "cyme_v_other")
     assert follower.read_until(b"0\r\n\r\n") == b""
     eventually(lambda: not branch.service.logs._followers)
+
+
+CHUNK = "/instances/w1/log/chunk/"
+
+
+def test_chunks_bring_each_line_once(branch):
+    def after(chunk):
+        return branch.client.get(CHUNK, params={"cursor": chunk["cursor"]}).json
+
+    before_the_log = branch.client.get(CHUNK, params={"lines": 0}).json
+    branch.logs.write("w1", "1 same", "1 same")
+    first = after(before_the_log)
+    assert (first["text"], after(first)["text"]) == ("1 same\n1 same\n", "")
+    branch.logs.write("w1", *["x" * 63] * 6_000)
+    second = after(first)
+    third = after(second)
+    assert (second["has_more"], third["has_more"]) == (True, False)
+    assert second["text"] + third["text"] == ("x" * 63 + "\n") * 6_000
+
+
+@pytest.mark.parametrize("cursor", ["x", "1:2:b", "1:1-1--1-0:b", "1::"])
+def test_a_malformed_cursor_is_refused(branch, cursor):
+    assert branch.client.get(CHUNK, params={"cursor": cursor}).status_code == 400

@@ -86,7 +86,7 @@ _DEAF = """() => {
   window.fetch = async (address, ...more) => {
     if (!String(address).includes("/log/")) return ask(address, ...more);
     window.fetch = ask;
-    return new Response(new ReadableStream());
+    return new Promise(() => {});
   };
 }"""
 
@@ -110,7 +110,7 @@ def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, 
 
     page.evaluate(_DEAF)
     page.evaluate(GO, "/admin/logs?instance=alto")
-    expect(page.locator(".log-status")).to_have_text("Following 1 log · 0 lines")
+    expect(page.locator(".log-status")).to_have_text("Opening the log · 0 lines")
     page.evaluate(
         """async () => {
           const { live } = await fromPage("live");
@@ -156,7 +156,7 @@ def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
     expect(page.locator(".log-status")).to_have_text("0 lines")
     assert overflow_px(page) == 0
     press(page, "Choose instances")
-    expect(dialog(page, "Whose logs?").get_by_text("0 of at most 4 chosen")).to_be_visible()
+    expect(dialog(page, "Whose logs?").get_by_text("0 of at most 8 chosen")).to_be_visible()
 
 
 #: Writes more lines than are kept; what is left, and how long the writing took.

@@ -191,3 +191,20 @@ def test_for_whom_there_is_no_room_to_wait_is_answered_at_once_and_asks_seldom(t
         assert time.monotonic() - began > 0.1
     town["b1"].logs.write("w1", "2 b")
     assert reader.next(2) == "2 b\n"
+
+
+def test_chunks_follow_a_worker_that_moves(town):
+    def after(cursor):
+        return town["b3"].service.logs.chunk("w1", lines=100, since=None, cursor=cursor)
+
+    town["b1"].logs.write("w1", "1 a")
+    town["b2"].logs.write("w1", "1 old")
+    first = after(None)
+    town["b1"].logs.write("w1", "2 b")
+    town["b1"].give_away("w1", "b2")
+    town.gossip()
+    fresh = f"{town['b1'].clock.wall() + 5} c"
+    town["b2"].logs.write("w1", fresh)
+    second = after(first.cursor)
+    assert second.text.decode() == f"2 b\n-- cyme: w1 runs on branch b2 now --\n{fresh}\n"
+    assert after(second.cursor).text == b""

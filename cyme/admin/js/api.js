@@ -5,7 +5,6 @@
    await api.post(path, { query })    await api.delete(path)
    await api.request("PUT", path, { query, body, headers, ifMatch, signal, timeoutMs })
                                       -> { status, headers, data, tag }
-   await api.open(path, { query, signal })   -> Response whose body is read as it comes (logs)
    api.url(path, query)               the path with its query
    api.path("foo", "queues", name)    "/foo/queues/name/", each segment quoted
 
@@ -81,10 +80,6 @@ class Api {
     } finally {
       clearTimeout(timer);
     }
-  }
-
-  async open(path, options = {}) {
-    return this.#send("GET", path, options, options.signal);
   }
 
   async #send(method, path, options, signal) {

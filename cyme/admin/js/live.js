@@ -26,8 +26,9 @@
 
 import { api } from "./api.js";
 import { debounce } from "./dom.js";
+import { SharedStream } from "./shared-stream.js";
+import { Events, Store, tellSoon, Value } from "./stores.js";
 
-const EVENTS_MAX = 500;
 const POLL_MS = 5_000;
 const RETRY_STREAM_MS = 15_000;
 const RELOAD_MS_MIN = 2_000;
@@ -42,185 +43,11 @@ const SCHEDULES_ASKED_MAX = 50;
 /** Figures come every five seconds: a stream that brings nothing for so long is dead, open or not. */
 const SILENT_MS_MAX = 20_000;
 const LISTEN_AGAIN_MS = 5_000;
-/** A page that nobody sees hears nothing after so long: browsers open few connections to one host. */
+/** A hidden tab stops listening after this time, and catches up when it is shown. */
 const UNSEEN_MS_MAX = 60_000;
-
-const due = new Set();
-let isScheduled = false;
-
-/** Has something told to its subscribers with the next frame; hidden pages have no frames. */
-function tellSoon(part) {
-  due.add(part);
-  if (isScheduled) return;
-  isScheduled = true;
-  const flush = () => {
-    if (!isScheduled) return;
-    isScheduled = false;
-    const parts = [...due];
-    due.clear();
-    for (const each of parts) each.tell();
-  };
-  if (document.hidden) setTimeout(flush, 250);
-  else {
-    requestAnimationFrame(flush);
-    setTimeout(flush, 1000);
-  }
-}
-
-class Told {
-  #subscribers = new Set();
-
-  subscribe(subscriber) {
-    this.#subscribers.add(subscriber);
-    return () => this.#subscribers.delete(subscriber);
-  }
-
-  call(...given) {
-    for (const subscriber of [...this.#subscribers]) {
-      try {
-        subscriber(...given);
-      } catch (error) {
-        console.error("A part of the page did not take news in", error);
-      }
-    }
-  }
-}
-
-class Store extends Told {
-  #rows = new Map();
-  #changed = new Set();
-  #gone = new Set();
-  /** What changed while a list is on its way; null while none is. */
-  #newer = null;
-
-  constructor(keyOf) {
-    super();
-    this.key = keyOf;
-    this.loaded = false;
-  }
-
-  get size() {
-    return this.#rows.size;
-  }
-
-  get(key) {
-    return this.#rows.get(key);
-  }
-
-  all() {
-    return [...this.#rows.values()];
-  }
-
-  ofApp(app) {
-    return this.all()
-      .filter((row) => row.app === app)
-      .sort((a, b) => (a.name < b.name ? -1 : 1));
-  }
-
-  put(row) {
-    const key = this.key(row);
-    this.#newer?.add(key);
-    this.#rows.set(key, row);
-    this.#changed.add(key);
-    this.#gone.delete(key);
-    tellSoon(this);
-  }
-
-  drop(key) {
-    this.#newer?.add(key);
-    if (!this.#rows.delete(key)) return;
-    this.#changed.delete(key);
-    this.#gone.add(key);
-    tellSoon(this);
-  }
-
-  /** A list is asked for: what is told before it comes is newer than what stands in it. */
-  expect() {
-    this.#newer = new Set();
-  }
-
-  /** Takes a whole list; rows that are not in it are gone. */
-  replace(rows) {
-    const newer = this.#newer ?? new Set();
-    this.#newer = null;
-    const kept = new Set(newer);
-    for (const row of rows) {
-      const key = this.key(row);
-      if (newer.has(key)) continue;
-      kept.add(key);
-      const before = this.#rows.get(key);
-      if (before && JSON.stringify(before) === JSON.stringify(row)) continue;
-      this.put(row);
-    }
-    for (const key of [...this.#rows.keys()]) if (!kept.has(key)) this.drop(key);
-    if (!this.loaded) {
-      this.loaded = true;
-      tellSoon(this);
-    }
-  }
-
-  tell() {
-    const news = { changed: this.#changed, gone: this.#gone };
-    this.#changed = new Set();
-    this.#gone = new Set();
-    this.call(news);
-  }
-}
-
-class Value extends Told {
-  #value;
-
-  constructor(value) {
-    super();
-    this.#value = value;
-  }
-
-  get() {
-    return this.#value;
-  }
-
-  set(value) {
-    if (value === this.#value) return;
-    this.#value = value;
-    tellSoon(this);
-  }
-
-  tell() {
-    this.call(this.#value);
-  }
-}
-
-class Events extends Told {
-  #events = [];
-  #ids = new Set();
-  #fresh = [];
-
-  all() {
-    return this.#events;
-  }
-
-  /** Takes events, the oldest first; those that are known already are left out. */
-  add(events) {
-    const fresh = events.filter((event) => !this.#ids.has(idOf(event)));
-    if (!fresh.length) return;
-    for (const event of fresh) this.#ids.add(idOf(event));
-    this.#events = [...fresh.toReversed(), ...this.#events];
-    for (const old of this.#events.splice(EVENTS_MAX)) this.#ids.delete(idOf(old));
-    this.#fresh = [...fresh.toReversed(), ...this.#fresh].slice(0, EVENTS_MAX);
-    tellSoon(this);
-  }
-
-  tell() {
-    const fresh = this.#fresh;
-    this.#fresh = [];
-    if (fresh.length) this.call(fresh);
-  }
-}
 
 /** How long ago grows while a row stands here; when does not. */
 const heardAt = (row) => ({ ...row, heard_at: Date.now() / 1000 - row.heard_s });
-
-const idOf = (event) => event.id ?? `${event.branch ?? ""}:${event.seq}:${event.at}`;
 
 class Live {
   instances = new Store((row) => row.name);
@@ -234,6 +61,7 @@ class Live {
   failures = {};
 
   #source = null;
+  #state = "waiting";
   #poll = 0;
   #retry = 0;
   #reloading = null;
@@ -241,7 +69,6 @@ class Live {
   #again = 0;
   #unseen = 0;
   #watch = 0;
-  #heardAt = 0;
   #queueUsage = new Map();
   #indexed = null;
   /** There are figures of a queue for a while after it was deleted. */
@@ -268,8 +95,6 @@ class Live {
     this.#watch = setInterval(() => this.#notice(), LISTEN_AGAIN_MS);
     addEventListener("online", () => this.#listen(), { signal });
     document.addEventListener("visibilitychange", () => this.#seen(!document.hidden), { signal });
-    addEventListener("pagehide", () => this.#source?.close(), { signal });
-    addEventListener("pageshow", (event) => event.persisted && this.#listen(), { signal });
   }
 
   stop() {
@@ -351,53 +176,52 @@ class Live {
   #listen() {
     this.#source?.close();
     clearTimeout(this.#retry);
-    const source = new EventSource("/events/?rows=1");
-    this.#source = source;
-    this.#heardAt = Date.now();
-    const on = (type, take) =>
-      source.addEventListener(type, (frame) => {
-        if (this.#source !== source) return;
-        this.#heardAt = Date.now();
-        take(JSON.parse(frame.data));
-      });
-    on("hello", () => this.#begun());
-    on("message", (event) => {
-      this.events.add([event]);
-      if (event.kind.startsWith("schedule.")) this.#scheduleChanged(event);
-    });
-    on("instance", (row) => this.instances.put(row));
-    on("instance-gone", ({ name }) => this.instances.drop(name));
-    on("app", (row) => this.apps.put(row));
-    on("app-gone", ({ name }) => {
-      this.apps.drop(name);
-      for (const store of [this.queues, this.schedules])
-        for (const row of store.ofApp(name)) store.drop(store.key(row));
-    });
-    on("branch", (row) => this.branches.put(heardAt(row)));
-    on("branch-gone", ({ name }) => this.branches.drop(name));
-    on("queue", (row) => this.queues.put(row));
-    on("queue-gone", ({ app, name }) => this.queues.drop(`${app}/${name}`));
-    on("vitals", (vitals) => this.vitals.set(vitals));
-    on("dropped", () => this.#reloadSoon());
-    source.onopen = () => this.#source === source && this.status.set("live");
-    source.onerror = () => this.#source === source && this.#broken(source);
+    const listeners = {
+      message: (event) => {
+        this.events.add([event]);
+        if (event.kind.startsWith("schedule.")) this.#scheduleChanged(event);
+      },
+      instance: (row) => this.instances.put(row),
+      "instance-gone": ({ name }) => this.instances.drop(name),
+      app: (row) => this.apps.put(row),
+      "app-gone": ({ name }) => {
+        this.apps.drop(name);
+        for (const store of [this.queues, this.schedules])
+          for (const row of store.ofApp(name)) store.drop(store.key(row));
+      },
+      branch: (row) => this.branches.put(heardAt(row)),
+      "branch-gone": ({ name }) => this.branches.drop(name),
+      queue: (row) => this.queues.put(row),
+      "queue-gone": ({ app, name }) => this.queues.drop(`${app}/${name}`),
+      vitals: (vitals) => this.vitals.set(vitals),
+      dropped: () => this.#reloadSoon(),
+    };
+    this.#state = "waiting";
+    this.#source = new SharedStream("/events/?rows=1", listeners, (state) => this.#changed(state));
+  }
+
+  #changed(state) {
+    this.#state = state;
+    if (state === "open") this.#begun();
+    else if (state === "waiting") this.status.set("connecting");
+    else if (state === "refused") this.#refused();
+    else {
+      this.status.set("lost");
+      void this.#ask(this.#source);
+    }
   }
 
   #begun() {
     this.status.set("live");
     clearInterval(this.#poll);
+    clearTimeout(this.#retry);
     this.#poll = 0;
-    // What changed while nobody listened came in no frame.
+    // Changes made while nobody listened came in no frame.
     this.#reloadSoon();
   }
 
-  #broken(source) {
-    if (source.readyState !== EventSource.CLOSED) {
-      this.status.set("lost");
-      void this.#ask(source);
-      return;
-    }
-    // The branch answers, and not with a stream: no login any more, or too many listen.
+  /** The branch answers, but not with a stream: the session has ended, or too many listen. */
+  #refused() {
     this.#poll ||= setInterval(() => void this.#look(), POLL_MS);
     this.#retry = setTimeout(() => this.#listen(), RETRY_STREAM_MS);
     void this.#look();
@@ -407,7 +231,7 @@ class Live {
   async #ask(source) {
     try {
       await api.get("/admin/session/");
-      if (this.#source === source && source.readyState === EventSource.CONNECTING) this.status.set("connecting");
+      if (this.#source === source && this.#state === "broken") this.status.set("connecting");
     } catch {
       // Who has to log in is asked to; otherwise it is as lost as it was.
     }
@@ -415,8 +239,8 @@ class Live {
 
   /** Nothing tells of a branch that hangs, or of a network that is gone, but that nothing comes. */
   #notice() {
-    if (document.hidden || !this.#source || this.#source.readyState === EventSource.CLOSED) return;
-    if (Date.now() - this.#heardAt < SILENT_MS_MAX) return;
+    if (document.hidden || !this.#source || this.#state === "refused") return;
+    if (Date.now() - this.#source.heardAt < SILENT_MS_MAX) return;
     this.status.set("lost");
     this.#listen();
   }

@@ -1,112 +1,85 @@
-/* One log, read as it is written, and read on after the connection was lost.
+/* Follows one log by polling, so that a followed log takes none of the browser's six connections.
 
-   const stream = new LogStream({ api, app, instance, lines, since, take, told });
-   stream.renew()     reads on by another connection: none tells that its network is gone
+   const stream = new LogStream({ api, instance, lines, since, take, told });
+   stream.renew()     gives up the request under way: it may hang in a network that is gone
    stream.close()
 
-   take(lines) gets whole lines; told(state, problem) gets "opening", "following", "retrying" or
-   "failed". */
+   take(lines) gets whole lines, each of them once. told(state, problem) gets "opening", "following",
+   "retrying" or "failed". */
 
 import { LineCutter } from "./log-lines.js";
+import { pause } from "./waiting.js";
 
+const POLL_MS = 700;
 const RETRY_MS = [1_000, 2_000, 5_000, 10_000];
-const CATCH_UP_LINES = 1_000;
-const CATCH_UP_MS = 700;
+/** A tab that is further behind than this many chunks skips to the end of the log. */
+const CATCH_UP_CHUNKS_MAX = 16;
+const SKIPPED = "-- cyme: the page fell behind and skips to the last lines --";
 
 export class LogStream {
-  #connection = null;
-  #timer = 0;
-  #tries = 0;
-  #last = null;
+  #reading = null;
+  #cursor = null;
+  #state = "";
   #given;
 
   constructor(given) {
     this.#given = given;
-    given.told("opening");
+    this.#report("opening");
     this.renew();
   }
 
   renew() {
     this.close();
-    this.#connection = new AbortController();
-    void this.#read(this.#connection.signal);
+    this.#reading = new AbortController();
+    void this.#follow(this.#reading.signal);
   }
 
   close() {
-    this.#connection?.abort();
-    clearTimeout(this.#timer);
+    this.#reading?.abort();
   }
 
-  async #read(signal) {
-    const { api, app, instance, lines, since, told } = this.#given;
-    const from = this.#last === null ? { lines, since } : { lines: CATCH_UP_LINES };
-    try {
-      const response = await api.open(api.path(app, "instances", instance, "log"), {
-        query: { ...from, follow: 1 },
-        headers: { Accept: "text/plain, application/problem+json" },
-        signal,
-      });
-      told("following");
-      await this.#take(response.body.getReader(), signal);
-      this.#again(signal);
-    } catch (error) {
-      if (!signal.aborted && error.status >= 400 && error.status < 500) told("failed", error);
-      else this.#again(signal, error);
+  async #follow(signal) {
+    let failures = 0;
+    while (!signal.aborted) {
+      try {
+        await this.#catchUp(signal);
+        failures = 0;
+        await pause(POLL_MS);
+      } catch (error) {
+        if (signal.aborted) return;
+        const isFinal = error.status >= 400 && error.status < 500;
+        this.#report(isFinal ? "failed" : "retrying", error);
+        if (isFinal) return;
+        await pause(RETRY_MS[Math.min(failures++, RETRY_MS.length - 1)]);
+      }
     }
   }
 
-  async #take(reader, signal) {
-    const decoder = new TextDecoder();
-    const cutter = new LineCutter();
-    const sieve = new Overlap(this.#last, (lines) => !signal.aborted && this.#pass(lines));
-    for (;;) {
-      const { done, value } = await reader.read();
-      if (done) break;
-      this.#tries = 0;
-      sieve.add(cutter.take(decoder.decode(value, { stream: true })));
+  async #catchUp(signal) {
+    const { api, instance, lines, since, take } = this.#given;
+    for (let chunks = 0; chunks < CATCH_UP_CHUNKS_MAX; chunks += 1) {
+      const query = this.#cursor ? { cursor: this.#cursor } : { lines, since };
+      const chunk = await readChunk(api, instance, query, signal);
+      signal.throwIfAborted();
+      this.#cursor = chunk.cursor;
+      this.#report("following");
+      if (chunk.lines.length) take(chunk.lines);
+      if (!chunk.hasMore) return;
     }
-    sieve.add(cutter.end());
-    sieve.end();
+    take([SKIPPED]);
+    this.#cursor = null;
   }
 
-  #pass(lines) {
-    if (!lines.length) return;
-    this.#last = lines.at(-1);
-    this.#given.take(lines);
-  }
-
-  /** Reads on from where it was; what comes twice is left out. */
-  #again(signal, problem) {
-    if (signal.aborted) return;
-    this.#given.told("retrying", problem);
-    this.#timer = setTimeout(() => this.renew(), RETRY_MS[Math.min(this.#tries++, RETRY_MS.length - 1)]);
+  #report(state, problem) {
+    if (state === this.#state && !problem) return;
+    this.#state = state;
+    this.#given.told(state, problem);
   }
 }
 
-/** Leaves out the lines up to one that is known, from what comes first. */
-class Overlap {
-  #held = [];
-  #timer = 0;
-  #pass;
-  #known;
-
-  constructor(known, pass) {
-    this.#pass = pass;
-    this.#known = known;
-    if (known !== null) this.#timer = setTimeout(() => this.end(), CATCH_UP_MS);
-  }
-
-  add(lines) {
-    if (this.#known === null) this.#pass(lines);
-    else this.#held.push(...lines);
-  }
-
-  end() {
-    if (this.#known === null) return;
-    clearTimeout(this.#timer);
-    const at = this.#held.lastIndexOf(this.#known);
-    this.#known = null;
-    this.#pass(this.#held.slice(at + 1));
-    this.#held = [];
-  }
+/** Returns the next lines of a log, and the cursor behind them. */
+export async function readChunk(api, instance, query, signal) {
+  const chunk = await api.get(api.path("instances", instance, "log", "chunk"), { query, signal });
+  const cutter = new LineCutter();
+  return { lines: [...cutter.take(chunk.text), ...cutter.end()], cursor: chunk.cursor, hasMore: chunk.has_more };
 }

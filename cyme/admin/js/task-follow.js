@@ -10,17 +10,18 @@ import { code, facts, failed, link, notice, time } from "./parts.js";
 import { href } from "./router.js";
 import { taskTimeline } from "./task-timeline.js";
 import { isFinal, resultView, taskBadge } from "./task-view.js";
+import { pause } from "./waiting.js";
 
-/** How long one request waits for the result, in seconds, and a pause after trouble. */
-const WAIT_S = 8;
+/** A request waits only briefly for the result, as all tabs share six connections. */
+const WAIT_S = 0.3;
 const PAUSE_MS = 2_000;
 const LOOK_MS = 1_000;
+const LOOKS_MAX = 5;
 const DEADLINE = 504;
 const FORBIDDEN = 403;
 
 export class TaskFollow {
   #abort = new AbortController();
-  #timer = 0;
   #refusal = null;
 
   constructor({ api, app, uuid, changed = (_state) => {} }) {
@@ -41,7 +42,6 @@ export class TaskFollow {
 
   close() {
     this.#abort.abort();
-    clearTimeout(this.#timer);
   }
 
   async #wait() {
@@ -57,7 +57,7 @@ export class TaskFollow {
         if (this.#abort.signal.aborted) return;
         if (error.status === DEADLINE) {
           this.#tell(error.rest?.state);
-          await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+          await this.#untilAskedAgain();
         } else if (error.status === FORBIDDEN) {
           // How it goes may be seen all the same.
           this.#refusal = failed(error);
@@ -69,9 +69,17 @@ export class TaskFollow {
           return;
         } else {
           fill(this.outcome, failed(error));
-          await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+          await pause(PAUSE_MS);
         }
       }
+    }
+  }
+
+  /** To read a result costs the branch more than to look at the events, which report the end too. */
+  async #untilAskedAgain() {
+    for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
+      await pause(LOOK_MS);
+      if (!this.sighting || isFinal(this.state) || this.#abort.signal.aborted) return;
     }
   }
 
@@ -84,9 +92,9 @@ export class TaskFollow {
     } catch {
       // Nobody need have seen an event of it: the result is asked for by its id.
     }
-    if (!isFinal(this.state) && !this.#abort.signal.aborted) {
-      this.#timer = setTimeout(() => void this.#look(), LOOK_MS);
-    }
+    if (isFinal(this.state)) return;
+    await pause(LOOK_MS);
+    void this.#look();
   }
 
   /** All that is known of the task by its events, undefined where none was heard. */

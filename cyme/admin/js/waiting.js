@@ -1,7 +1,8 @@
 /* What a screen shows until what it needs is there.
 
    fill(root, head, waiting())
-   await loaded(live, "instances", "queues")   these lists are there, or could not be loaded */
+   await loaded(live, "instances", "queues")   these lists are there, or could not be loaded
+   await pause(ms)                             the time has passed, and the tab is visible */
 
 import { h } from "./dom.js";
 
@@ -30,4 +31,11 @@ export async function loaded(live, ...names) {
       }),
   );
   await Promise.race([live.ready, Promise.all(each)]);
+}
+
+/** For loops that poll: a hidden tab sends no requests. */
+export async function pause(ms) {
+  await new Promise((resolve) => setTimeout(resolve, ms));
+  while (document.hidden)
+    await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
 }

@@ -6,6 +6,7 @@ import { h, optionNodes, refill, write } from "../dom.js";
 import { download } from "../download.js";
 import { clock, day, moment, NOTHING, plural } from "../format.js";
 import { button, code, copyButton, empty, facts, failed, link, screenHead, searchBox, select, tabs } from "../parts.js";
+import { SharedStream } from "../shared-stream.js";
 import { createTable } from "../table.js";
 import { tally } from "../table-bars.js";
 
@@ -285,10 +286,9 @@ class EventsScreen {
       for (const [id, event] of this.#events) if (event.kind.startsWith("task.")) this.#events.delete(id);
       return;
     }
-    const source = new EventSource("/events/?tasks=1&kind=task.*");
     let fresh = [];
-    source.onmessage = (frame) => {
-      fresh.push(JSON.parse(frame.data));
+    const message = (event) => {
+      fresh.push(event);
       if (fresh.length > 1) return;
       // Many at a time are drawn once.
       setTimeout(() => {
@@ -297,6 +297,7 @@ class EventsScreen {
         if (this.#tasks === source) this.#take(taken.slice(-TASKS_KEPT_MAX));
       }, 200);
     };
+    const source = new SharedStream("/events/?tasks=1&kind=task.*", { message });
     this.#tasks = source;
   }
 

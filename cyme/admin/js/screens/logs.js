@@ -15,8 +15,8 @@ import { plural, count } from "../format.js";
 import { button, code, empty, notice, screenHead, searchBox, select, stateBadge } from "../parts.js";
 import { loaded, waiting } from "../waiting.js";
 
-/** A browser keeps six connections to a branch; events and requests need the other two. */
-const FOLLOWED_MAX = 4;
+/** Each followed log is polled by itself. */
+const FOLLOWED_MAX = 8;
 
 /** Several logs are there once all are open and nothing has come for a while, or at last so late. */
 const GATHER_MS = 300;
@@ -227,7 +227,6 @@ class Logs {
     }
     return new LogStream({
       api: this.context.api,
-      app: row.app,
       instance,
       lines: this.since ? LINES.at(-1) : this.lines,
       since: this.since,

@@ -1,0 +1,177 @@
+/* The containers of live.js. Each calls its subscribers at most once an animation frame. */
+
+const EVENTS_MAX = 500;
+
+const due = new Set();
+let isScheduled = false;
+
+/** Has something told to its subscribers with the next frame; hidden pages have no frames. */
+export function tellSoon(part) {
+  due.add(part);
+  if (isScheduled) return;
+  isScheduled = true;
+  const flush = () => {
+    if (!isScheduled) return;
+    isScheduled = false;
+    const parts = [...due];
+    due.clear();
+    for (const each of parts) each.tell();
+  };
+  if (document.hidden) setTimeout(flush, 250);
+  else {
+    requestAnimationFrame(flush);
+    setTimeout(flush, 1000);
+  }
+}
+
+class Told {
+  #subscribers = new Set();
+
+  subscribe(subscriber) {
+    this.#subscribers.add(subscriber);
+    return () => this.#subscribers.delete(subscriber);
+  }
+
+  call(...given) {
+    for (const subscriber of [...this.#subscribers]) {
+      try {
+        subscriber(...given);
+      } catch (error) {
+        console.error("A part of the page did not take news in", error);
+      }
+    }
+  }
+}
+
+export class Store extends Told {
+  #rows = new Map();
+  #changed = new Set();
+  #gone = new Set();
+  /** What changed while a list is on its way; null while none is. */
+  #newer = null;
+
+  constructor(keyOf) {
+    super();
+    this.key = keyOf;
+    this.loaded = false;
+  }
+
+  get size() {
+    return this.#rows.size;
+  }
+
+  get(key) {
+    return this.#rows.get(key);
+  }
+
+  all() {
+    return [...this.#rows.values()];
+  }
+
+  ofApp(app) {
+    return this.all()
+      .filter((row) => row.app === app)
+      .sort((a, b) => (a.name < b.name ? -1 : 1));
+  }
+
+  put(row) {
+    const key = this.key(row);
+    this.#newer?.add(key);
+    this.#rows.set(key, row);
+    this.#changed.add(key);
+    this.#gone.delete(key);
+    tellSoon(this);
+  }
+
+  drop(key) {
+    this.#newer?.add(key);
+    if (!this.#rows.delete(key)) return;
+    this.#changed.delete(key);
+    this.#gone.add(key);
+    tellSoon(this);
+  }
+
+  /** A list is asked for: what is told before it comes is newer than what stands in it. */
+  expect() {
+    this.#newer = new Set();
+  }
+
+  /** Takes a whole list; rows that are not in it are gone. */
+  replace(rows) {
+    const newer = this.#newer ?? new Set();
+    this.#newer = null;
+    const kept = new Set(newer);
+    for (const row of rows) {
+      const key = this.key(row);
+      if (newer.has(key)) continue;
+      kept.add(key);
+      const before = this.#rows.get(key);
+      if (before && JSON.stringify(before) === JSON.stringify(row)) continue;
+      this.put(row);
+    }
+    for (const key of [...this.#rows.keys()]) if (!kept.has(key)) this.drop(key);
+    if (!this.loaded) {
+      this.loaded = true;
+      tellSoon(this);
+    }
+  }
+
+  tell() {
+    const news = { changed: this.#changed, gone: this.#gone };
+    this.#changed = new Set();
+    this.#gone = new Set();
+    this.call(news);
+  }
+}
+
+export class Value extends Told {
+  #value;
+
+  constructor(value) {
+    super();
+    this.#value = value;
+  }
+
+  get() {
+    return this.#value;
+  }
+
+  set(value) {
+    if (value === this.#value) return;
+    this.#value = value;
+    tellSoon(this);
+  }
+
+  tell() {
+    this.call(this.#value);
+  }
+}
+
+export class Events extends Told {
+  #events = [];
+  #ids = new Set();
+  #fresh = [];
+
+  all() {
+    return this.#events;
+  }
+
+  /** Takes events, the oldest first; those that are known already are left out. */
+  add(events) {
+    const fresh = events.filter((event) => !this.#ids.has(idOf(event)));
+    if (!fresh.length) return;
+    for (const event of fresh) this.#ids.add(idOf(event));
+    this.#events = [...fresh.toReversed(), ...this.#events];
+    for (const old of this.#events.splice(EVENTS_MAX)) this.#ids.delete(idOf(old));
+    this.#fresh = [...fresh.toReversed(), ...this.#fresh].slice(0, EVENTS_MAX);
+    tellSoon(this);
+  }
+
+  tell() {
+    const fresh = this.#fresh;
+    this.#fresh = [];
+    if (fresh.length) this.call(fresh);
+  }
+}
+
+const idOf = (event) => event.id ?? `${event.branch ?? ""}:${event.seq}:${event.at}`;
