@@ -42,6 +42,8 @@ def test_it_is_the_commit_that_is_checked_out(tmp_path, files):
 
 def test_what_the_environment_says_counts(tmp_path, monkeypatch):
     assert release_of(tmp_path) == ""
+    monkeypatch.setenv("K_REVISION", "shop-00042-abc")
+    assert release_of(tmp_path) == "shop-00042-abc"
     monkeypatch.setenv("SOURCE_VERSION", "v7")
     assert release_of(tmp_path) == "v7"
     checkout(tmp_path, {".git/HEAD": "ref: refs/heads/new"})

@@ -15,6 +15,9 @@ import hmac
 import http.client
 import ssl
 import time
+from collections.abc import Container
+from datetime import UTC
+from email.utils import parsedate_to_datetime
 from functools import cached_property
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -27,10 +30,12 @@ TIMEOUT_S = 10.0
 _ANSWER_BYTES_MAX = 4_096
 
 #: Classes of answers, by their first digit.
-_SUCCESS, _REDIRECTION, _CLIENT_ERROR = 2, 3, 4
+_SUCCESS, _REDIRECTION = 2, 3
 
-#: Answers of clients' faults that may be other ones later: timeout, too early, too many requests.
-_TRANSIENT = frozenset({408, 425, 429})
+#: The answers after which an alert is sent again: timeout, too early, too many requests, any 5xx.
+RETRIED = frozenset({408, 425, 429, *range(500, 600)})
+#: The only answers that OTLP/HTTP allows a client to retry.
+OTLP_RETRIED = frozenset({429, 502, 503, 504})
 
 
 class NotTaken(Exception):
@@ -38,11 +43,13 @@ class NotTaken(Exception):
 
     Attributes:
         is_final: Whether it never will, so that it is not tried again.
+        retry_after_s: How long the target asks to be left alone (``Retry-After``); else 0.
     """
 
-    def __init__(self, reason: str, *, is_final: bool = False) -> None:
+    def __init__(self, reason: str, *, is_final: bool = False, retry_after_s: float = 0.0) -> None:
         super().__init__(reason)
         self.is_final = is_final
+        self.retry_after_s = retry_after_s
 
 
 class HttpSender:
@@ -51,9 +58,13 @@ class HttpSender:
     Args:
         url: The target, http or https; a user and password in it are sent as Basic.
         secret: Signs what is sent; None leaves the signature out.
+        retried: The status codes after which another attempt may succeed.
     """
 
-    def __init__(self, url: str, *, secret: bytes | None) -> None:
+    def __init__(
+        self, url: str, *, secret: bytes | None, retried: Container[int] = RETRIED
+    ) -> None:
+        self._retried = retried
         self._parts = urlsplit(url)
         self._secret = secret
 
@@ -74,16 +85,19 @@ class HttpSender:
             delivery: Names what is delivered; the same at every attempt.
         """
         try:
-            status = self._post(body, delivery)
+            status, retry_after = self._post(body, delivery)
         except (OSError, http.client.HTTPException, ValueError) as exc:
             raise NotTaken(f"{type(exc).__name__}: {_why(exc)}") from None
         if status // 100 == _REDIRECTION:
             raise NotTaken(f"it answers {status}, and redirects are not followed", is_final=True)
         if status // 100 != _SUCCESS:
-            is_final = status // 100 == _CLIENT_ERROR and status not in _TRANSIENT
-            raise NotTaken(f"it answers {status}", is_final=is_final)
+            raise NotTaken(
+                f"it answers {status}",
+                is_final=status not in self._retried,
+                retry_after_s=_seconds_in(retry_after),
+            )
 
-    def _post(self, body: bytes, delivery: str) -> int:
+    def _post(self, body: bytes, delivery: str) -> tuple[int, str]:
         connection = self._connection()
         try:
             path = self._parts.path or "/"
@@ -91,7 +105,7 @@ class HttpSender:
             connection.request("POST", target, body=body, headers=self._headers(body, delivery))
             answer = connection.getresponse()
             answer.read(_ANSWER_BYTES_MAX)
-            return answer.status
+            return answer.status, answer.getheader("Retry-After", "").strip()
         finally:
             connection.close()
 
@@ -120,6 +134,17 @@ def signature(secret: bytes, moment: int, body: bytes) -> str:
     """Return the signature of a body for the moment of an attempt, seconds since 1970."""
     signed = hmac.new(secret, b"%d." % moment + body, hashlib.sha256).hexdigest()
     return f"t={moment},v1={signed}"
+
+
+def _seconds_in(retry_after: str) -> float:
+    """Read ``Retry-After``, which is a number of seconds or a date; 0 for anything else."""
+    try:
+        if retry_after.isdecimal():
+            return float(retry_after)
+        moment = parsedate_to_datetime(retry_after)
+        return max(0.0, moment.replace(tzinfo=moment.tzinfo or UTC).timestamp() - time.time())
+    except (OverflowError, ValueError):
+        return 0.0
 
 
 def _authority(parts: SplitResult) -> str:

@@ -1,10 +1,12 @@
-"""What waits to be brought to one target, in its order, tried again until it is taken."""
+"""The requests that wait for one target; each is retried until the target accepts it."""
 
 from __future__ import annotations
 
 import logging
 import random
+import time
 from collections import deque
+from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -31,21 +33,37 @@ ATTEMPTS_MAX: Final = 20
 ATTEMPT_S_MAX: Final = 30.0
 
 
+#: A longer ``Retry-After`` counts as this many seconds.
+RETRY_AFTER_S_MAX: Final = 3600.0
+
+
+@dataclass(slots=True, eq=False)
+class _Delivery:
+    name: str
+    body: bytes
+    attempts: int = 0
+
+
 class Outbox(PeriodicTask):
-    """Delivers to one target, one after the other.
+    """Delivers to one target, one request at a time.
 
     Args:
         what: What is delivered, as logs name it.
+        keeps_order: Whether later requests wait for one that failed. Otherwise that request goes to
+            the end of the line, and a new request waits a second at most, or for ``Retry-After``.
 
     Attributes:
         dropped: How much was not, and will not be.
     """
 
-    def __init__(self, sender: HttpSender, *, what: str = "alerts") -> None:
+    def __init__(
+        self, sender: HttpSender, *, what: str = "alerts", keeps_order: bool = True
+    ) -> None:
         super().__init__(self._deliver_all, period_s=None, what=f"delivering {what}")
         self._sender = sender
         self._subject = f"{what} for {sender.name}"
-        self._waiting: deque[tuple[str, bytes]] = deque()
+        self._keeps_order = keeps_order
+        self._waiting: deque[_Delivery] = deque()
         self._emptied = Signalled()
         self._emptied.set()
         self.delivered = 0
@@ -63,47 +81,67 @@ class Outbox(PeriodicTask):
         if len(self._waiting) >= WAITING_MAX:
             del self._waiting[1]  # the first one is under way
             self._drop("too many wait")
-        self._waiting.append((delivery, body))
+        self._waiting.append(_Delivery(delivery, body))
         self._emptied.clear()
         self.wake()
 
     def _deliver_all(self) -> None:
+        pause_s = PAUSE_S_FIRST
         while self._waiting:
-            try:
-                why_not = self._deliver(*self._waiting[0])
-            except Exception as exc:  # there is more to deliver
-                logger.exception("delivering %s failed", self._subject)
-                why_not = type(exc).__name__
-            self._waiting.popleft()
-            if why_not:
-                self._drop(why_not)
-            else:
-                self.delivered += 1
+            delivery = self._waiting[0]
+            failure = self._attempt(delivery)
+            if failure is None or failure.is_final:
+                self._waiting.popleft()
+                pause_s = PAUSE_S_FIRST
+                if failure is None:
+                    self.delivered += 1
+                else:
+                    self._drop(str(failure))
+                continue
+            if pause_s == PAUSE_S_FIRST and delivery.attempts == 1:
+                text = "%s could not be delivered and are tried again: %s"
+                logger.warning(text, self._subject, failure)
+            if delivery.attempts >= ATTEMPTS_MAX:
+                self._waiting.popleft()
+                self._drop(str(failure))
+                pause_s = PAUSE_S_FIRST
+            elif not self._keeps_order:
+                self._waiting.rotate(-1)
+            self._pause(pause_s, failure.retry_after_s)
+            pause_s = min(2 * pause_s, PAUSE_S_MAX)
         self._emptied.set()
 
-    def _deliver(self, delivery: str, body: bytes) -> str:
-        """Try until it is taken; return why it is given up, if it is."""
-        pause_s, why_not = PAUSE_S_FIRST, ""
-        for attempt in range(1, ATTEMPTS_MAX + 1):
-            if attempt > 1:
-                part = PAUSE_PART_BY_CHANCE * random.random()  # noqa: S311 - no secret
-                gevent.sleep(pause_s * (1 - part))
-                pause_s = min(2 * pause_s, PAUSE_S_MAX)
-            try:
-                with gevent.Timeout(
-                    ATTEMPT_S_MAX, NotTaken(f"it took longer than {ATTEMPT_S_MAX:g} s")
-                ):
-                    self._sender.send(body, delivery=delivery)
-            except NotTaken as exc:
-                why_not = str(exc)
-                if exc.is_final:
-                    break
-            else:
-                return ""
-            if attempt == 1:
-                told = "%s could not be delivered and are tried again: %s"
-                logger.warning(told, self._subject, why_not)
-        return why_not
+    def _attempt(self, delivery: _Delivery) -> NotTaken | None:
+        """Try once; return the failure, if there is one."""
+        delivery.attempts += 1
+        try:
+            with gevent.Timeout(
+                ATTEMPT_S_MAX, NotTaken(f"it took longer than {ATTEMPT_S_MAX:g} s")
+            ):
+                self._sender.send(delivery.body, delivery=delivery.name)
+        except NotTaken as exc:
+            return exc
+        except Exception as exc:  # there is more to deliver
+            logger.exception("delivering %s failed", self._subject)
+            return NotTaken(type(exc).__name__, is_final=True)
+        return None
+
+    def _pause(self, pause_s: float, retry_after_s: float) -> None:
+        pause_s *= 1 - PAUSE_PART_BY_CHANCE * random.random()  # noqa: S311 - no secret
+        if retry_after_s:
+            gevent.sleep(max(pause_s, min(retry_after_s, RETRY_AFTER_S_MAX)))
+        elif self._keeps_order:
+            gevent.sleep(pause_s)
+        else:
+            # A new request does not wait for the long pause of an old one.
+            ends_at = time.monotonic() + pause_s
+            while (left_s := ends_at - time.monotonic()) > 0:
+                gevent.sleep(min(left_s, PAUSE_S_FIRST))
+                untried = next((each for each in self._waiting if not each.attempts), None)
+                if untried is not None:
+                    self._waiting.remove(untried)
+                    self._waiting.appendleft(untried)
+                    return
 
     def _drop(self, reason: str) -> None:
         self.dropped += 1

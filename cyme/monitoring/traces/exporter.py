@@ -12,6 +12,7 @@ import msgspec
 from cyme import __version__
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.task_events import TaskEvent
+from cyme.monitoring.deliveries.http_sender import OTLP_RETRIED, HttpSender
 from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.traces.spans import request_of
@@ -22,6 +23,12 @@ PERIOD_S: Final = 2.0
 #: Tasks of one request, and those that wait for the next; the oldest go first.
 TASKS_MAX: Final = 500
 WAITING_MAX: Final = 10_000
+
+
+def collector_outbox(url: str) -> Outbox:
+    """Return the outbox for a collector of OpenTelemetry, which retries as OTLP/HTTP prescribes."""
+    sender = HttpSender(url, secret=None, retried=OTLP_RETRIED)
+    return Outbox(sender, what="traces", keeps_order=False)
 
 
 class TraceExporter(PeriodicTask):

@@ -2,6 +2,8 @@
 
 import base64
 import socket
+import time
+from email.utils import formatdate
 from http.client import HTTPConnection
 
 import gevent
@@ -9,6 +11,7 @@ import pytest
 
 from cyme.monitoring.deliveries import http_sender
 from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken, signature
+from cyme.monitoring.traces.exporter import collector_outbox
 from tests.alert_targets import alert_target
 from tests.certificates import self_signed
 
@@ -136,3 +139,21 @@ def test_only_a_target_that_proves_itself_is_told(certificate, monkeypatch):
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate[0]))
         sender(target.url).send(BODY, delivery="d1")
         assert target.sent[0].is_signed_with(SECRET)
+
+
+@pytest.mark.parametrize("status", [400, 408, 413, 429, 500, 501, 502, 503, 504, 507])
+def test_a_collector_of_traces_is_retried_as_otlp_prescribes(target, status):
+    target.answers = [(status, {})]
+    refused = why_not(collector_outbox(target.url)._sender)
+    assert refused.is_final is (status not in (429, 502, 503, 504))
+
+
+@pytest.mark.parametrize(
+    ("header", "seconds"),
+    [("120", 120), (60, 60), (-60, 0), ("soon", 0), ("-1", 0), ("", 0)],
+)
+def test_retry_after_is_read_as_seconds_or_as_a_date(target, header, seconds):
+    if isinstance(header, int):
+        header = formatdate(time.time() + header, usegmt=True)
+    target.answers = [(503, {"Retry-After": header})]
+    assert why_not(sender(target.url)).retry_after_s == pytest.approx(seconds, rel=0.2)

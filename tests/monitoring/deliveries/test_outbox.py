@@ -133,3 +133,23 @@ def test_pauses_grow_and_differ_by_chance(target, monkeypatch):
     box.put("a", b"")
     box._deliver_all()
     assert slept == [1, 1, 4, 4, 16, 16, 64, 64, 256, 150, 300]
+
+
+def test_retry_after_counts_up_to_a_limit(target, monkeypatch):
+    slept = []
+    monkeypatch.setattr(gevent, "sleep", slept.append)
+    target.answers = [NotTaken("it answers 429", retry_after_s=each) for each in (40.0, 1e9)]
+    box = Outbox(target, keeps_order=False)
+    box.put("a", b"")
+    box._deliver_all()
+    assert slept == [40.0, outbox.RETRY_AFTER_S_MAX]
+
+
+def test_without_order_a_request_that_fails_holds_up_no_other(target, pauses):
+    target.answers = [FAILED, None, FAILED, None]
+    box = Outbox(target, keeps_order=False)
+    box.put("a", b"")
+    box.put("b", b"")
+    box._deliver_all()
+    assert [delivery for delivery, _ in target.seen] == ["a", "b", "a", "a"]
+    assert (box.delivered, box.dropped) == (2, 0)
