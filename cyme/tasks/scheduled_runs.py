@@ -2,14 +2,15 @@
 
 A broker that has lost a worker for a moment brings back what that had not acknowledged, while the
 worker goes on with it; Celery then runs it twice. A run of a schedule is recognized by its id here.
-It runs again where it has to: when its process died, when it was cancelled, when the task itself
-retries.
+It runs again if it had not begun, if its process died, if it was cancelled, if the task itself
+retries, and if it failed and ``cyme retry`` sends it again.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import OrderedDict
+from dataclasses import dataclass
 from typing import Any
 from weakref import ref
 
@@ -20,30 +21,55 @@ logger = logging.getLogger(__name__)
 
 #: The header that tells that a task is a run of a schedule, and when that was due.
 DUE_HEADER = "cyme_due"
+#: The header with the time of sending. A redelivery keeps it, and ``cyme retry`` renews it.
+SENT_AT_HEADER = "cyme_sent_at"
 
 #: So many runs are remembered.
 BEGUN_MAX = 10_000
 
 
+@dataclass
+class _Begun:
+    """A run that was handed to the pool."""
+
+    request: ref[Any]
+    sent_at: object
+    has_failed: bool = False
+
+    def is_repeated_by(self, again: Any) -> bool:
+        return not self.has_failed or again.request_dict.get(SENT_AT_HEADER) == self.sent_at
+
+
 def take_runs_once(_app: Any) -> None:
-    begun: OrderedDict[str, ref[Any]] = OrderedDict()
+    begun: OrderedDict[str, _Begun] = OrderedDict()
     request_class = worker_request.Request
     revoked, reject, cancel = request_class.revoked, request_class.reject, request_class.cancel
+    on_failure = request_class.on_failure
 
-    # Celery asks this before it runs a task.
+    # Celery asks this before it runs a task, and also when it receives one that can expire.
     def revoked_or_repeated(self: Any) -> Any:
-        if not getattr(self, "is_begun", False) and _is_run(self):
-            if self.id in begun:
-                logger.info("The run %s of a schedule has come again, and runs once", self.id)
-                first = begun[self.id]()
-                _hand_over(first, self)
-                _release(self, first)
-                return True
+        if getattr(self, "is_begun", False) or not _is_run(self):
+            return revoked(self)
+        known = begun.get(self.id)
+        if known is not None and known.is_repeated_by(self):
+            logger.info("The run %s of a schedule has come again, and runs once", self.id)
+            first = known.request()
+            _hand_over(first, self)
+            _release(self, first)
+            return True
+        is_revoked = revoked(self)
+        # A request is reserved after its receipt. One that only waits is lost with the connection.
+        if not is_revoked and self in state.reserved_requests:
             self.is_begun = True
-            begun[self.id] = ref(self)
+            begun[self.id] = _Begun(ref(self), self.request_dict.get(SENT_AT_HEADER))
             if len(begun) > BEGUN_MAX:
                 begun.popitem(last=False)
-        return revoked(self)
+        return is_revoked
+
+    def note_failure(self: Any, *args: Any, **kwargs: Any) -> Any:
+        if self.id in begun:
+            begun[self.id].has_failed = True
+        return on_failure(self, *args, **kwargs)
 
     def reject_and_forget(self: Any, *args: Any, **kwargs: Any) -> Any:
         begun.pop(self.id, None)
@@ -53,7 +79,7 @@ def take_runs_once(_app: Any) -> None:
         begun.pop(self.id, None)
         return cancel(self, *args, **kwargs)
 
-    request_class.revoked = revoked_or_repeated
+    request_class.revoked, request_class.on_failure = revoked_or_repeated, note_failure
     request_class.reject, request_class.cancel = reject_and_forget, cancel_and_forget
 
 

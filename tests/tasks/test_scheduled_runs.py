@@ -30,6 +30,9 @@ class Request:
     def cancel(self, pool):
         pass
 
+    def on_failure(self, exc_info):
+        pass
+
     def acknowledge(self):
         self._on_ack.acknowledged = True
 
@@ -39,12 +42,34 @@ def request_class(monkeypatch):
     fresh = type("Request", (Request,), {})
     monkeypatch.setattr(worker_request, "Request", fresh)
     take_runs_once(None)
-    return fresh
+    yield fresh
+    state.reserved_requests.clear()
+    state.requests.clear()
 
 
 def runs(request):
-    """Celery asks twice before it runs a task that may expire."""
-    return not request.revoked() and not request.revoked()
+    """Ask as Celery does for a task that can expire: on receipt, and before it runs."""
+    if request.revoked():
+        return False
+    state.task_reserved(request)
+    return not request.revoked()
+
+
+def test_a_run_that_was_only_received_runs_when_it_is_delivered_again(request_class):
+    waiting = request_class()
+    assert not waiting.revoked()
+    state.task_reserved(waiting)
+    assert runs(request_class(channel=2))
+
+
+def test_a_failed_run_runs_when_it_is_sent_again_but_not_when_it_is_redelivered(request_class):
+    first = request_class(cyme_sent_at=1.0)
+    assert runs(first)
+    assert not runs(request_class(cyme_sent_at=2.0)), "it was sent twice"
+    first.on_failure(None)
+    assert not runs(request_class(cyme_sent_at=1.0))
+    assert runs(request_class(cyme_sent_at=3.0))
+    assert not runs(request_class(cyme_sent_at=3.0))
 
 
 def test_a_run_that_comes_again_is_acknowledged_and_does_not_run(request_class):
