@@ -1,113 +1,129 @@
-"""Sends the runs of the schedules of one broker, while this branch has its lease.
+"""Asks for the lease of one broker, and has runs sent while it holds the lease.
 
-One greenlet does all of it, in this order: take the lease, read until when all runs were sent, work
-out what is due since, send it, wait for the next one. Whatever fails, it begins anew: what the
-broker took is known by the moment that it keeps, and nothing else is believed. A broker may lose
-that moment, as a Redis does that keeps nothing; then the branch that had the lease last knows it,
-and the others leave it the time to take the lease again.
+A branch has one *candidate* for each way to reach a broker: a host name and a set of options. One
+greenlet takes the lease, reads the moments, and sends runs until anything fails. Then it starts
+again and believes only the moments that the broker has. If the broker has lost them, the last
+holder remembers them, and the other candidates leave it time to take the lease again.
+
+A candidate that does not get the lease leaves a request that names its apps. The holder reads it:
+
+* If the candidate is in the same branch, both reach the same place. The holder sends the runs of
+  that candidate's apps as well.
+* If the request names an app that the holder does not send, the place is *shared*, mostly with
+  another cluster of the same name. The holder then takes the lease only for as long as it sends.
 """
 
 from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable, Collection, Iterable, Sequence
-from dataclasses import replace
-from itertools import groupby
-from operator import attrgetter
-from typing import Any, Final
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+from uuid import uuid4
 
 import gevent
 from gevent.event import Event as Signalled
 
-from cyme.brokers.schedules.interfaces import Lease
+from cyme.brokers.schedules.interfaces import Lease, LeaseRequest
 from cyme.errors import BrokerRefused, CymeError
 from cyme.events.log import Journal
-from cyme.greenlets.rate_limit import RateLimit
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.clock import Clock
-from cyme.models.prepared_tasks import PreparedTask, prepared_task_of
-from cyme.models.records import Broker, Schedule
-from cyme.scheduler.timetable import LATE_S_MAX, Run, Timetable
+from cyme.models.moments import MOMENTS_MAX
+from cyme.models.records import AppName, Broker, Schedule
+from cyme.scheduler.run_sender import PAUSE_S, RunSender, ScheduledApp, SenderParts
+from cyme.scheduler.timetable import LATE_S_MAX
+from cyme.scheduler.unsent import UnsentSchedule
 
 logger = logging.getLogger(__name__)
 
-#: Who may not have the lease asks again so seldom, since brokers log each refusal, in seconds.
+#: A candidate that may not have the lease asks again after this time, in seconds. Brokers log each
+#: refusal.
 REFUSED_S: Final = 60.0
 
 #: The lease is renewed so often, in seconds.
 RENEW_S: Final = 1.0
 
-#: The moment until when all was sent is moved on so often though nothing was due, in seconds.
-MOVE_S: Final = 60.0
-
-#: So many runs are sent together; others run between two parts.
-SENT_MAX: Final = 200
-PAUSE_S: Final = 0.001
-
-#: Runs that were not sent have an event of their own, so many at once, and then so many a second.
-TOLD_AT_ONCE: Final = 50
-TOLD_PER_S: Final = 0.1
-
-#: Schedules that are taken in without a pause, and runs that are made ready.
-A_TURN: Final = 100
-
-#: Who loses the lease after having had it for so long asks again almost at once, in seconds: mostly
-#: a connection was closed, and runs are due.
+#: A holder that loses the lease after this time asks again almost at once, in seconds: mostly a
+#: connection was closed, and runs are due.
 STEADY_S: Final = 5.0
 AGAIN_S: Final = 0.1
 
-#: The branch that had the lease last has so long to take it again, in seconds.
+#: The last holder has so long to take the lease again, in seconds.
 RETURN_S: Final = 8.0
 
-#: A schedule, and since when this broker carries its runs if another one did before.
-Carried = tuple[Schedule, float]
+#: Another candidate counts as the holder once it has had the lease for so long, in seconds. It may
+#: only have looked at the moments.
+DISPLACED_S: Final = 1.0
+
+#: A place is shared once an app has been asked for during so long, in seconds. Until then a
+#: candidate of this branch may come with that app.
+WANTED_S: Final = 1.0
+
+#: A place stays shared for so long after the last request, in seconds.
+SHARED_S: Final = 60.0
+
+_HELD_ELSEWHERE: Final = (
+    "a branch outside this cluster holds the lease and does not share it; upgrade that branch, or "
+    "give one of the clusters another name"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Obstacle:
+    """Why this candidate does not get the lease, and since when (seconds since 1970 UTC)."""
+
+    reason: str
+    since: float
+    stops_all: bool  # whether it stops the other branches as well
 
 
 class BrokerSchedules:
-    """The schedules of one broker.
+    """A candidate for the lease of one broker.
 
     Args:
-        schedules: Returns the schedules whose runs it carries, each with the moment since when.
+        siblings: Returns all candidates of this branch.
         pause_s: Returns how long to wait before the lease is asked for again, in seconds.
-        is_up_to_date: Tells whether this branch knows what happened while it was away; before that
-            it leaves the lease to others.
-        overlapping: Returns the ids of those runs before which another one is known to run still.
-        on_sent: Is told of the runs that were sent.
+        is_up_to_date: Returns whether this branch has learned what happened while it was away.
+            Until then it leaves the lease to others.
 
     Attributes:
-        is_held: Whether this branch has the lease.
+        is_held: Whether this candidate has the lease, or takes its turns at a shared one.
     """
 
     def __init__(
         self,
         broker: Broker,
         lease: Lease,
+        parts: SenderParts,
         *,
-        schedules: Callable[[], Iterable[Carried]],
+        siblings: Callable[[], Collection[BrokerSchedules]],
         pause_s: Callable[[], float],
         is_up_to_date: Callable[[], bool],
-        overlapping: Callable[[Sequence[Run]], Collection[str]],
-        on_sent: Callable[[Broker, Sequence[Run]], None],
-        clock: Clock,
         journal: Journal,
     ) -> None:
         self.broker = broker
+        self.id = uuid4().hex
         self.is_held = False
+        self.apps: Mapping[AppName, ScheduledApp] = {}
+        #: The candidate of this branch that holds the lease and sends the runs of ``apps``.
+        self.host: BrokerSchedules | None = None
         self._lease = lease
-        self._schedules = schedules
+        self._parts = parts
+        self._clock = parts.clock
+        self._siblings = siblings
         self._pause_s = pause_s
         self._is_up_to_date = is_up_to_date
-        self._overlapping = overlapping
-        self._on_sent = on_sent
-        self._clock = clock
         self._journal = journal
-        self._log = RateLimitedLog(logger, clock)
-        self._rate_limit = RateLimit(TOLD_AT_ONCE, TOLD_PER_S)
-        self._changed: deque[Carried] = deque()
+        self._log = RateLimitedLog(logger, parts.clock)
+        self._changed: deque[Schedule] = deque()
         self._woken = Signalled()
-        self._until = 0.0  # 0 if another branch had the lease since
-        self._others_until = 0.0  # another branch may take the lease again, by the monotonic clock
+        self._obstacle: _Obstacle | None = None
+        # The following moments are of the monotonic clock.
+        self._served_until = float("-inf")  # this branch counts as the last holder until then
+        self._others_until = float("-inf")  # another holder may take the lease again until then
+        self._shared_until = float("-inf")
+        self._wanted_since: dict[str, float] = {}  # apps that others ask for, by key
         self._greenlet: gevent.Greenlet | None = None
 
     def start(self) -> None:
@@ -115,157 +131,171 @@ class BrokerSchedules:
 
     def stop(self, timeout_s: float) -> None:
         """Give the lease back, so that another branch can take it at once."""
+        self.carry({})
         if self._greenlet is not None:
             self._greenlet.kill(timeout=timeout_s)
         self.is_held = False
         self._lease.close()
 
-    def note(self, schedule: Schedule, since: float = 0.0) -> None:
-        """Take in a schedule that was changed, or that this broker carries since a moment."""
-        if self.is_held:
-            self._changed.append((schedule, since))
-            self._woken.set()
+    def carry(self, apps: Mapping[AppName, ScheduledApp]) -> None:
+        """Set the apps that reach their broker in this way."""
+        if apps != self.apps:
+            self._parts.unsent.forget_apps(self.apps.keys() - apps.keys())
+            self.apps = apps
+            (self.host or self).wake()
 
-    def leave(self, schedule: Schedule) -> None:
-        """Send no more runs of a schedule, as another broker carries them."""
-        self.note(replace(schedule, is_enabled=False))
+    def note(self, schedule: Schedule) -> None:
+        """Take in a schedule that was changed."""
+        if self.host is not None:
+            self.host.note(schedule)
+        elif self.is_held:
+            self._changed.append(schedule)
+            self.wake()
+
+    def wake(self) -> None:
+        """Have the next step come at once."""
+        self._woken.set()
+
+    def blocked(self, *, is_alone: bool) -> Iterator[UnsentSchedule]:
+        """Return the apps whose runs no branch can send; ``is_alone`` if there is no other one."""
+        obstacle = self._obstacle
+        if obstacle is None or self.host is not None:
+            return
+        if obstacle.stops_all or (is_alone and self._clock.wall() > obstacle.since + LATE_S_MAX):
+            for app in self.apps:
+                yield UnsentSchedule(
+                    app=app, schedule="", reason=obstacle.reason, since=obstacle.since
+                )
+
+    # --- asking for the lease ---------------------------------------------------------------------
 
     def _run(self) -> None:
         while True:
             began = self._clock.monotonic()
-            pause_s = self._pause_s()
+            pause_s, turn_s = self._pause_s(), None
             try:
                 if self._is_up_to_date():
-                    self._hold()
+                    turn_s = self._ask()
             except BrokerRefused as exc:
                 self._log.warn("runs of schedules cannot be sent from here", exc.detail)
+                self._note_obstacle(exc.detail, stops_all=True)
                 pause_s = REFUSED_S
             except CymeError as exc:
                 self._log.warn("runs of schedules are not sent from here", exc.detail)
+                self._note_obstacle(exc.detail)
             except Exception:  # the top of a greenlet; it must go on
                 logger.exception("sending the runs of schedules failed")
-            was_steady = self.is_held and self._clock.monotonic() > began + STEADY_S
-            self.is_held = False
-            gevent.sleep(AGAIN_S if was_steady else pause_s)
+            if turn_s is None:
+                was_steady = self.is_held and self._clock.monotonic() > began + STEADY_S
+                self.is_held = False
+                turn_s = AGAIN_S if was_steady else pause_s
+            self._wait(min(turn_s, pause_s))
 
-    def _hold(self) -> None:
-        """Have the lease and send what is due until it is lost."""
-        taken = self._lease.take()
-        if taken is None:
-            self._until = 0.0
-            self._others_until = self._clock.monotonic() + RETURN_S
-            return
-        is_known, was_here = bool(taken.until or self._until), bool(self._until)
-        if not is_known and self._clock.monotonic() < self._others_until:
+    def _ask(self) -> float | None:
+        """Ask for the lease and use it; return the seconds until the next turn at a shared one."""
+        keys = frozenset(app.key for app in self.apps.values())
+        moments = self._lease.take(LeaseRequest(self.id, keys))
+        now = self._clock.monotonic()
+        if moments is None:
+            self._note_denial(now)
+            return AGAIN_S if self._is_shared() and self.host is None else None
+        self._obstacle = None
+        was_holder = now < self._served_until
+        if not moments.until and not was_holder and now < self._others_until:
             self._lease.close()
-            return
-        self._changed.clear()
-        self.is_held = True
-        self._until = max(taken.until or 0.0, self._until) or self._clock.wall() - LATE_S_MAX
-        if taken.until is None and self._lease.send((), self._until) is None:
-            return
-        if not was_here:
+            return None
+        self.is_held, self.host = True, None
+        self._served_until = float("inf")
+        if not was_holder:
             self._journal.record(
                 "schedules.taken",
                 f"this branch sends the runs of schedules on {self.broker.masked_url}",
             )
-        timetable = Timetable(self._until)
-        for number, (schedule, since) in enumerate(self._schedules(), 1):
-            self._take_in(timetable, schedule, 0.0 if is_known else since)
-            if number % A_TURN == 0:
-                gevent.sleep(PAUSE_S)
-        while self._step(timetable):
-            next_at = timetable.next_at
-            left_s = RENEW_S if next_at is None else next_at - self._clock.wall()
-            if self._woken.wait(min(max(left_s, PAUSE_S), RENEW_S)):
-                self._woken.clear()
+        try:
+            return self._hold(RunSender(self._lease, moments, self._parts, was_holder=was_holder))
+        finally:
+            for guest in self._guests():
+                guest.host = None
 
-    def _take_in(self, timetable: Timetable, schedule: Schedule, since: float) -> None:
-        if why := timetable.put(schedule, since):
-            self._tell(schedule, "schedule.refused", f"is not sent from this branch: {why}")
+    def _note_denial(self, now: float) -> None:
+        if self.host is not None:
+            return
+        self._others_until = now + RETURN_S
+        self._served_until = min(self._served_until, now + DISPLACED_S)
+        if now >= self._served_until:
+            self.is_held = False
+            self._parts.unsent.forget_apps(self.apps)
+        self._note_obstacle(_HELD_ELSEWHERE)
 
-    def _step(self, timetable: Timetable) -> bool:
-        """Send what is due; return whether the lease is still held."""
-        while self._changed:
-            self._take_in(timetable, *self._changed.popleft())
-        now = self._clock.wall()
-        runs = timetable.due(now)
-        if not runs:
-            if now > self._until + MOVE_S:
-                return self._send((), now)
-            return self._lease.renew()
-        for part in _parts(runs):
-            is_last = part[-1] is runs[-1]
-            if not self._send(part, now if is_last else part[-1].due):
-                return False
-            gevent.sleep(PAUSE_S)
-        return True
+    def _note_obstacle(self, reason: str, *, stops_all: bool = False) -> None:
+        reason = reason[:1].lower() + reason[1:].rstrip(".")
+        before = self._obstacle
+        since = self._clock.wall()
+        if before is not None and (reason == _HELD_ELSEWHERE) == (before.reason == _HELD_ELSEWHERE):
+            since = before.since
+        self._obstacle = _Obstacle(reason, since, stops_all)
 
-    def _send(self, runs: Sequence[Run], until: float) -> bool:
-        sent: list[Run] = []
-        messages: list[PreparedTask] = []
-        for number, run in enumerate(self._without_overlaps(runs), 1):
-            if (message := self._message(run)) is not None:
-                sent.append(run)
-                messages.append(message)
-            if number % A_TURN == 0 and not self._lease.renew():  # which lets others run, too
-                return False
-        until = max(until, self._until)
-        refused = self._lease.send(messages, until)
-        if refused is None:
+    # --- holding the lease ------------------------------------------------------------------------
+
+    def _hold(self, sender: RunSender) -> float | None:
+        """Send runs until the lease is lost, or given back for the turn of another candidate."""
+        self._changed.clear()
+        if not self._is_shared():
+            for sibling in self._siblings():
+                if not sibling.is_held:
+                    sibling.wake()  # it may reach the same place, and its runs are due
+        served: Mapping[AppName, ScheduledApp] | None = None
+        step_s = AGAIN_S  # short at first, for the requests of the siblings
+        while True:
+            apps = {
+                name: app for each in (self, *self._guests()) for name, app in each.apps.items()
+            }
+            if apps != served and not sender.serve(served := apps):
+                return None
+            while self._changed:
+                sender.put(self._changed.popleft())
+            if not sender.send_due():
+                return None
+            has_new_guests = self._read_requests()
+            next_at = sender.next_at
+            left_s = SHARED_S if next_at is None else max(next_at - self._clock.wall(), PAUSE_S)
+            if has_new_guests:
+                continue
+            if self._is_shared():
+                self._lease.release()
+                return left_s
+            self._wait(min(left_s, step_s, RENEW_S))
+            step_s = min(2 * step_s, RENEW_S)
+
+    def _read_requests(self) -> bool:
+        """Serve the siblings that ask, and share the place if needed; return whether any is new."""
+        requests = self._lease.requests()
+        if not requests:
             return False
-        self._until = until
-        if refused:
-            for run in sent:
-                if run.id in refused:
-                    self._tell_of(run, "schedule.refused", "no queue takes it")
-            sent = [run for run in sent if run.id not in refused]
-        for begin in range(0, len(sent), A_TURN):
-            self._on_sent(self.broker, sent[begin : begin + A_TURN])
-            if len(sent) > A_TURN and not self._lease.renew():
-                return False
-        return True
+        asking = {request.candidate for request in requests} - {self.id}
+        new = [
+            each
+            for each in self._siblings()
+            if each.id in asking and each.host is not self and not each.is_held
+        ]
+        for guest in new:
+            guest.host = self
+            guest._obstacle = None  # noqa: SLF001 - of the same class
+        now = self._clock.monotonic()
+        served = {app.key for each in (self, *self._guests()) for app in each.apps.values()}
+        wanted = {key for request in requests for key in request.apps} - served
+        known = self._wanted_since if len(self._wanted_since) < MOMENTS_MAX else {}
+        self._wanted_since = {key: known.get(key, now) for key in (known.keys() | wanted) - served}
+        if any(now >= self._wanted_since[key] + WANTED_S for key in wanted):
+            self._shared_until = now + SHARED_S
+        return bool(new)
 
-    def _message(self, run: Run) -> PreparedTask | None:
-        schedule, why = run.schedule, "its application could not be asked how to send it"
-        if schedule.message is not None:
-            try:
-                return prepared_task_of(schedule.message).as_run(
-                    run.id,
-                    schedule=f"{schedule.app}/{schedule.name}",
-                    due=run.due,
-                    expires_s=schedule.expires_s,
-                    now=self._clock.wall(),
-                )
-            except (TypeError, ValueError) as exc:  # a later version may write it in another way
-                why = f"its message cannot be read: {exc}"
-        self._tell_of(run, "schedule.refused", why)
-        return None
+    def _guests(self) -> list[BrokerSchedules]:
+        return [each for each in self._siblings() if each.host is self]
 
-    def _without_overlaps(self, runs: Sequence[Run]) -> Sequence[Run]:
-        """Leave out the runs that are not to begin before the one before them has ended."""
-        asked = [run for run in runs if run.schedule.overlap == "skip"]
-        overlapping = self._overlapping(asked) if asked else ()
-        for run in asked:
-            if run.id in overlapping:
-                self._tell_of(run, "schedule.skipped", "the run before has not ended")
-        return [run for run in runs if run.id not in overlapping] if overlapping else runs
+    def _is_shared(self) -> bool:
+        return self._clock.monotonic() < self._shared_until
 
-    def _tell_of(self, run: Run, kind: str, why: str) -> None:
-        self._tell(run.schedule, kind, f"was not sent: {why}", due=run.due)
-
-    def _tell(self, schedule: Schedule, kind: str, what: str, **data: Any) -> None:
-        if self._rate_limit.take(self._clock.monotonic()):
-            reason = f"a run of {schedule.name!r} {what}"
-            self._journal.record(kind, reason, app=schedule.app, schedule=schedule.name, **data)
-
-
-def _parts(runs: Sequence[Run]) -> Iterable[list[Run]]:
-    """Share runs out, those that are due at one moment together."""
-    part: list[Run] = []
-    for _, together in groupby(runs, attrgetter("due")):
-        if len(part) >= SENT_MAX:
-            yield part
-            part = []
-        part += together
-    yield part
+    def _wait(self, timeout_s: float) -> None:
+        self._woken.wait(timeout_s)
+        self._woken.clear()

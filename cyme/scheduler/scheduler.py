@@ -7,7 +7,7 @@ the broker does.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -21,10 +21,13 @@ from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
+from cyme.models.moments import app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule
 from cyme.monitoring.leader import brokers_in_use, rank_of
-from cyme.scheduler.broker_schedules import BrokerSchedules, Carried
+from cyme.scheduler.broker_schedules import BrokerSchedules
+from cyme.scheduler.run_sender import ScheduledApp, SenderParts
 from cyme.scheduler.timetable import Run
+from cyme.scheduler.unsent import UnsentRuns, UnsentSchedule
 from cyme.store.records import RecordStore
 
 #: It is judged so often which brokers carry runs, in seconds.
@@ -67,13 +70,19 @@ class Scheduler(PeriodicTask):
         self._records = records
         self._members = members
         self._lease_of = lease_of
-        self._clock = clock
         self._journal = journal
         self._default_broker = default_broker
-        self._overlapping = overlapping
-        self._on_sent = on_sent
+        self._parts = SenderParts(
+            schedules_of=records.schedules_of,
+            overlapping=overlapping,
+            on_sent=on_sent,
+            clock=clock,
+            unsent=UnsentRuns(journal, clock),
+        )
         self._brokers: dict[Access, BrokerSchedules] = {}
-        self._apps: dict[AppName, Access] = {}
+        self._apps: Mapping[AppName, Access] = {}
+        self._moved_at: dict[AppName, float] = {}
+        self._without_lease: Sequence[UnsentSchedule] = ()
 
     def start(self) -> None:
         self._records.listen(self._on_records)
@@ -88,11 +97,21 @@ class Scheduler(PeriodicTask):
         """Return the brokers whose lease this branch has."""
         return [each.broker for each in self._brokers.values() if each.is_held]
 
+    def unsent(self) -> Sequence[UnsentSchedule]:
+        """Return the schedules that this branch knows are not being sent; never waits."""
+        members = (self._members.info(branch) for branch in self._members.ids())
+        is_alone = sum(info is not None and not info.is_absent for info in members) <= 1
+        blocked = (
+            row for each in self._brokers.values() for row in each.blocked(is_alone=is_alone)
+        )
+        return [*blocked, *self._without_lease, *self._parts.unsent.schedules()]
+
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         for record in records:
             if isinstance(record, App):
                 self.wake()
             elif isinstance(record, Schedule):
+                self._parts.unsent.forget(record)
                 access = self._apps.get(record.app)
                 if access in self._brokers:
                     self._brokers[access].note(record)
@@ -101,28 +120,6 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and for no others."""
-        apps, brokers = self._places()
-        # One whose login was changed is reached anew.
-        left = [key for key, each in self._brokers.items() if each.broker != brokers.get(key)]
-        _stop([self._brokers.pop(access) for access in left], 2 * STOP_S)
-        before, self._apps = self._apps, dict(apps)
-        for access, broker in brokers.items():
-            if access not in self._brokers and len(self._brokers) < BROKERS_MAX:
-                self._begin(access, broker)
-        for app, access in apps.items():
-            if before.get(app) != access:
-                self._move(app, before.get(app), access)
-
-    def _move(self, app: AppName, old: Access | None, new: Access) -> None:
-        """Have another broker carry the runs of an app, or a first one."""
-        for schedule, since in self._schedules_of(app):
-            if old in self._brokers:
-                self._brokers[old].leave(schedule)
-            if new in self._brokers:
-                self._brokers[new].note(schedule, since)
-
-    def _places(self) -> tuple[Mapping[AppName, Access], Mapping[Access, Broker]]:
-        """Return which broker carries the runs of each app, as far as that is known."""
         default, said = self._default_broker, self._records.said
         apps = [
             app
@@ -132,36 +129,59 @@ class Scheduler(PeriodicTask):
             and (app.spec.broker or not app.spec.celery_app or said(app.spec) is not None)
         ]
         brokers, _ = brokers_in_use(apps, (), default, said)
-        own = {app.name: broker_of(None, app, default, said) for app in apps}
-        return {name: (broker_key(each), each.options) for name, each in own.items()}, brokers
-
-    def _begin(self, access: Access, broker: Broker) -> None:
-        try:
-            lease = self._lease_of(broker)
-        except NotSupported:
-            return  # the schedule was refused where it was made; the app has another broker since
-        self._brokers[access] = begun = BrokerSchedules(
-            broker,
-            lease,
-            schedules=partial(self._schedules_on, access),
-            pause_s=partial(self._pause_s, access[0]),
-            is_up_to_date=self._members.is_unfenced,
-            overlapping=self._overlapping,
-            on_sent=self._on_sent,
-            clock=self._clock,
-            journal=self._journal,
+        carried = self._assign(
+            {app.name: (app, broker_of(None, app, default, said)) for app in apps}
         )
-        begun.start()
+        # A broker whose login was changed is reached anew.
+        left = [key for key, each in self._brokers.items() if each.broker != brokers.get(key)]
+        _stop([self._brokers.pop(access) for access in left], 2 * STOP_S)
+        without_lease = []
+        for access, its_apps in carried.items():
+            try:
+                self._candidate(access, brokers[access]).carry(its_apps)
+            except NotSupported as exc:  # the app got this broker after its schedules
+                without_lease += [
+                    UnsentSchedule(app=name, schedule="", reason=exc.detail, since=app.updated_at)
+                    for name, app in its_apps.items()
+                ]
+        self._without_lease = without_lease
 
-    def _schedules_on(self, access: Access) -> Iterator[Carried]:
-        for app in [app for app, each in self._apps.items() if each == access]:
-            yield from self._schedules_of(app)
+    def _assign(
+        self, apps: Mapping[AppName, tuple[App, Broker]]
+    ) -> Mapping[Access, Mapping[AppName, ScheduledApp]]:
+        """Group apps by the way in which they reach their broker, and note which have moved."""
+        before = self._apps
+        self._apps = {name: (broker_key(its), its.options) for name, (_, its) in apps.items()}
+        self._moved_at = {name: at for name, at in self._moved_at.items() if name in apps}
+        carried: dict[Access, dict[AppName, ScheduledApp]] = {}
+        for name, (app, broker) in apps.items():
+            access = self._apps[name]
+            if before.get(name, access) != access:
+                self._moved_at[name] = app.updated_at
+            carried.setdefault(access, {})[name] = ScheduledApp(
+                key=app_key(app),
+                broker=broker,
+                updated_at=app.updated_at,
+                moved_at=self._moved_at.get(name, 0.0),
+            )
+        return carried
 
-    def _schedules_of(self, app: AppName) -> Iterator[Carried]:
-        """Return the schedules of an app, and when it was changed: its broker may be another."""
-        record = self._records.app(app)
-        for schedule in self._records.schedules_of(app):
-            yield schedule, 0.0 if record is None else record.updated_at
+    def _candidate(self, access: Access, broker: Broker) -> BrokerSchedules:
+        """Return the candidate for a broker; raise ``NotSupported`` if there can be none."""
+        if access not in self._brokers:
+            if len(self._brokers) >= BROKERS_MAX:
+                raise NotSupported(f"A cluster sends schedules to at most {BROKERS_MAX} brokers.")
+            self._brokers[access] = BrokerSchedules(
+                broker,
+                self._lease_of(broker),
+                self._parts,
+                siblings=self._brokers.values,
+                pause_s=partial(self._pause_s, access[0]),
+                is_up_to_date=self._members.is_unfenced,
+                journal=self._journal,
+            )
+            self._brokers[access].start()
+        return self._brokers[access]
 
     def _pause_s(self, key: str) -> float:
         found = (self._members.info(branch) for branch in self._members.ids())

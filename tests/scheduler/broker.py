@@ -1,7 +1,7 @@
-"""A broker in memory: it has one lease, and takes runs and their moment from its holder alone."""
+"""A broker in memory: it has one lease, and takes runs and their moments from its holder alone."""
 
-from cyme.brokers.schedules.interfaces import Taken
 from cyme.errors import BrokerUnavailable
+from cyme.models.moments import Moments
 
 
 class FakeBroker:
@@ -9,8 +9,9 @@ class FakeBroker:
 
     Attributes:
         holder: The lease that is held.
-        until: The moment that is kept with it.
+        moments: The moments that are stored with it.
         runs: What was sent, as pairs of the schedule and when the run was due.
+        transactions: How many runs each send had.
         unanswered: So many of the next sends succeed, and nobody hears of it.
         refuses: Schedules whose runs no queue takes.
         asked_in_vain: How often others asked for the lease while it was held.
@@ -18,8 +19,10 @@ class FakeBroker:
 
     def __init__(self):
         self.holder = None
-        self.until = None
+        self.moments = Moments()
+        self.requests = []
         self.runs = []
+        self.transactions = []
         self.unanswered = 0
         self.refuses = ()
         self.asked_in_vain = 0
@@ -28,31 +31,45 @@ class FakeBroker:
 class FakeLease:
     """The ``Lease`` port."""
 
+    names_rejected_runs = False
+
     def __init__(self, broker):
         self._broker = broker
 
-    def take(self):
+    def take(self, request):
         if self._broker.holder not in (None, self):
             self._broker.asked_in_vain += 1
+            self._broker.requests.append(request)
             return None
         self._broker.holder = self
-        return Taken(self._broker.until)
+        return self._broker.moments
 
-    def send(self, runs, until):
+    def send(self, runs, moments):
         if self._broker.holder is not self:
             return None
-        sent = {run.id: (run.headers["cyme_schedule"], run.headers["cyme_due"]) for run in runs}
+        tasks = [run.task for run in runs]
+        sent = {
+            each.id: (each.headers["cyme_schedule"], each.headers["cyme_due"]) for each in tasks
+        }
         refused = {run for run, (name, _) in sent.items() if name in self._broker.refuses}
         self._broker.runs += [what for run, what in sent.items() if run not in refused]
-        self._broker.until = until
-        if self._broker.unanswered:
+        self._broker.moments = moments
+        if runs:
+            self._broker.transactions.append(len(runs))
+        if runs and self._broker.unanswered:
             self._broker.unanswered -= 1
             raise BrokerUnavailable("it does not answer")
-        return refused
+        return dict.fromkeys(refused, "no queue takes it")
 
     def renew(self):
         return self._broker.holder is self
 
-    def close(self):
+    def requests(self):
+        found, self._broker.requests = self._broker.requests, []
+        return found
+
+    def release(self):
         if self._broker.holder is self:
             self._broker.holder = None
+
+    close = release

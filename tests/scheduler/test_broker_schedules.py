@@ -4,11 +4,14 @@ import pytest
 
 from cyme.errors import BrokerRefused
 from cyme.events.log import Journal
+from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import AppName, Broker, Schedule, ScheduleName, Stamp
 from cyme.scheduler import broker_schedules
-from cyme.scheduler.broker_schedules import RETURN_S, BrokerSchedules, _parts
+from cyme.scheduler.broker_schedules import RETURN_S, BrokerSchedules
+from cyme.scheduler.run_sender import ScheduledApp, SenderParts, _parts
 from cyme.scheduler.timetable import Run
+from cyme.scheduler.unsent import UnsentRuns
 from cyme.testing.clock import WALL_S, FakeClock
 from tests.scheduler.broker import FakeBroker, FakeLease
 from tests.waiting import eventually
@@ -49,17 +52,25 @@ class Ground:
         self.started = []
 
     def branch(self):
-        made = BrokerSchedules(
-            Broker("redis://127.0.0.1:1/0"),
-            FakeLease(self.broker),
-            schedules=lambda: [(each, 0.0) for each in self.schedules],
-            pause_s=lambda: 0.001,
-            is_up_to_date=self.tell_if_up_to_date,
+        broker = Broker("redis://127.0.0.1:1/0")
+        self.unsent = UnsentRuns(self.journal, self.clock)
+        parts = SenderParts(
+            schedules_of=lambda _: self.schedules,
             overlapping=lambda runs: [run.id for run in runs if run.due in self.overlapping],
             on_sent=lambda _, runs: self.told.extend(run.due - WALL_S for run in runs),
             clock=self.clock,
+            unsent=self.unsent,
+        )
+        made = BrokerSchedules(
+            broker,
+            FakeLease(self.broker),
+            parts,
+            siblings=tuple,
+            pause_s=lambda: 0.001,
+            is_up_to_date=self.tell_if_up_to_date,
             journal=self.journal,
         )
+        made.carry({"shop": ScheduledApp(key="shop@0", broker=broker)})
         self.started.append(made)
         made.start()
         return made
@@ -115,8 +126,8 @@ def test_a_broker_that_lost_everything_hears_from_the_last_holder_what_was_sent(
     for number in range(1, 10):
         ground.clock.advance(1.0)
         eventually(lambda wanted=number: len(ground.due()) >= wanted)
-        ground.broker.holder = ground.broker.until = None
-        eventually(lambda: ground.broker.until is not None)
+        ground.broker.holder, ground.broker.moments = None, Moments()
+        eventually(lambda: ground.broker.moments.until)
     assert ground.due() == [float(number) for number in range(1, 10)]
 
 
@@ -125,7 +136,7 @@ def test_a_broker_that_lost_everything_gets_another_branch_if_the_last_holder_is
     eventually(lambda: first.is_held)
     eventually(lambda: ground.broker.asked_in_vain)
     first.stop(1.0)
-    ground.broker.until = None
+    ground.broker.moments = Moments()
     ground.clock.advance(RETURN_S + 1.0)
     eventually(lambda: second.is_held)
 
@@ -149,7 +160,7 @@ def test_a_schedule_is_taken_in_as_it_is_now(ground):
     ground.clock.advance(1.0)
     eventually(lambda: ground.due("new") == [1.5])
     branch.note(schedule(every_s=10.0, since=WALL_S + 2.0))
-    branch.leave(schedule("new"))
+    branch.note(schedule("new", deleted=True))
     ground.clock.advance(10.0)
     eventually(lambda: ground.due() == [1.0, 12.0])
     assert ground.due("new") == [1.5]
@@ -177,6 +188,47 @@ def test_runs_that_are_not_sent_are_told_with_the_reason(ground):
     assert ground.broker.runs == ground.told == []
 
 
+def test_a_schedule_counts_as_not_sent_from_its_first_refused_run_until_one_is_sent(ground):
+    ground.broker.refuses = ("shop/s",)
+    branch = ground.branch()
+    eventually(lambda: branch.is_held)
+    ground.clock.advance(2.0)
+    eventually(lambda: len(ground.events("schedule.refused")) == 2)
+    [unsent] = ground.unsent.schedules()
+    assert (unsent.schedule, unsent.since, unsent.reason) == ("s", WALL_S + 1, "no queue takes it")
+    ground.broker.refuses = ()
+    ground.clock.advance(1.0)
+    eventually(lambda: not ground.unsent.schedules())
+
+
+def test_runs_of_one_moment_come_once_if_the_holder_fails_between_their_transactions(ground):
+    ground.schedules = [schedule(name) for name in "abc"]
+    branch = ground.branch()
+    eventually(lambda: branch.is_held)
+    ground.broker.unanswered = 2
+    ground.clock.advance(1.0)
+    eventually(lambda: ground.broker.moments.by_key == {"shop@0": WALL_S + 1.0})
+    assert [ground.due(name) for name in "abc"] == [[1.0]] * 3
+    assert ground.broker.transactions == [1, 1, 1]
+
+
+def test_many_runs_of_one_moment_go_in_one_transaction_for_each_destination(ground):
+    other = MESSAGE.replace('"runs"', '"other"')
+    ground.schedules = [schedule(f"a{number}") for number in range(30)]
+    ground.schedules += [schedule(f"b{number}", message=other) for number in range(5)]
+    branch = ground.branch()
+    eventually(lambda: branch.is_held)
+    ground.clock.advance(1.0)
+    eventually(lambda: ground.broker.transactions == [30, 5])
+
+
+def test_the_moment_of_an_earlier_release_counts_for_every_app(ground):
+    ground.broker.moments = Moments(floor=WALL_S + 2.0)
+    ground.clock.advance(4.0)
+    ground.branch()
+    eventually(lambda: ground.due() == [3.0, 4.0])
+
+
 def test_a_schedule_that_cannot_run_here_keeps_no_other_back(ground):
     ground.schedules += [schedule("far", every_s=None, cron="0 0 * * *", timezone="Mars/Base")]
     branch = ground.branch()
@@ -196,13 +248,15 @@ def test_what_is_due_together_is_sent_together():
 def test_who_may_not_have_the_lease_asks_seldom(ground, monkeypatch):
     asked = []
 
-    def refuse(_lease):
+    def refuse(_lease, _request):
         asked.append(1)
         raise BrokerRefused("The user may not use the queue.")
 
     monkeypatch.setattr(FakeLease, "take", refuse)
     monkeypatch.setattr(broker_schedules, "REFUSED_S", 0.05)
-    ground.branch()
+    branch = ground.branch()
     eventually(lambda: len(asked) == 2)
+    [blocked] = branch.blocked(is_alone=False)
+    assert (blocked.app, blocked.reason) == ("shop", "the user may not use the queue")
     monkeypatch.setattr(broker_schedules, "REFUSED_S", 0.001)
     eventually(lambda: len(asked) > 5)

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.errors import NotSupported
 from cyme.events.log import Journal
 from cyme.models.branches import BranchInfo
 from cyme.models.records import App, AppName, BranchId, Broker, Stamp, WorkerSpec
@@ -19,35 +20,42 @@ from tests.scheduler.test_broker_schedules import schedule
 from tests.waiting import eventually
 
 OLD, NEW = Broker("redis://127.0.0.1:1/0"), Broker("redis://127.0.0.1:2/0")
+ALIAS = Broker("redis://localhost:1/0")  # another name of OLD
 
 
-def app(broker, name="shop", version=1, updated_at=0.0):
+def app(broker, name="shop", version=1, updated_at=0.0, created_at=0.0):
     return App(
         name=AppName(name),
         spec=WorkerSpec(broker=broker),
         stamp=Stamp(version, 0, "b1"),
         version=version,
         updated_at=updated_at,
+        created_at=created_at,
     )
 
 
 class Ground:
     """A branch, and brokers in memory."""
 
-    def __init__(self):
-        self.clock = FakeClock()
-        self.brokers = defaultdict(FakeBroker)
+    def __init__(self, beside=None):
+        self.clock = beside.clock if beside else FakeClock()
+        self.brokers = beside.brokers if beside else defaultdict(FakeBroker)
         self.records = RecordStore(MemoryStore(), self.clock, "b1")
         self.scheduler = Scheduler(
             records=self.records,
             members=FakeMembers(BranchInfo(id=BranchId("b1"))),
-            lease_of=lambda broker: FakeLease(self.brokers[broker]),
+            lease_of=self.lease_of,
             clock=self.clock,
             journal=Journal(self.clock),
             default_broker=OLD,
             overlapping=lambda _: (),
             on_sent=lambda *_: None,
         )
+
+    def lease_of(self, broker):
+        if broker.scheme == "sqs":
+            raise NotSupported("SQS has no lease.")
+        return FakeLease(self.brokers[OLD if broker == ALIAS else broker])
 
     def due(self, broker, name="shop"):
         """Return when the runs of an app were due that a broker has, after the beginning."""
@@ -61,6 +69,64 @@ def ground(monkeypatch):
     made = Ground()
     yield made
     made.scheduler.stop(1.0)
+
+
+@pytest.fixture
+def other(ground):
+    """Another branch with the same clock and brokers."""
+    made = Ground(ground)
+    yield made
+    made.scheduler.stop(1.0)
+
+
+def test_the_holder_sends_for_all_names_of_its_broker_and_keeps_the_lease(ground, other):
+    for branch in (ground, other):
+        branch.records.apply([app(OLD), schedule(), app(ALIAS, "b"), schedule(app="b")])
+        branch.scheduler.start()
+        eventually(ground.scheduler.held)
+    holder = ground.brokers[OLD].holder
+    for second in range(1, 5):
+        ground.clock.advance(1.0)
+        eventually(lambda count=second: len(ground.brokers[OLD].runs) == 2 * count)
+    assert (ground.brokers[OLD].holder, other.scheduler.held()) == (holder, [])
+    ground.scheduler.stop(1.0)
+    ground.clock.advance(2.0)
+    eventually(lambda: len(ground.brokers[OLD].runs) == 12)
+    assert ground.due(OLD) == ground.due(OLD, "b") == [1.0, 2.0, 3.0, 4.0, 5.0, 6.0]
+    assert other.scheduler.unsent() == []
+
+
+def test_two_clusters_of_one_name_take_turns_at_the_lease(ground, other):
+    ground.records.apply([app(OLD), schedule()])
+    other.records.apply([app(OLD, created_at=1.0), schedule("theirs")])
+    for cluster in (ground, other):
+        cluster.scheduler.start()
+        eventually(ground.scheduler.held)
+    eventually(lambda: ground.clock.advance(0.5) or other.scheduler.held())
+    ground.clock.advance(3.0)
+    seconds = range(1, int(ground.clock.wall() - WALL_S) + 1)
+    wanted = [(name, WALL_S + due) for name in ("shop/s", "shop/theirs") for due in seconds]
+    eventually(lambda: sorted(ground.brokers[OLD].runs) == wanted)
+
+
+def test_a_lease_that_is_never_shared_is_reported_once_runs_are_missed(ground):
+    ground.brokers[OLD].holder = "a branch of an earlier release"
+    ground.records.apply([app(OLD), schedule()])
+    ground.scheduler.start()
+    eventually(lambda: ground.brokers[OLD].asked_in_vain)
+    assert ground.scheduler.unsent() == []
+    ground.clock.advance(16.0)
+    [unsent] = ground.scheduler.unsent()
+    assert (unsent.app, unsent.schedule, unsent.since) == ("shop", "", WALL_S)
+    assert "outside this cluster holds the lease" in unsent.reason
+    ground.brokers[OLD].holder = None
+    eventually(lambda: ground.scheduler.unsent() == [])
+
+
+def test_an_app_on_a_broker_without_a_lease_is_reported(ground):
+    ground.records.apply([app(Broker("sqs://")), schedule()])
+    ground.scheduler.judge()
+    assert [each.reason for each in ground.scheduler.unsent()] == ["SQS has no lease."]
 
 
 @pytest.mark.parametrize("others", [(), (app(OLD, "other"), schedule(app="other"))])

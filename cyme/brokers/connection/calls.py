@@ -37,6 +37,14 @@ CONNECT_FACTOR = 2.0
 #: How RabbitMQ and Redis say that a user or a password is wrong, or missing.
 _LOGIN_REFUSED = re.compile("Login was refused|WRONGPASS|NOAUTH|invalid username|invalid password")
 
+#: How Redis and Valkey refuse a command, a key or a channel to a user; inside a script, too.
+_COMMAND_DENIED = re.compile(r"no permissions to run the '([\w|]+)' command")
+_ACCESS_DENIED = re.compile(
+    r"(?:no permissions to|script can't) access .*?(key|channel)", re.IGNORECASE
+)
+_SCRIPT_DENIED = re.compile("script can't (?:run|publish)")
+_NO_SCRIPTS = re.compile("unknown command .eval", re.IGNORECASE)
+
 #: What RabbitMQ tells of an alarm: nothing that is published arrives until it is over.
 BLOCKED = "it takes no messages, as it is short of memory or disk"
 
@@ -154,6 +162,8 @@ def answering(
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
     """Return the error for what is away; ``what`` it is begins a sentence."""
     told = reason_of(reason, url).rstrip(".")
+    if missing_permission(reason):
+        return BrokerUnavailable(f"{what} {Broker(url).masked_url} refuses: {told}.", reason=told)
     return BrokerUnavailable(
         f"{what} {Broker(url).masked_url} cannot be reached: {told}. "
         "Check that it runs, and its URL.",
@@ -170,12 +180,33 @@ def reason_of(failure: object, url: str) -> str:
     told = str(failure) or type(failure).__name__
     if _errno_of(failure) in _ENDED:
         told = "it ended the connection"
+    elif missing := missing_permission(failure):
+        told = missing
     elif _LOGIN_REFUSED.search(told):
         user = Broker(url).userid
         told = f"it refuses the login{f' of the user {user!r}' if user else ''}; check the password"
     for secret in secrets_in(url):
         told = told.replace(secret, MASK)
     return told
+
+
+def missing_permission(failure: object) -> str:
+    """Return which permission a user of Redis lacks, and how to grant it; else an empty text."""
+    text = str(failure) if isinstance(failure, Exception) else ""
+    if denied := _COMMAND_DENIED.search(text):
+        command = denied[1]
+        return (
+            f"its user may not run {command.upper()}; grant it with ACL SETUSER <user> +{command}"
+        )
+    if denied := _ACCESS_DENIED.search(text):
+        kind = denied[1].lower()
+        pattern = "~" if kind == "key" else "&"
+        return f"its user may not use a {kind}; grant it with ACL SETUSER <user> {pattern}<pattern>"
+    if _SCRIPT_DENIED.search(text):
+        return "its user may not run a command of a script; ACL LOG names the command"
+    if _NO_SCRIPTS.search(text):
+        return "the command EVAL is disabled on this server (rename-command); enable it"
+    return ""
 
 
 def _errno_of(failure: object) -> int | None:

@@ -1,27 +1,39 @@
 """The lease on RabbitMQ: an exclusive consumer of a queue that holds one message, the token.
 
-The token says until when all runs were sent. Runs and the next token are published, and the old
-token is acknowledged, in one transaction. The law that follows: a connection that the broker has
-given up, whatever its branch believes, sends nothing any more. For the broker lets nobody else
-consume before the channel of that connection is gone, and then the token is back in the queue as
-the last transaction left it.
+The token has the moments until which runs were sent. One transaction publishes the runs and the
+next token, and acknowledges the old token. So a connection that the broker has given up sends
+nothing more, whatever its branch believes. The broker lets nobody else consume before the channel
+of that connection is gone, and then the token is back in the queue as the last transaction left it.
 
 A queue is on one node of a cluster, and away with it. So that another branch can go on meanwhile,
 the holder has a second queue, which belongs to its connection and goes with that. Where the token
-cannot be had this queue alone is the lease, and the holder remembers the moment itself.
+cannot be had this queue alone is the lease, and the holder remembers the moments itself.
+Candidates leave their requests in this second queue.
+
+A transaction is not atomic when a queue rejects a message (``overflow=reject-publish``). RabbitMQ
+then delivers the other messages, stores the token and closes the channel. It does not say which
+message was rejected.
 """
 
 from __future__ import annotations
 
 import json
+import struct
 import time
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from uuid import uuid4
 
 import gevent
-from amqp.exceptions import AccessRefused, ChannelError, NotFound, ResourceLocked
+from amqp.exceptions import (
+    AccessRefused,
+    ChannelError,
+    FrameSyntaxError,
+    NotFound,
+    ResourceLocked,
+)
+from amqp.serialization import dumps
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import (
@@ -32,8 +44,17 @@ from cyme.brokers.connection.connections import (
     leave,
     take_in,
 )
-from cyme.brokers.schedules.interfaces import Taken, message_of
+from cyme.brokers.schedules.interfaces import (
+    REQUEST_S,
+    UNROUTED,
+    UNWRITABLE,
+    LeaseRequest,
+    Outgoing,
+    message_of,
+    requests_in,
+)
 from cyme.errors import BrokerRefused
+from cyme.models.moments import Moments, moments_of
 from cyme.models.prepared_tasks import SCHEDULE_HEADER, PreparedTask
 from cyme.models.records import Broker
 
@@ -55,20 +76,36 @@ BARRED_S: Final = 15.0
 RUNS_A_TURN: Final = 50
 PAUSE_S: Final = 0.001
 
+#: Requests that the holder keeps until they are read.
+REQUESTS_MAX: Final = 1_000
+
+#: The broker needs a moment to remove the consumer of a closed channel: attempts, and their pause.
+RESUMES_MAX: Final = 10
+RESUME_S: Final = 0.02
+
+_PARTIAL_COMMIT: Final = "partial tx completion"
+_BARRED: Final = "its exchange is missing, or the user of the broker may not write to it"
+_REJECTED: Final = "its queue rejected it, as a full queue with overflow=reject-publish does"
+
 
 class AmqpLease:
     """The ``Lease`` port on AMQP, ``queue`` being that of the token."""
+
+    names_rejected_runs = False
 
     def __init__(self, broker: Broker, connection_name: str, queue: str) -> None:
         self._broker = broker
         self._name = connection_name
         self.queue = queue
+        self._holder_queue = f"{queue}.holder"
         self._connection: Any = None
         self._channel: Any = None
         self._came: deque[Any] = deque()
+        self._requests: deque[Any] = deque(maxlen=REQUESTS_MAX)
+        self._request_channel: Any = None
         self._is_held = False
         self._token: Any = None  # that of the last transaction, once it has come
-        self._until: float | None = None
+        self._moments = Moments()
         self._renewed_at = 0.0
         self._is_lost = False
         self._has_token = True
@@ -76,23 +113,35 @@ class AmqpLease:
         self._is_wary = False  # whether one of the last runs cost a channel
         self._barred: dict[str, float] = {}
 
-    def take(self) -> Taken | None:
+    def take(self, request: LeaseRequest) -> Moments | None:
         with answering(self._broker, TAKE_S, self._drop):
-            return self._take()
+            return self._take(request)
 
-    def send(self, runs: Sequence[PreparedTask], until: float) -> Collection[str] | None:
+    def send(self, runs: Sequence[Outgoing], moments: Moments) -> Mapping[str, str] | None:
         with answering(self._broker, SEND_S, self._drop):
-            return self._send(runs, until)
+            return self._send([run.task for run in runs], moments)
 
     def renew(self) -> bool:
-        if time.monotonic() - self._renewed_at > TOKEN_S and self._until is not None:
+        if time.monotonic() - self._renewed_at > TOKEN_S and self._moments.until:
             if not self._has_token:
                 return False  # it may be there again
-            return self.send((), self._until) is not None
+            return self.send((), self._moments) is not None
         with answering(self._broker, SEND_S, self._drop):
             self._connection.heartbeat_check()
             take_in(self._connection)
         return not self._is_lost
+
+    def requests(self) -> Sequence[LeaseRequest]:
+        texts = [message.body for message in self._requests]
+        self._requests.clear()
+        return requests_in(texts)
+
+    def release(self) -> None:
+        with answering(self._broker, SEND_S, self._drop):
+            self._channel.close()
+            self._request_channel.queue_delete(self._holder_queue)
+            self._request_channel.close()
+            self._channel, self._is_held = None, False
 
     def close(self) -> None:
         self._drop(LEAVE_S)
@@ -105,27 +154,34 @@ class AmqpLease:
 
     # --- the token ------------------------------------------------------------------------------
 
-    def _take(self) -> Taken | None:
+    def _take(self, request: LeaseRequest) -> Moments | None:
         if self._is_held:  # nothing that it may still send is taken once it is closed
             self._drop()
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name, heartbeat_s=HEARTBEAT_S)
             connect(self._connection)
+        if self._channel is None:
             self._channel = self._connection.channel()
             self._channel.auto_decode = False
             self._channel.events["basic_return"].add(self._on_returned)
         # Asked first, since the broker logs each refusal as an error.
         if self._declare_token():
+            self._leave_request(request)
             self._connection.heartbeat_check()
             return None
         if not self._claim():
-            self._drop()
+            self._leave_request(request)
+            self._drop(LEAVE_S)
             return None
         self._is_held = True
-        if self._has_token:
-            return Taken(self._read_token())
-        self._begin(None)
-        return Taken(None)
+        return self._begin()
+
+    def _leave_request(self, request: LeaseRequest) -> None:
+        # A holder of an earlier release does not read requests, so they expire.
+        message = self._channel.prepare_message(
+            request.as_text().encode(), properties={"expiration": str(REQUEST_S * 1000)}
+        )
+        self._channel.basic_publish(message, exchange="", routing_key=self._holder_queue)
 
     def _declare_token(self) -> int:
         """Declare the queue of the token; return how many consume from it."""
@@ -143,15 +199,23 @@ class AmqpLease:
 
     def _claim(self) -> bool:
         """Become the only consumer of the token; False where another branch was quicker."""
-        self._came.clear()
         self._is_lost = False
-        own = f"{self.queue}.holder"
+        own = self._holder_queue
         try:
             self._channel.queue_declare(own, exclusive=True, arguments={"x-queue-type": "classic"})
+            # A channel of its own: the queue goes with its consumer, and runs can cost a channel.
+            self._request_channel = self._connection.channel()
+            self._request_channel.basic_consume(
+                own, no_ack=True, callback=self._requests.append, on_cancel=self._on_cancel
+            )
         except ResourceLocked:
             return False
         except AccessRefused as exc:
             raise self._forbidden(own) from exc
+        return self._consume_token()
+
+    def _consume_token(self) -> bool:
+        self._came.clear()
         if not self._has_token:
             return True
         try:
@@ -168,39 +232,31 @@ class AmqpLease:
             "runs of schedules need. Let it configure, write and read that."
         )
 
-    def _read_token(self) -> float | None:
-        """Return what the token says, None where there is none, and begin a transaction."""
-        # Whatever was in the queue comes before this one: where there is no token, none is awaited.
-        mark = uuid4().hex
-        self._publish_token({"mark": mark})
-        until: float | None = None
-        while True:
-            token = self._next_token()
-            if token.get("mark") == mark:
-                break
-            if token.get("until") is not None:
-                until = max(token["until"], until or 0.0)
-        self._begin(until)
-        return until
-
-    def _begin(self, until: float | None) -> None:
+    def _begin(self) -> Moments:
+        """Read the token and begin a transaction."""
+        self._moments = self._read_token() if self._has_token else Moments()
         self._channel.tx_select()
-        self._until = until
         self._renewed_at = time.monotonic()
+        return self._moments
 
-    def _next_token(self) -> dict[str, Any]:
+    def _read_token(self) -> Moments:
+        # Whatever was in the queue comes before this one: where there is no token, none is awaited.
+        mark = json.dumps({"mark": uuid4().hex})
+        self._publish_token(mark)
+        moments = Moments()
+        while (token := self._next_token()) != mark.encode():
+            moments = moments.merged(moments_of(token))
+        return moments
+
+    def _next_token(self) -> bytes:
         while not self._came:
             self._connection.drain_events(timeout=TAKE_S)
         self._token = self._came.popleft()
-        try:
-            token = json.loads(self._token.body)
-        except ValueError:
-            return {}
-        return token if isinstance(token, dict) else {}
+        return bytes(self._token.body or b"")
 
-    def _publish_token(self, token: dict[str, object]) -> None:
+    def _publish_token(self, token: str) -> None:
         message = self._channel.prepare_message(
-            json.dumps(token).encode(),
+            token.encode(),
             content_type="application/json",
             content_encoding="utf-8",
             properties={"delivery_mode": 2},
@@ -213,28 +269,57 @@ class AmqpLease:
 
     # --- runs -----------------------------------------------------------------------------------
 
-    def _send(self, runs: Sequence[PreparedTask], until: float) -> Collection[str] | None:
+    def _send(self, runs: Sequence[PreparedTask], moments: Moments) -> Mapping[str, str] | None:
         take_in(self._connection)
         if self._is_lost:
             return None
         if self._token is None and self._has_token:
             self._next_token()
         self._returned.clear()
-        refused = self._refused(runs)
+        refused = self._unwritable(runs)
+        barred = self._refused([run for run in runs if run.id not in refused])
+        refused |= dict.fromkeys(barred, _BARRED)
+        published = [run for run in runs if run.id not in refused]
         try:
-            self._publish([run for run in runs if run.id not in refused], self._channel)
-            if self._has_token:
-                self._publish_token({"until": until})
-                self._channel.basic_ack(self._token.delivery_tag, multiple=True)
-            self._channel.tx_commit()
-        except ChannelError:
-            self._is_wary = True
-            raise
-        self._token = None
-        self._until = until
+            self._commit(published, moments)
+        except ChannelError as exc:
+            if _PARTIAL_COMMIT not in str(exc):
+                self._is_wary = True
+                raise
+            routed = [run.id for run in published if run.id not in self._returned]
+            refused |= dict.fromkeys(routed, _why_rejected(len(routed)))
+            self._resume()
+        return refused | dict.fromkeys(self._returned, UNROUTED)
+
+    def _commit(self, runs: Sequence[PreparedTask], moments: Moments) -> None:
+        self._publish(runs, self._channel)
+        if self._has_token:
+            self._publish_token(moments.as_text())
+            self._channel.basic_ack(self._token.delivery_tag, multiple=True)
+        self._channel.tx_commit()
+        self._token, self._moments = None, moments
         if self._has_token:
             self._renewed_at = time.monotonic()
-        return refused | self._returned
+
+    def _resume(self) -> None:
+        """Go on after the broker closed the channel; the holder's queue kept others out."""
+        for _ in range(RESUMES_MAX):
+            if self._consume_token():
+                self._begin()
+                return
+            gevent.sleep(RESUME_S)
+        self._is_lost = True
+
+    def _unwritable(self, runs: Sequence[PreparedTask]) -> dict[str, str]:
+        """Return the runs that AMQP cannot encode; one of them would cost the connection."""
+        found = {}
+        for run in runs:
+            try:
+                dumps("ss", (run.exchange, run.routing_key))
+                message_of(self._channel, run)._serialize_properties()  # noqa: SLF001 - as publishing does
+            except (FrameSyntaxError, TypeError, ValueError, struct.error) as exc:
+                found[run.id] = f"{UNWRITABLE}: {exc}"
+        return found
 
     def _publish(self, runs: Sequence[PreparedTask], channel: Any) -> None:
         for number, run in enumerate(runs, 1):
@@ -289,6 +374,14 @@ class AmqpLease:
 
     def _on_returned(self, _error: object, _exchange: str, _key: str, message: Any) -> None:
         self._returned.add(message.headers.get("id", ""))
+
+
+def _why_rejected(together: int) -> str:
+    if together == 1:
+        return _REJECTED
+    return (
+        f"a queue rejected one or more of {together} runs that were sent together, maybe this one"
+    )
 
 
 def _schedule_of(run: PreparedTask) -> str:

@@ -1,64 +1,121 @@
-"""The lease: the right to send the runs of a broker's schedules."""
+"""The lease: the right to send the runs of schedules to one place.
+
+A place is a virtual host of RabbitMQ, or a database and key prefix of Redis. The lease is stored
+there, so all host names and options that lead to the place lead to the same lease.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+import json
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
+from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import PreparedTask
+from cyme.models.records import BrokerOptions
+
+#: The broker drops a request that the holder has not read within this time, in seconds.
+REQUEST_S: Final = 5
+
+#: Reasons why a run was not sent.
+UNROUTED: Final = "no queue takes it"
+UNWRITABLE: Final = "its message cannot be encoded"
+
+#: The names that Celery accepts for ``delivery_mode``, and their numbers in AMQP.
+_DELIVERY_MODES: Final[Mapping[object, int]] = {"transient": 1, "persistent": 2, None: 2}
 
 
 @dataclass(frozen=True, slots=True)
-class Taken:
-    """What the broker says as it gives the lease.
+class LeaseRequest:
+    """The note that a candidate leaves for the holder of the lease.
 
     Attributes:
-        until: Until when all runs were sent, seconds since 1970 UTC; None if it knows of none.
+        candidate: A random id, by which a holder recognizes a candidate of its own branch.
+        apps: The keys of the apps whose runs the candidate would send.
     """
 
-    until: float | None
+    candidate: str
+    apps: frozenset[str] = frozenset()
+
+    def as_text(self) -> str:
+        return json.dumps({"candidate": self.candidate, "apps": sorted(self.apps)})
+
+
+def requests_in(texts: Sequence[str | bytes]) -> list[LeaseRequest]:
+    """Read requests; other text is left out."""
+    found = []
+    for text in texts:
+        try:
+            note = json.loads(text)
+            found.append(LeaseRequest(str(note["candidate"]), frozenset(map(str, note["apps"]))))
+        except (KeyError, TypeError, ValueError):
+            continue
+    return found
+
+
+@dataclass(frozen=True, slots=True)
+class Outgoing:
+    """The message of a run, and the options with which its application reaches the place."""
+
+    task: PreparedTask
+    options: BrokerOptions
 
 
 class Lease(Protocol):
-    """The right to send the runs of a broker's schedules; one branch at a time has it.
+    """The right to send the runs of schedules to a place; one connection at a time has it.
 
-    The broker keeps a moment with it: all runs that were due until then have been sent. It takes
-    runs and their moment together or not at all, and from nobody but the holder.
+    The broker stores moments with the lease. It accepts runs and their moments in one step, and
+    only from the holder.
 
-    All methods raise ``BrokerUnavailable`` where the broker does not answer; whether it took what
-    was sent is known only after the lease was taken again.
+    All methods raise ``BrokerUnavailable`` if the broker does not answer. Only the moments that the
+    next ``take`` returns show whether the broker accepted the last runs.
     """
 
-    def take(self) -> Taken | None:
-        """Take the lease, or take it again; None while another branch has it.
+    @property
+    def names_rejected_runs(self) -> bool:
+        """Whether the broker says which one of several runs a queue has rejected."""
+
+    def take(self, request: LeaseRequest) -> Moments | None:
+        """Take the lease, or take it again, and return the stored moments.
+
+        While another connection has the lease, leave the request for it and return None.
 
         Raises:
-            BrokerRefused: The user of the broker may not take it.
+            BrokerRefused: The user of the broker may not take the lease.
         """
 
-    def send(self, runs: Sequence[PreparedTask], until: float) -> Collection[str] | None:
-        """Send runs; all that were due until a moment are sent then.
+    def send(self, runs: Sequence[Outgoing], moments: Moments) -> Mapping[str, str] | None:
+        """Send runs and store the moments.
 
         Returns:
-            The ids of those that no queue takes; None where the lease is lost, and nothing was
-            sent.
+            The reason for each run that was refused, by its id. None if the lease is lost and
+            nothing was sent.
         """
 
     def renew(self) -> bool:
-        """Keep the lease, which has to be done every second; False where it is lost."""
+        """Keep the lease, which has to be done every second; False if it is lost."""
+
+    def requests(self) -> Sequence[LeaseRequest]:
+        """Return the requests that ``send`` and ``renew`` have received since the last call."""
+
+    def release(self) -> None:
+        """Give the lease back and keep the connection."""
 
     def close(self) -> None:
-        """Let go of the lease and the connection."""
+        """Give the lease back and close the connection."""
 
 
 def message_of(channel: Any, run: PreparedTask) -> Any:
     """Return a run as a channel of kombu publishes it."""
+    properties = dict(run.properties)
+    mode = properties.get("delivery_mode")
+    properties["delivery_mode"] = _DELIVERY_MODES.get(mode, mode)
     return channel.prepare_message(
         run.body,
         run.priority,
         content_type=run.content_type,
         content_encoding=run.content_encoding,
         headers=dict(run.headers),
-        properties={"delivery_mode": 2, **run.properties},
+        properties=properties,
     )

@@ -7,19 +7,32 @@ refused once the lease was taken again.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Sequence
+from ast import literal_eval
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Any, Final
 from uuid import uuid4
 
 import gevent
 from kombu.utils.json import dumps
+from redis.exceptions import ResponseError
 
-from cyme.brokers.connection.calls import answering
+from cyme.brokers.connection.calls import answering, missing_permission
 from cyme.brokers.connection.connections import DROP_S, LEAVE_S, connect, connection_to, leave
 from cyme.brokers.connection.redis_routes import lists_for
-from cyme.brokers.schedules.interfaces import Taken, message_of
+from cyme.brokers.schedules.interfaces import (
+    REQUEST_S,
+    UNROUTED,
+    UNWRITABLE,
+    LeaseRequest,
+    Outgoing,
+    message_of,
+    requests_in,
+)
+from cyme.errors import BrokerRefused
+from cyme.models.moments import Moments, moments_of
 from cyme.models.prepared_tasks import PreparedTask
-from cyme.models.records import Broker
+from cyme.models.records import Broker, BrokerOptions
 from cyme.tasks.failed_tasks import evaluate
 
 #: Who does not renew the lease for so long has lost it, in seconds.
@@ -32,28 +45,44 @@ SEND_S: Final = 10.0
 RUNS_A_TURN: Final = 50
 PAUSE_S: Final = 0.001
 
-#: ``KEYS``: the holder, the moment. ``ARGV``: the new holder, who it was before, milliseconds.
+#: The transport options that decide under which keys a message goes, and how it is written.
+LAYOUT_OPTIONS: Final = frozenset(
+    {"sep", "priority_steps", "fanout_prefix", "fanout_patterns", "body_encoding"}
+)
+
+#: The first four ``KEYS`` of each script are the holder, the latest moment, all moments, and the
+#: requests. ``ARGV``: the new holder, who it was before, milliseconds, a candidate, its request,
+#: and the seconds for which that is kept.
 TAKE_SCRIPT: Final = """
 local holder = redis.call('GET', KEYS[1])
-if holder and holder ~= ARGV[1] and holder ~= ARGV[2] then return {0, ''} end
+if holder and holder ~= ARGV[1] and holder ~= ARGV[2] then
+    redis.call('HSET', KEYS[4], ARGV[4], ARGV[5])
+    redis.call('EXPIRE', KEYS[4], ARGV[6])
+    return false
+end
 redis.call('SET', KEYS[1], ARGV[1], 'PX', ARGV[3])
-return {1, redis.call('GET', KEYS[2]) or ''}
+return {redis.call('GET', KEYS[2]) or '', redis.call('GET', KEYS[3]) or ''}
 """
 
-#: ``KEYS``: the holder, the moment, and where each run goes. ``ARGV``: the holder, milliseconds,
-#: the moment, and for each run the command that sends it and its message.
-#: Returns nothing where the lease is lost, else the places of those that were refused: what has
-#: been done before an error stays done, so one that a run causes must not end the script.
+#: Further ``KEYS``: where each run goes. ``ARGV``: the holder, milliseconds, the latest moment, all
+#: moments, and for each run the command that sends it and its message.
+#: Returns nothing if the lease is lost. Else it returns the place and the error of each refused
+#: run, and the requests. Redis does not undo a script, so the error of one run must not end it.
 SEND_SCRIPT: Final = """
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then return false end
-if ARGV[3] ~= '' then redis.call('SET', KEYS[2], ARGV[3]) end
-redis.call('PEXPIRE', KEYS[1], ARGV[2])
-local refused = {}
-for run = 3, #KEYS do
-    local answer = redis.pcall(ARGV[2 * run - 2], KEYS[run], ARGV[2 * run - 1])
-    if type(answer) == 'table' and answer.err then table.insert(refused, run - 3) end
+local requests = redis.call('HVALS', KEYS[4])
+if ARGV[3] ~= '' then
+    redis.call('SET', KEYS[2], ARGV[3])
+    redis.call('SET', KEYS[3], ARGV[4])
 end
-return refused
+redis.call('PEXPIRE', KEYS[1], ARGV[2])
+if requests[1] then redis.call('DEL', KEYS[4]) end
+local refused = {}
+for run = 5, #KEYS do
+    local answer = redis.pcall(ARGV[2 * run - 5], KEYS[run], ARGV[2 * run - 4])
+    if type(answer) == 'table' and answer.err then table.insert(refused, {run - 5, answer.err}) end
+end
+return {refused, requests}
 """
 
 LEAVE_SCRIPT: Final = """
@@ -66,33 +95,47 @@ class RedisLease:
 
     Args:
         connection_name: On the broker; the name of the holder begins with it.
-        key: The key of the holder; that of the moment is made of it.
+        key: The key of the holder; the other keys begin with it.
     """
+
+    names_rejected_runs = True
 
     def __init__(self, broker: Broker, connection_name: str, key: str) -> None:
         self._broker = broker
         self._name = connection_name
-        self._keys = (key, f"{key}.until")
-        self._connection: Any = None
+        self._keys = (key, f"{key}.until", f"{key}.moments", f"{key}.requests")
         self._channel: Any = None
+        #: A connection for each layout of keys, by its transport options. The first has the lease.
+        self._connections: dict[str, Any] = {}
         self._holder = ""
+        self._requests: list[LeaseRequest] = []
 
-    def take(self) -> Taken | None:
+    def take(self, request: LeaseRequest) -> Moments | None:
         with answering(self._broker, TAKE_S, self._drop):
-            if self._connection is None:
-                self._connection = connection_to(self._broker, self._name)
-                connect(self._connection)
-                self._channel = self._connection.default_channel
+            self._channel = self._channel_for(self._broker.options)
             before, self._holder = self._holder, f"{self._name} {uuid4().hex}"
             lease_ms = int(LEASE_S * 1000)
-            taken, until = self._run(TAKE_SCRIPT, (), self._holder, before, lease_ms)
-        return Taken(float(until) if until else None) if taken else None
+            note = (request.candidate, request.as_text(), REQUEST_S)
+            taken = self._run(TAKE_SCRIPT, (), self._holder, before, lease_ms, *note)
+            if taken is None:
+                return None
+            until, moments = float(taken[0] or 0.0), moments_of(taken[1])
+        # An earlier release moves the latest moment alone.
+        return moments.merged(Moments(floor=until)) if until > moments.until else moments
 
-    def send(self, runs: Sequence[PreparedTask], until: float) -> Collection[str] | None:
-        return self._send(runs, repr(until))
+    def send(self, runs: Sequence[Outgoing], moments: Moments) -> Mapping[str, str] | None:
+        return self._send(runs, repr(moments.until), moments.as_text())
 
     def renew(self) -> bool:
-        return self._send((), "") is not None
+        return self._send((), "", "") is not None
+
+    def requests(self) -> Sequence[LeaseRequest]:
+        found, self._requests = self._requests, []
+        return found
+
+    def release(self) -> None:
+        with answering(self._broker, SEND_S, self._drop):
+            self._run(LEAVE_SCRIPT, (), self._holder)
 
     def close(self) -> None:
         self._drop(LEAVE_S, lambda: self._run(LEAVE_SCRIPT, (), self._holder))
@@ -100,41 +143,73 @@ class RedisLease:
     def _drop(
         self, timeout_s: float = DROP_S, farewell: Callable[[], object] | None = None
     ) -> None:
-        connection, self._connection = self._connection, None
-        if connection is not None:
+        connections, self._connections = self._connections, {}
+        for connection in connections.values():
             leave(connection, timeout_s, farewell)
+            farewell = None
 
-    def _send(self, runs: Sequence[PreparedTask], until: str) -> Collection[str] | None:
-        refused: set[str] = set()
+    def _channel_for(self, options: BrokerOptions) -> Any:
+        """Return a channel to this place that names keys as an application with options does."""
+        own, its = (literal_eval(each.transport) for each in (self._broker.options, options))
+        transport = repr(
+            {name: own[name] for name in sorted(own.keys() - LAYOUT_OPTIONS)}
+            | {name: its[name] for name in sorted(its.keys() & LAYOUT_OPTIONS)}
+        )
+        if transport not in self._connections:
+            broker = Broker(self._broker.url, replace(self._broker.options, transport=transport))
+            self._connections[transport] = connection_to(broker, self._name)
+            connect(self._connections[transport])
+        return self._connections[transport].default_channel
+
+    def _send(self, runs: Sequence[Outgoing], *moments: str) -> Mapping[str, str] | None:
+        refused: dict[str, str] = {}
         sent: list[str] = []
         keys: list[str] = []
         messages: list[str] = []
         with answering(self._broker, SEND_S, self._drop):
+            channels = {each: self._channel_for(each) for each in {run.options for run in runs}}
             for number, run in enumerate(runs, 1):
-                found = self._places_of(run)
+                try:
+                    found = _commands_for(channels[run.options], run.task)
+                except (ResponseError, TypeError, ValueError) as exc:
+                    refused[run.task.id] = f"{UNWRITABLE}: {exc}"
+                    continue
                 if not found:
-                    refused.add(run.id)
+                    refused[run.task.id] = UNROUTED
                 for command, key, message in found:
-                    sent.append(run.id)
+                    sent.append(run.task.id)
                     keys.append(key)
                     messages += (command, message)
                 if number % RUNS_A_TURN == 0:
                     gevent.sleep(PAUSE_S)
             lease_ms = int(LEASE_S * 1000)
-            failed = self._run(SEND_SCRIPT, keys, self._holder, lease_ms, until, *messages)
-        return None if failed is None else refused | {sent[place] for place in failed}
-
-    def _places_of(self, run: PreparedTask) -> Sequence[tuple[str, str, str]]:
-        """Return by which commands, under which keys a run is sent, and its message."""
-        channel = self._channel
-        message = message_of(channel, run)
-        channel._inplace_augment_message(message, run.exchange, run.routing_key)  # noqa: SLF001 - as kombu
-        text = dumps(message)
-        if run.exchange_type == "fanout":
-            topic = channel._get_publish_topic(run.exchange, run.routing_key)  # noqa: SLF001 - as above
-            return [("PUBLISH", topic, text)]
-        way = (run.exchange, run.routing_key, run.exchange_type)
-        return [("LPUSH", key, text) for key in lists_for(channel, message, *way)]
+            answer = self._run(SEND_SCRIPT, keys, self._holder, lease_ms, *moments, *messages)
+        if answer is None:
+            return None
+        failed, requests = answer
+        self._requests += requests_in(requests)
+        return refused | {
+            sent[place]: f"Redis refused it: {error.decode(errors='replace')}"
+            for place, error in failed
+        }
 
     def _run(self, script: str, keys: Sequence[str], *arguments: object) -> Any:
-        return evaluate(self._channel, script, [*self._keys, *keys], *arguments)
+        try:
+            return evaluate(self._channel, script, [*self._keys, *keys], *arguments)
+        except ResponseError as exc:
+            if missing := missing_permission(exc):
+                url = self._broker.masked_url
+                raise BrokerRefused(f"The broker {url} refuses the lease: {missing}.") from exc
+            raise
+
+
+def _commands_for(channel: Any, run: PreparedTask) -> Sequence[tuple[str, str, str]]:
+    """Return the command, the key and the message for each queue that takes a run."""
+    message = message_of(channel, run)
+    channel._inplace_augment_message(message, run.exchange, run.routing_key)  # noqa: SLF001 - as kombu
+    text = dumps(message)
+    if run.exchange_type == "fanout":
+        topic = channel._get_publish_topic(run.exchange, run.routing_key)  # noqa: SLF001 - as above
+        return [("PUBLISH", topic, text)]
+    way = (run.exchange, run.routing_key, run.exchange_type)
+    return [("LPUSH", key, text) for key in lists_for(channel, message, *way)]

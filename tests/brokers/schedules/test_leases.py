@@ -2,20 +2,28 @@
 
 import json
 from contextlib import suppress
+from dataclasses import replace
+from functools import partial
 from itertools import count
 
 import pytest
 from amqp.channel import Channel
 from kombu import Connection, Exchange, Queue
+from redis import Redis
 
 from cyme.brokers.schedules import amqp, leases, redis
-from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.brokers.schedules.interfaces import LeaseRequest, Outgoing
+from cyme.errors import BrokerRefused, BrokerUnavailable, NotSupported
+from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import SCHEDULE_HEADER, PreparedTask
-from cyme.models.records import Broker
+from cyme.models.records import PLAIN, Broker, BrokerOptions
+from tests.own_servers import answers, free_port, redis_server
 from tests.waiting import eventually
 
 #: A holder that says nothing for so long loses the lease, in seconds.
 SILENT_S = 1
+
+ASK = LeaseRequest("anybody")
 
 _clusters = count()
 
@@ -53,8 +61,8 @@ def inbox(url):
         queue.delete()
 
 
-def run(name, exchange="runs"):
-    return PreparedTask(
+def run(name, exchange="runs", options=PLAIN, **changes):
+    task = PreparedTask(
         exchange=exchange,
         exchange_type="direct",
         routing_key="runs",
@@ -63,30 +71,123 @@ def run(name, exchange="runs"):
         headers={"id": name, SCHEDULE_HEADER: f"shop/{name}"},
         body=json.dumps([[], {}, {}]).encode(),
     )
+    return Outgoing(replace(task, **changes), options)
+
+
+def at(moment):
+    return Moments({"shop@0": moment})
+
+
+def test_the_holder_reads_the_requests_of_others_and_can_give_way(lease_of):
+    one, other = lease_of("one"), lease_of("other")
+    one.take(ASK)
+    request = LeaseRequest("other", frozenset({"blog@0"}))
+    assert other.take(request) is None
+    assert eventually(lambda: one.renew() and one.requests()) == [request]
+    for turn, (holder, following) in enumerate([(one, other), (other, one)] * 2, 1):
+        assert holder.send((), at(turn)) == {}
+        holder.release()
+        assert eventually(partial(following.take, ASK)) == at(turn)
+
+
+def test_the_moment_is_exchanged_with_an_earlier_release(url, lease_of):
+    lease = lease_of("one")
+    lease.take(ASK)
+    lease.send((), Moments({"shop@0": 3.0, "blog@0": 5.0}))
+    lease.close()
+    with Connection(url) as connection:
+        channel = connection.default_channel
+        if url.startswith("redis"):
+            assert channel.client.getset(lease._keys[1], "9.0") == b"5.0"
+        else:
+            token = eventually(lambda: channel.basic_get(lease.queue, no_ack=True))
+            assert json.loads(token.body)["until"] == 5.0
+            channel.basic_publish(channel.prepare_message(b'{"until": 9.0}'), "", lease.queue)
+    assert lease.take(ASK).of("shop@0") == 9.0
+
+
+def test_a_message_that_cannot_be_encoded_keeps_no_other_back(lease_of, inbox):
+    lease = lease_of("one")
+    lease.take(ASK)
+    modes = [run(mode, properties={"delivery_mode": mode}) for mode in ("transient", "persistent")]
+    odd = run("odd", headers={"id": "odd", SCHEDULE_HEADER: "shop/odd", "odd": object()})
+    refused = lease.send([odd, *modes], at(1.0))
+    assert refused.keys() == {"odd"}
+    assert "cannot be encoded" in refused["odd"]
+    assert inbox() == ["transient", "persistent"]
+
+
+@pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
+def test_a_run_that_a_full_queue_rejects_is_named_and_the_lease_is_kept(url, lease_of, inbox):
+    lease = lease_of("one")
+    lease.take(ASK)
+    arguments = {"x-max-length": 1, "x-overflow": "reject-publish"}
+    with Connection(url) as connection:
+        Queue("full", Exchange("full"), "runs", queue_arguments=arguments)(connection).declare()
+        assert lease.send([run("fits", "full")], at(1.0)) == {}
+        assert "rejected it" in lease.send([run("over", "full")], at(2.0))["over"]
+        assert "of 2 runs" in lease.send([run("a"), run("more", "full")], at(3.0))["more"]
+        connection.default_channel.queue_delete("full")
+    assert lease_of("other").take(ASK) is None
+    assert lease.send([run("b")], at(4.0)) == {}
+    assert inbox() == ["a", "b"]
+
+
+@pytest.mark.parametrize("url", ["redis"], indirect=True)
+def test_a_run_goes_to_the_keys_of_its_own_application(url, lease_of):
+    transport = {"sep": ":", "priority_steps": list(range(10))}
+    options = BrokerOptions(transport=repr(transport))
+    lease = lease_of("one")
+    lease.take(ASK)
+    with Connection(url, transport_options=transport) as connection:
+        queue = Queue("steps", Exchange("steps"), "runs")(connection)
+        queue.declare()
+        assert lease.send([run("a", "steps", options, priority=5)], at(1.0)) == {}
+        assert connection.default_channel.client.llen("steps:5") == 1
+        queue.delete()
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize(
+    ("options", "reason"),
+    [
+        ("--user default on nopass ~* &* +@all -@scripting", r"may not run EVAL; .* \+eval"),
+        ("--user default on nopass ~celery* &* +@all", "may not use a key"),
+        ("--user default on nopass ~* &* +@all -set", "may not run"),
+        ("--rename-command EVAL other", "EVAL is disabled"),
+    ],
+)
+def test_a_missing_permission_on_redis_is_named(tmp_path, options, reason):
+    port = free_port()
+    with redis_server(tmp_path, *options.split(), port=port), Redis(port=port) as client:
+        eventually(lambda: answers(client))
+        lease = leases.lease_of("cluster", "one", Broker(f"redis://127.0.0.1:{port}/0"))
+        with pytest.raises(BrokerRefused, match=reason):
+            lease.take(ASK)
 
 
 def test_one_has_the_lease_until_it_lets_go_and_the_next_knows_what_was_sent(lease_of, inbox):
     one, other = lease_of("one"), lease_of("other")
-    assert one.take().until is None
-    assert other.take() is None
+    assert one.take(ASK).until == 0
+    assert other.take(ASK) is None
     assert one.renew()
-    assert one.send([run("a"), run("b")], 7.25) == set()
-    assert one.send([run("c")], 8.5) == set()
+    assert one.send([run("a"), run("b")], at(7.25)) == {}
+    assert one.send([run("c")], at(8.5)) == {}
     assert inbox() == ["a", "b", "c"]
     one.close()
-    assert eventually(other.take).until == 8.5
+    assert eventually(lambda: other.take(ASK)).until == 8.5
 
 
 def test_who_is_silent_loses_the_lease_and_sends_nothing_any_more(proxy, lease_of, inbox):
     one, other = lease_of("one", proxy.url), lease_of("other")
-    one.take()
-    one.send([run("a")], 1.0)
+    one.take(ASK)
+    one.send([run("a")], at(1.0))
     proxy.freeze()
-    assert eventually(other.take).until == 1.0
+    assert eventually(lambda: other.take(ASK)).until == 1.0
     proxy.thaw()
-    other.send([run("b")], 2.0)
+    other.send([run("b")], at(2.0))
     with suppress(BrokerUnavailable):
-        assert one.send([run("b")], 2.0) is None
+        assert one.send([run("b")], at(2.0)) is None
     assert inbox() == ["a", "b"]
 
 
@@ -96,28 +197,28 @@ def test_what_was_on_its_way_when_the_lease_was_taken_again_is_not_sent(
     monkeypatch.setattr(amqp, "SEND_S", 0.5)
     monkeypatch.setattr(redis, "SEND_S", 0.5)
     one, other = lease_of("one", proxy.url), lease_of("one")
-    one.take()
+    one.take(ASK)
     proxy.freeze()
     with pytest.raises(BrokerUnavailable):
-        one.send([run("a")], 1.0)
-    assert eventually(other.take).until is None
-    other.send([run("a")], 1.0)
+        one.send([run("a")], at(1.0))
+    assert eventually(lambda: other.take(ASK)).until == 0
+    other.send([run("a")], at(1.0))
     proxy.thaw()
-    other.send([run("b")], 2.0)
+    other.send([run("b")], at(2.0))
     assert inbox() == ["a", "b"]
 
 
 def test_what_no_queue_takes_is_told_and_keeps_nothing_back(lease_of, inbox):
     lease = lease_of("one")
-    lease.take()
+    lease.take(ASK)
     runs = [run("a"), run("lost", "no-such-exchange"), run("b")]
     try:
-        refused = lease.send(runs, 1.0)
+        refused = lease.send(runs, at(1.0))
     except BrokerUnavailable:  # RabbitMQ ends the channel for it, and takes none of them
-        assert lease.take().until is None
-        refused = lease.send(runs, 1.0)
-    assert refused == {"lost"}
-    assert lease.send([run("lost", "no-such-exchange"), run("c")], 2.0) == {"lost"}
+        assert lease.take(ASK).until == 0
+        refused = lease.send(runs, at(1.0))
+    assert refused.keys() == {"lost"}
+    assert lease.send([run("lost", "no-such-exchange"), run("c")], at(2.0)).keys() == {"lost"}
     assert inbox() == ["a", "b", "c"]
 
 
@@ -132,17 +233,17 @@ def test_a_run_that_costs_a_channel_is_found_among_many_by_a_few_tries(
     )
     runs = [run(str(number)) for number in range(64)]
     runs[5] = run("lost", "no-such-exchange")
-    lease.take()
+    lease.take(ASK)
     with pytest.raises(BrokerUnavailable):
-        lease.send(runs, 1.0)
-    lease.take()
-    assert lease.send(runs, 1.0) == {"lost"}
+        lease.send(runs, at(1.0))
+    lease.take(ASK)
+    assert lease.send(runs, at(1.0)).keys() == {"lost"}
     assert sorted(tried, reverse=True) == [64, 32, 32, 16, 16, 8, 8, 4, 4, 2, 2, 1, 1]
-    assert inbox() == [each.id for each in runs if each.id != "lost"]
+    assert inbox() == [each.task.id for each in runs if each.task.id != "lost"]
 
     tried.clear()
     monkeypatch.setattr(amqp, "BARRED_S", 0.0)
-    assert lease.send([run("lost"), run("new")], 2.0) == set(), "there is an exchange by now"
+    assert lease.send([run("lost"), run("new")], at(2.0)) == {}, "there is an exchange by now"
     assert tried == [1]
 
 
@@ -154,20 +255,20 @@ def test_a_broker_without_a_lease_is_refused():
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
 def test_who_sees_the_queue_of_the_token_deleted_has_lost_the_lease(url, lease_of, inbox):
     lease = lease_of("one")
-    lease.take()
+    lease.take(ASK)
     with Connection(url) as connection:
         connection.default_channel.queue_delete(lease.queue)
     eventually(lambda: not lease.renew())
-    assert lease.send([run("a")], 1.0) is None
-    assert lease.take().until is None
-    assert lease.send([run("a")], 1.0) == set()
+    assert lease.send([run("a")], at(1.0)) is None
+    assert lease.take(ASK).until == 0
+    assert lease.send([run("a")], at(1.0)) == {}
 
 
 @pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
 def test_a_node_of_a_cluster_takes_no_lease_with_it(lease_of, monkeypatch):
     one, other = lease_of("one"), lease_of("other")
-    one.take()
-    one.send((), 5.0)
+    one.take(ASK)
+    one.send((), at(5.0))
     one.close()
 
     def without_node(method, **more):
@@ -183,24 +284,24 @@ def test_a_node_of_a_cluster_takes_no_lease_with_it(lease_of, monkeypatch):
     with monkeypatch.context() as away:
         away.setattr(Channel, "queue_declare", without_node(Channel.queue_declare, passive=True))
         away.setattr(Channel, "basic_consume", without_node(Channel.basic_consume))
-        assert eventually(one.take).until is None
-        assert one.send((), 7.0) == set()
+        assert eventually(lambda: one.take(ASK)).until == 0
+        assert one.send((), at(7.0)) == {}
         assert one.renew()
-        assert other.take() is None
+        assert other.take(ASK) is None
     monkeypatch.setattr(amqp, "TOKEN_S", 0.0)
     assert not one.renew(), "it looks for the token"
-    assert one.take().until == 5.0
+    assert one.take(ASK).until == 5.0
 
 
 @pytest.mark.parametrize("url", ["redis"], indirect=True)
 def test_a_queue_that_is_no_list_keeps_nothing_back(url, lease_of, inbox):
     lease = lease_of("one")
-    lease.take()
+    lease.take(ASK)
     with Connection(url) as connection:
         Queue("text", Exchange("text"), "runs")(connection).declare()
         client = connection.default_channel.client
         client.set("text", "is no queue")
-        refused = lease.send([run("lost", "text"), run("a")], 1.0)
+        refused = lease.send([run("lost", "text"), run("a")], at(1.0))
         client.delete("text", "_kombu.binding.text")
-    assert refused == {"lost"}
+    assert refused.keys() == {"lost"}
     assert inbox() == ["a"]

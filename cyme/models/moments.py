@@ -1,0 +1,90 @@
+"""How far the runs of schedules were sent on one broker.
+
+The broker stores these moments with the lease. Each app has its own moment, so a holder that does
+not know an app, or cannot send for it, does not skip its runs.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from heapq import nlargest
+from operator import itemgetter
+from typing import Final
+
+from cyme.models.records import App
+
+#: Of more moments the oldest are dropped.
+MOMENTS_MAX: Final = 20_000
+
+#: The moment of an app that nobody has sent for so long is dropped, in seconds.
+KEPT_S: Final = 30 * 86_400.0
+
+
+def app_key(app: App) -> str:
+    """Return the key of an app's moment; an app of the same name in another cluster has another."""
+    return f"{app.name}@{app.created_at:.3f}"
+
+
+def schedule_key(app: str, schedule: str) -> str:
+    """Return the key of a schedule that is ahead of the others of the app with the key ``app``."""
+    return f"{app}/{schedule}"
+
+
+@dataclass(frozen=True, slots=True)
+class Moments:
+    """All runs that were due until these moments have been sent; seconds since 1970 UTC.
+
+    Attributes:
+        by_key: The moment of each app, and of each schedule that is ahead of its app.
+        floor: The moment of all apps, written by a release that stores only one; 0 for none.
+    """
+
+    by_key: Mapping[str, float] = field(default_factory=dict)
+    floor: float = 0.0
+
+    @property
+    def until(self) -> float:
+        """The latest moment; 0 if there is none. A release that reads only one starts there."""
+        return max([self.floor, *self.by_key.values()])
+
+    def of(self, key: str) -> float:
+        """Return the moment of a key; 0 if the broker has none."""
+        return max(self.by_key.get(key, 0.0), self.floor)
+
+    def merged(self, other: Moments) -> Moments:
+        """Return the later moment of each key."""
+        return Moments(self.by_key, max(self.floor, other.floor)).advanced(other.by_key)
+
+    def advanced(self, moved: Mapping[str, float]) -> Moments:
+        """Return the moments with some moved forward; none ever moves back."""
+        found = dict(self.by_key)
+        for key, moment in moved.items():
+            found[key] = max(moment, found.get(key, 0.0))
+        # Counted from the moved ones: a wrong clock elsewhere must not drop them.
+        oldest = min(moved.values(), default=0.0) - KEPT_S
+        kept = [
+            (key, moment)
+            for key, moment in found.items()
+            if moment > oldest and not ("/" in key and moment <= found.get(key.split("/")[0], 0.0))
+        ]
+        if len(kept) > MOMENTS_MAX:
+            kept = nlargest(MOMENTS_MAX, kept, key=itemgetter(1))
+        return Moments(dict(kept), self.floor)
+
+    def as_text(self) -> str:
+        """Return the moments as JSON; ``moments_of`` reads it."""
+        return json.dumps({"until": self.until, "floor": self.floor, "moments": self.by_key})
+
+
+def moments_of(text: str | bytes) -> Moments:
+    """Read the moments that any release has stored; other text counts as none."""
+    try:
+        stored = json.loads(text)
+        if "moments" not in stored:
+            return Moments(floor=float(stored["until"]))
+        by_key = {key: float(moment) for key, moment in stored["moments"].items()}
+        return Moments(by_key, float(stored["floor"]))
+    except (AttributeError, KeyError, TypeError, ValueError):
+        return Moments()
