@@ -6,14 +6,15 @@ loaded when somebody asks for it.
 
 from __future__ import annotations
 
-TYPE_CHECKING = False  # what typing's own says too, without loading it
+# Importing typing takes time. The annotation keeps editors from taking the import below for dead.
+TYPE_CHECKING: bool = False
 
 if TYPE_CHECKING:
     from cyme.client import Client
 
 __all__ = ["Client", "__version__"]
 
-__version__ = "0.1.0"
+__version__ = "0.2.0"
 
 
 def __getattr__(name: str) -> object:

@@ -7,16 +7,22 @@ what OpenAPI says of it.
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from datetime import datetime
 from typing import Annotated, Any, Literal
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, defstruct
 
-from cyme.models.parameters import PATH_CHARS_MAX
-from cyme.models.pools import POOLS
-
-TEXT_CHARS_MAX = 8192
-DELAY_S_MAX = 366 * 24 * 3600.0
+from cyme.models.fields import (
+    DURATION_S_MAX,
+    PATH_CHARS_MAX,
+    TEXT_CHARS_MAX,
+    URL_CHARS_MAX,
+    Kind,
+    Parameter,
+)
+from cyme.models.records import PARAMETERS
+from cyme.models.worker_spec import CONCURRENCY_MAX
 
 
 def whole(least: int, most: int) -> Meta:
@@ -44,14 +50,16 @@ Name = Annotated[
     ),
 ]
 Names = Annotated[list[Name], Meta(description="names, as a list or separated by commas")]
-Concurrency = Annotated[int, whole(1, max(pool.concurrency_max for pool in POOLS.values()))]
+Concurrency = Annotated[int, whole(1, CONCURRENCY_MAX)]
 Delay = Annotated[
-    float, Meta(ge=0, le=DELAY_S_MAX, description="a number of seconds from 0 to a year")
+    float, Meta(ge=0, le=DURATION_S_MAX, description="a number of seconds from 0 to a year")
 ]
 Moment = Annotated[
     datetime, Meta(tz=True, description="a moment with its time zone, as 2030-01-31T12:00:00Z")
 ]
-_DelayOrMoment = Annotated[float, Meta(ge=0, le=DELAY_S_MAX)] | Annotated[datetime, Meta(tz=True)]
+_DelayOrMoment = (
+    Annotated[float, Meta(ge=0, le=DURATION_S_MAX)] | Annotated[datetime, Meta(tz=True)]
+)
 Since = Annotated[
     _DelayOrMoment,
     Meta(description="a number of seconds ago, up to a year, or a moment with its time zone"),
@@ -73,7 +81,7 @@ Url = Annotated[
     str,
     Meta(
         pattern=r"^[A-Za-z][A-Za-z0-9+._-]*://",  # the core tells what is wrong with the rest
-        max_length=2048,
+        max_length=URL_CHARS_MAX,
         description="a URL such as amqp://user:password@host:5672/vhost",
     ),
 ]
@@ -85,17 +93,7 @@ Path = Annotated[
         description=f"an absolute path of at most {PATH_CHARS_MAX} characters",
     ),
 ]
-Pool = Literal["prefork", "threads", "gevent", "eventlet", "solo"]
-RestartOrder = Literal["start-first", "stop-first"]
 Environment = Annotated[dict[str, str], Meta(description="a JSON object of names and texts")]
-Cron = Annotated[
-    str, text("minute, hour, day of the month, month and day of the week, as in a crontab")
-]
-SunEvent = Annotated[
-    str, text("an event of the sun, a latitude and a longitude, as sunset 48.2 16.4")
-]
-LocalTime = Annotated[str, text("a time, for one run, as 2026-12-24 18:00")]
-ZoneName = Annotated[str, text("a time zone such as Europe/Vienna")]
 Labels = Annotated[
     Annotated[str, Meta(max_length=4096)] | dict[str, str],
     Meta(description="labels such as zone=a,disk=ssd, or a JSON object of them"),
@@ -140,67 +138,65 @@ class DeletionParameters(Struct, kw_only=True):
     force: Flag = False
 
 
-class WorkerParameters(Struct, kw_only=True):
-    """How workers are run: of an app, the default of its instances."""
-
-    hostname: Hostname | None = None
-    port: Port | None = None
-    userid: Text | None = None
-    password: Text | None = None
-    virtual_host: Text | None = None
-    broker: BrokerValue | None = None
-    result_backend: Url | None = None
-    pool: Pool | None = None
-    min_concurrency: Concurrency | None = None
-    max_concurrency: Concurrency | None = None
-    arguments: Text | None = None
-    extra_config: Text | None = None
-    is_enabled: Flag | None = None
-    celery_app: Text | None = None
-    workdir: Path | None = None
-    python: Path | None = None
-    env: Environment | None = None
-    labels: Labels | None = None
-    stop_timeout: Delay | None = None
-    show_arguments: Flag | None = None
-    restart_order: RestartOrder | None = None
+_TYPES: Mapping[Kind, Any] = {
+    Kind.FLAG: Flag,
+    Kind.PATH: Path,
+    Kind.URL: Url,
+    Kind.BROKER: BrokerValue,
+    Kind.NAME: Name,
+    Kind.NAMES: Names,
+    Kind.ENV: Environment,
+    Kind.LABELS: Labels,
+    Kind.JSON_LIST: JsonList,
+    Kind.JSON_OBJECT: JsonObject,
+}
 
 
-class InstanceParameters(WorkerParameters, kw_only=True):
-    """How the worker of an instance is run, what it consumes and where it is placed."""
+def _type_of(parameter: Parameter) -> Any:
+    least, most, form = parameter.least, parameter.limit or 0, parameter.form
+    match parameter.kind:
+        case Kind.CHOICE:
+            return Literal[parameter.choices]
+        case Kind.NUMBER:
+            return Annotated[int, whole(least, most)]
+        case Kind.DURATION:
+            form = form or f"a number of seconds from {least} to {most}"
+            return Annotated[float, Meta(ge=least, le=most, description=form)]
+        case Kind.TEXT:
+            form = form or f"a text of at most {most} characters"
+            return Annotated[str, Meta(max_length=most, description=form)]
+    return _TYPES[parameter.kind]
 
-    queues: Names | None = None
-    branch: Name | None = None
-    pinned: Flag | None = None
+
+def _struct_of(name: str, record: str, doc: str, **before: Any) -> Any:
+    """Return the type of the parameters of a kind of record, with further ones before them."""
+    types = before | {each.name: _type_of(each) for each in PARAMETERS[record].values()}
+    fields = [(field, of | None, None) for field, of in types.items()]
+    return defstruct(name, fields, kw_only=True, module=__name__, namespace={"__doc__": doc})
 
 
-class QueueParameters(Struct, kw_only=True):
-    """A queue declaration."""
+_BROKER_PARTS = {
+    "hostname": Hostname, "port": Port, "userid": Text, "password": Text, "virtual_host": Text
+}  # fmt: skip
 
-    exchange: Text | None = None
-    exchange_type: Text | None = None
-    routing_key: Text | None = None
-    options: JsonObject | None = None
-
-
-class ScheduleParameters(Struct, kw_only=True):
-    """A task that is sent again and again; ``cron``, ``every``, ``solar`` or ``at`` says when."""
-
-    task: Annotated[str, Meta(max_length=255, description="the name of a task")] | None = None
-    args: JsonList | None = None
-    kwargs: JsonObject | None = None
-    queue: Text | None = None
-    priority: Annotated[int, whole(0, 255)] | None = None
-    expires: Delay | None = None
-    cron: Cron | None = None
-    every: Annotated[float, Meta(gt=0, description="a number of seconds over 0")] | None = None
-    solar: SunEvent | None = None
-    at: LocalTime | None = None
-    timezone: ZoneName | None = None
-    missed: Literal["once", "skip"] | None = None
-    overlap: Literal["allow", "skip"] | None = None
-    is_enabled: Flag | None = None
-
+WorkerParameters = _struct_of(
+    "WorkerParameters",
+    "app",
+    "How the workers of an app are run: the defaults of its instances.",
+    **_BROKER_PARTS,
+)
+InstanceParameters = _struct_of(
+    "InstanceParameters",
+    "instance",
+    "How the worker of an instance is run, which queues it consumes and where it is placed.",
+    **_BROKER_PARTS,
+)
+QueueParameters = _struct_of("QueueParameters", "queue", "A queue declaration.")
+ScheduleParameters = _struct_of(
+    "ScheduleParameters",
+    "schedule",
+    "A task that is sent again and again; ``cron``, ``every``, ``solar`` or ``at`` sets when.",
+)
 
 #: Other names of parameters.
 ALIASES = {"vhost": "virtual_host"}

@@ -47,7 +47,7 @@ _BROKER_STATS_SECRET = frozenset({"alternates", "login_method", "uri_prefix"})
 _ONE = "/{app}/instances/{name}"
 
 
-class NewInstanceParameters(InstanceParameters, kw_only=True):
+class NewInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[misc, call-arg]
     """The same, and the name; without one the instance is named by a UUID."""
 
     name: Name | None = None

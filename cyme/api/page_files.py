@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 import falcon
 
+from cyme.api import page_parameters
 from cyme.api.conditions import send_tag
 from cyme.api.operations import ApiRequest
 
@@ -74,6 +75,7 @@ def page_files() -> Mapping[str, PageFile]:
         for each in sorted(room.rglob("*"))
         if each.suffix in _TYPES
     }
+    files[page_parameters.PATH] = PageFile.of(_TYPES[".js"], page_parameters.parameters_module())
     tags = "".join(file.tag for file in files.values())
     digest = hashlib.sha256(tags.encode()).hexdigest()[:16]
     index = files[INDEX]

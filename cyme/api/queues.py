@@ -31,7 +31,7 @@ STATS_TIMEOUT_S = 5.0
 WAITING_MAX = 100
 
 
-class NewQueueParameters(QueueParameters, kw_only=True):
+class NewQueueParameters(QueueParameters, kw_only=True):  # type: ignore[misc, call-arg]
     """The same, and the name."""
 
     name: Name

@@ -6,7 +6,6 @@ callers see masks. A URL is always masked. A caller may send a mask back, and th
 
 from __future__ import annotations
 
-import dataclasses
 import functools
 import ipaddress
 from collections.abc import Mapping, Sequence
@@ -23,13 +22,14 @@ from cyme.controller.controller import Controller
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
+from cyme.models.fields import Kind
 from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.status import InstanceState
+from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
 _BROKERS_CACHED_MAX = 512
 _BROKER_FIELDS = ("hostname", "port", "userid", "password", "virtual_host")
-_WORKER_FIELDS = tuple(field.name for field in dataclasses.fields(WorkerSpec))
 
 #: Texts in which the passwords of URLs are masked.
 _MASKED_TEXTS = ("result_backend", "arguments", "extra_config")
@@ -46,29 +46,32 @@ class BrokerReply(msgspec.Struct, frozen=True):
     url: str
 
 
-class WorkerReply(msgspec.Struct, frozen=True, kw_only=True):
-    """How workers are run."""
+#: The type of a parameter in replies, where that is no text.
+_REPLY_TYPES: Mapping[Kind, Any] = {
+    Kind.BROKER: BrokerReply,
+    Kind.NUMBER: int,
+    Kind.DURATION: float,
+    Kind.FLAG: bool,
+    Kind.ENV: Mapping[str, str],
+    Kind.LABELS: Mapping[str, str],
+}
 
-    name: str
-    broker: BrokerReply | None
-    result_backend: str | None
-    pool: str | None
-    min_concurrency: int | None
-    max_concurrency: int | None
-    arguments: str | None
-    extra_config: str | None
-    is_enabled: bool | None
-    celery_app: str | None
-    workdir: str | None
-    python: str | None
-    env: Mapping[str, str] | None
-    labels: Mapping[str, str] | None
-    stop_timeout: float | None
-    show_arguments: bool | None
-    restart_order: str | None
+WorkerReply: Any = msgspec.defstruct(
+    "WorkerReply",
+    [
+        ("name", str),
+        *(
+            (name, _REPLY_TYPES.get(each.kind, str) | None)
+            for name, each in WORKER_PARAMETERS.items()
+        ),
+    ],
+    frozen=True,
+    kw_only=True,
+    module=__name__,
+)
 
 
-class AppReply(WorkerReply, frozen=True, kw_only=True):
+class AppReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
     """The configuration of an app: the default of its instances, and their names.
 
     ``told`` names the parameters that Cyme was told. The broker is shown in any case: it is the one
@@ -83,7 +86,7 @@ class AppReply(WorkerReply, frozen=True, kw_only=True):
     updated_at: datetime
 
 
-class InstanceReply(WorkerReply, frozen=True, kw_only=True):
+class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
     """An instance: how it is run, its app's and the usual defaults included, and how it fares.
 
     ``own`` names the parameters that are its own and not its app's or the usual ones.
@@ -134,12 +137,12 @@ def instance_reply(
 
 
 def _named_in(spec: WorkerSpec) -> Sequence[str]:
-    return [name for name in _WORKER_FIELDS if getattr(spec, name) is not None]
+    return [name for name in WORKER_PARAMETERS if getattr(spec, name) is not None]
 
 
 def _shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
     sees_all = clearance is Clearance.ALL
-    shown = {name: getattr(spec, name) for name in _WORKER_FIELDS}
+    shown = {name: getattr(spec, name) for name in WORKER_PARAMETERS}
     shown["broker"] = _broker_reply(spec.broker.url, clearance) if spec.broker else None
     shown["result_backend"] = masked(spec.result_backend) if spec.result_backend else None
     if not sees_all:

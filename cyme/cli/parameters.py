@@ -17,13 +17,15 @@ from urllib.parse import quote
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_text
 from cyme.client.durations import seconds_in
+from cyme.models.fields import Kind
+from cyme.models.records import parameters_of_kind
 from cyme.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
-_MAPS = frozenset({"env", "kwargs", "labels", "options"})
+_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT)
 #: Maps whose values are any that JSON has.
-_JSON_MAPS = frozenset({"kwargs", "options"})
-_DURATIONS = frozenset({"every", "expires", "stop_timeout"})
+_JSON_MAPS = parameters_of_kind(Kind.JSON_OBJECT)
+_DURATIONS = parameters_of_kind(Kind.DURATION)
 _BROKER_PARTS = ("port", "userid", "password", "virtual_host", "vhost")
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Self, Unpack
 
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.messages import path_of
-from cyme.client.models import RunsWorkers, names
+from cyme.client.models import RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
 from cyme.client.schedules import Schedules
 from cyme.client.sections import Section
@@ -47,6 +47,10 @@ class App(RunsWorkers):
         """The tasks of its application."""
         return AppTasks(self._calls, self.name)
 
+    def update(self, *, if_match: str | None = None, **changes: Unpack[WorkerChanges]) -> Self:  # type: ignore[override]
+        """Change parameters, and return the app. None resets a parameter."""
+        return super().update(if_match=if_match, **changes)
+
     def application(self) -> Info:
         """Return what its workers run with, by whose word: ``settings``, ``queues``, ``tasks``, ...
 
@@ -78,7 +82,7 @@ class Apps(Section[App]):
         *,
         must_be_new: bool = False,
         if_match: str | None = None,
-        **options: Any,
+        **options: Unpack[WorkerOptions],
     ) -> App:
         """Create an app, or change one, and return it.
 
@@ -86,9 +90,7 @@ class Apps(Section[App]):
             broker: The URL of its broker, or the parts of one; the branch's default if None.
             arguments: Options of its workers.
             extra_config: Celery's settings for its workers, ``key=value``.
-            options: ``pool``, ``min_concurrency``, ``max_concurrency``, ``is_enabled``,
-                ``celery_app``, ``workdir``, ``python``, ``env``, ``labels``, ``result_backend``,
-                ``stop_timeout``, ``restart_order``.
+            options: Its other parameters, by their names in the HTTP API.
         """
         members = {
             "broker": broker,

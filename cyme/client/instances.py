@@ -4,16 +4,24 @@ from __future__ import annotations
 
 import os
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import datetime
-from typing import Any
+from typing import Any, Self, TypedDict, Unpack
 
 from cyme.client.errors import Timeout
 from cyme.client.events import Event
 from cyme.client.info import Info
 from cyme.client.logs import LogStream
 from cyme.client.messages import Deadline, as_text, written_path
-from cyme.client.models import Field, RunsWorkers, moment, name_of, names
+from cyme.client.models import (
+    Field,
+    RunsWorkers,
+    WorkerChanges,
+    WorkerOptions,
+    moment,
+    name_of,
+    names,
+)
 from cyme.client.queues import Consumers, Queue
 from cyme.client.sections import Section
 
@@ -30,6 +38,23 @@ _PATH_OF_ALL = 2
 
 #: A branch gives a move a minute, for a worker starts elsewhere meanwhile.
 MOVE_TIMEOUT_S = 70.0
+
+
+class Placement(TypedDict, total=False):
+    branch: str | None
+    pinned: bool | None
+
+
+class InstanceOptions(WorkerOptions, Placement, total=False):
+    """The parameters of an instance that ``add`` takes by name only."""
+
+    extra_config: str | None
+
+
+class InstanceChanges(WorkerChanges, Placement, total=False):
+    """All parameters of an instance."""
+
+    queues: Sequence[str] | None
 
 
 class Instance(RunsWorkers):
@@ -99,6 +124,10 @@ class Instance(RunsWorkers):
         return LogStream(self._calls.open(self._verb("log"), query=query, headers=headers))
 
     # --- what can be done with it ---------------------------------------------------------------
+
+    def update(self, *, if_match: str | None = None, **changes: Unpack[InstanceChanges]) -> Self:  # type: ignore[override]
+        """Change parameters, and return the instance. None resets a parameter."""
+        return super().update(if_match=if_match, **changes)
 
     def start(self) -> Instance:
         """Have its worker run. Return it."""
@@ -194,7 +223,7 @@ class Instances(Section[Instance]):
         if_match: str | None = None,
         idempotency_key: str | None = None,
         timeout_s: float | None = None,
-        **options: Any,
+        **options: Unpack[InstanceOptions],
     ) -> Instance:
         """Create an instance, or change one, and return it; without a name it gets a UUID.
 
@@ -206,9 +235,7 @@ class Instances(Section[Instance]):
             wait_s: Return once its worker runs, or after so many whole seconds.
             idempotency_key: What makes a second attempt find the instance without a name that
                 the first one created; one is made up if None.
-            options: ``pool``, ``min_concurrency``, ``max_concurrency``, ``is_enabled``,
-                ``branch``, ``pinned``, ``celery_app``, ``workdir``, ``python``, ``env``,
-                ``labels``, ``result_backend``, ``stop_timeout``, ``restart_order``.
+            options: Its other parameters, by their names in the HTTP API.
         """
         named = [queues] if isinstance(queues, str | Queue) else queues
         members = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from datetime import datetime
-from typing import Any, Generic, Self, TypeVar, overload
+from typing import Any, Generic, Self, TypedDict, TypeVar, overload
 
 from cyme.client.calls import Calls, object_of
 from cyme.client.info import Info
@@ -137,6 +137,38 @@ class Model:
 
     def __str__(self) -> str:
         return self.name
+
+
+class WorkerOptions(TypedDict, total=False):
+    """The parameters of apps and instances that ``add`` takes by name only."""
+
+    result_backend: str | None
+    pool: str | None
+    min_concurrency: int | None
+    max_concurrency: int | None
+    is_enabled: bool | None
+    celery_app: str | None
+    workdir: str | None
+    python: str | None
+    env: Mapping[str, str] | None
+    labels: Mapping[str, str] | str | None
+    stop_timeout: float | None
+    show_arguments: bool | None
+    restart_order: str | None
+    hostname: str | None
+    port: int | None
+    userid: str | None
+    password: str | None
+    virtual_host: str | None
+    vhost: str | None
+
+
+class WorkerChanges(WorkerOptions, total=False):
+    """All parameters of an app."""
+
+    broker: str | Mapping[str, Any] | None
+    arguments: str | None
+    extra_config: str | None
 
 
 class RunsWorkers(Model):

@@ -20,10 +20,6 @@ class Role(IntEnum):
         return self.name.lower()
 
 
-#: Parameters that choose what code a worker runs.
-CODE_CHOOSING = frozenset({"celery_app", "workdir", "python", "env"})
-
-
 class Clearance(Enum):
     """Which secrets the replies to a caller contain."""
 

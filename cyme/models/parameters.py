@@ -6,6 +6,7 @@ request are told at once.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Mapping
 from functools import partial
@@ -13,20 +14,18 @@ from typing import cast
 from urllib.parse import parse_qsl, urlsplit
 
 from cyme.errors import Fault, InvalidRequest
-from cyme.models.access import CODE_CHOOSING, Role
+from cyme.models.access import Role
 from cyme.models.application import Application
+from cyme.models.fields import PATH_CHARS_MAX, TEXT_CHARS_MAX, URL_CHARS_MAX, Kind, Parameter
 from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
-from cyme.models.pools import POOLS, pool_named
+from cyme.models.pools import pool_named
 from cyme.models.records import Broker, WorkerSpec
-from cyme.models.restart_order import RestartOrder
 from cyme.models.worker_options import check_added, raise_faults, read_arguments, suggestion
 from cyme.models.worker_settings import read_settings
+from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.urls import check, parts_of, urls_in
 
-URL_CHARS_MAX = 2048
-PATH_CHARS_MAX = 1024
-APP_CHARS_MAX = 256
 ENV_VARIABLES_MAX = 256
 ENV_CHARS_MAX = 32_768
 QUEUES_PER_INSTANCE_MAX = 256
@@ -64,9 +63,6 @@ SAFE_URL_OPTIONS = frozenset({
     "db", "health_check_interval", "heartbeat", "master_name", "retry_on_timeout",
     "socket_keepalive", "ssl", "ssl_cert_reqs", "ssl_check_hostname",
 })  # fmt: skip
-
-#: Whoever wants tasks to have more time than a year sets no limit.
-STOP_TIMEOUT_S_MAX = 365 * 86_400
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 _CELERY_APP = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
@@ -145,7 +141,11 @@ def uncontrolled(url: str) -> str:
 
 def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
     """Return the least role that may make the changes, and why it takes that one."""
-    reasons = sorted(CODE_CHOOSING.intersection(changes))
+    reasons = sorted(
+        name
+        for name, each in WORKER_PARAMETERS.items()
+        if each.role is Role.ADMIN and name in changes
+    )
     for name, read in (("arguments", read_arguments), ("extra_config", read_settings)):
         text = changes.get(name)
         if isinstance(text, str):
@@ -195,11 +195,15 @@ def _fault(detail: str) -> InvalidRequest:
 def _text(value: object, chars_max: int) -> str:
     if not isinstance(value, str):
         raise _fault(f"must be a text, not {type(value).__name__}")
-    if len(value) > chars_max:
-        raise _fault(f"has {len(value)} characters; at most {chars_max} are allowed")
+    _check_length(value, chars_max)
     if not value.isprintable():
         raise _fault("holds a control character or a line break")
     return value
+
+
+def _check_length(text: str, chars_max: int) -> None:
+    if len(text) > chars_max:
+        raise _fault(f"has {len(text)} characters; at most {chars_max} are allowed")
 
 
 def _check_broker(value: object) -> None:
@@ -235,19 +239,6 @@ def _schemes(text: str) -> list[str]:
     return [url.partition("://")[0].partition("+")[0].lower() for url in urls_in(text)]
 
 
-def _check_pool(value: object) -> None:
-    if not isinstance(value, str) or value not in POOLS:
-        raise _fault(f"must be one of {', '.join(POOLS)}")
-
-
-def _check_concurrency(value: object) -> None:
-    if not isinstance(value, int) or isinstance(value, bool):
-        raise _fault("must be a whole number")
-    most = max(pool.concurrency_max for pool in POOLS.values())
-    if not 1 <= value <= most:
-        raise _fault(f"must be 1 to {most}")
-
-
 def _check_read(read: Callable[[str], object], value: object) -> None:
     if not isinstance(value, str):
         raise _fault("must be a text")
@@ -260,7 +251,7 @@ def _check_switch(value: object) -> None:
 
 
 def _check_celery_app(value: object) -> None:
-    if _CELERY_APP.match(_text(value, APP_CHARS_MAX)) is None:
+    if _CELERY_APP.match(_text(value, TEXT_CHARS_MAX)) is None:
         raise _fault("must be a module, or module:attribute, such as proj.celery:app")
 
 
@@ -302,17 +293,6 @@ def _pairs(value: object) -> list[tuple[str, str]]:
     return pairs
 
 
-def _check_stop_timeout(value: object) -> None:
-    is_number = isinstance(value, int | float) and not isinstance(value, bool)
-    if not is_number or not 0 <= cast(float, value) <= STOP_TIMEOUT_S_MAX:
-        raise _fault(f"must be a number of seconds from 0 to {STOP_TIMEOUT_S_MAX}")
-
-
-def _check_restart_order(value: object) -> None:
-    if value not in tuple(RestartOrder):
-        raise _fault(f"must be {' or '.join(RestartOrder)}")
-
-
 def _check_queues(value: object) -> None:
     names = _items(value)
     if len(names) > QUEUES_PER_INSTANCE_MAX:
@@ -331,22 +311,45 @@ def _items(value: object) -> list[object]:
     return list(value)
 
 
-_CHECKS: Mapping[str, Callable[[object], object]] = {
-    "broker": _check_broker,
+def _check(parameter: Parameter, value: object) -> None:
+    """Check a value against its declaration, then against the parameter's own rules."""
+    match parameter.kind:
+        case Kind.CHOICE if value not in parameter.choices:
+            raise _fault(f"must be one of {', '.join(parameter.choices)}")
+        case Kind.NUMBER | Kind.DURATION:
+            _check_number(parameter, value)
+        case Kind.TEXT if isinstance(value, str):
+            _check_length(value, parameter.limit or TEXT_CHARS_MAX)
+    if check := _RULES.get(parameter.name) or _KINDS.get(parameter.kind):
+        check(value)
+
+
+def _check_number(parameter: Parameter, value: object) -> None:
+    is_whole = parameter.kind is not Kind.DURATION
+    is_number = isinstance(value, int if is_whole else int | float) and not isinstance(value, bool)
+    if not is_number or not parameter.least <= cast(float, value) <= (parameter.limit or math.inf):
+        what = "a whole number" if is_whole else "a number of seconds"
+        raise _fault(f"must be {what} from {parameter.least} to {parameter.limit}")
+
+
+_KINDS: Mapping[Kind, Callable[[object], object]] = {
+    Kind.TEXT: partial(_text, chars_max=TEXT_CHARS_MAX),
+    Kind.FLAG: _check_switch,
+    Kind.PATH: _check_path,
+    Kind.BROKER: _check_broker,
+    Kind.ENV: _check_env,
+    Kind.LABELS: read_labels,
+}
+
+#: The parameters whose values have a syntax of their own.
+_RULES: Mapping[str, Callable[[object], object]] = {
     "result_backend": _check_result_backend,
-    "pool": _check_pool,
-    "min_concurrency": _check_concurrency,
-    "max_concurrency": _check_concurrency,
     "arguments": partial(_check_read, read_arguments),
     "extra_config": partial(_check_read, read_settings),
-    "is_enabled": _check_switch,
     "celery_app": _check_celery_app,
-    "workdir": _check_path,
-    "python": _check_path,
-    "env": _check_env,
-    "labels": read_labels,
-    "stop_timeout": _check_stop_timeout,
-    "show_arguments": _check_switch,
-    "restart_order": _check_restart_order,
+}
+
+_CHECKS: Mapping[str, Callable[[object], object]] = {
+    **{name: partial(_check, each) for name, each in WORKER_PARAMETERS.items()},
     "queues": _check_queues,
 }

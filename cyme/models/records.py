@@ -18,171 +18,25 @@ Three ways of settling a disagreement between branches are built into the record
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
 from typing import NewType
-from urllib.parse import parse_qsl, quote, unquote
 
+from cyme.models.broker import PLAIN as PLAIN
+from cyme.models.broker import Broker as Broker
+from cyme.models.broker import BrokerOptions as BrokerOptions
+from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.names import node_name
-from cyme.urls import masked, parts_of, password_in
+from cyme.models.worker_spec import DEFAULT_SPEC as DEFAULT_SPEC
+from cyme.models.worker_spec import WORK
+from cyme.models.worker_spec import WorkerSpec as WorkerSpec
+from cyme.models.worker_spec import env_map as env_map
 
 AppName = NewType("AppName", str)
 InstanceName = NewType("InstanceName", str)
 QueueName = NewType("QueueName", str)
 ScheduleName = NewType("ScheduleName", str)
 BranchId = NewType("BranchId", str)
-
-_DEFAULT_PORTS = {
-    "amqp": 5672,
-    "amqps": 5671,
-    "pyamqp": 5672,
-    "redis": 6379,
-    "rediss": 6379,
-    "sentinel": 26379,
-}
-_SOCKET = "+socket"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class BrokerOptions:
-    """What it takes to reach a broker, and the workers on it, beside its URL.
-
-    The application says it (``cyme.models.application``), and no record holds it. Maps are written
-    as literals of Python, since Celery's options have keys and values that JSON has not.
-    """
-
-    transport: str = field(default="{}", repr=False)  # ``broker_transport_options``
-    #: ``broker_use_ssl``; it may hold the password of a key.
-    ssl: str = field(default="False", repr=False)
-    login_method: str | None = None  # ``broker_login_method``, None for the transport's own
-    serializer: str = "json"  # how remote control is written (``task_serializer``)
-    accepts: tuple[str, ...] = ("json",)  # what workers and Cyme read (``accept_content``)
-    control_exchange: str = "celery"
-    event_exchange: str = "celeryev"
-
-
-PLAIN = BrokerOptions()
-
-
-@dataclass(frozen=True, slots=True)
-class Broker:
-    """What it takes to reach one message broker.
-
-    Its properties are those of the first URL, where there are several.
-    """
-
-    #: The whole URL, password included, or several, separated by ``;``, of which one that works is
-    #: taken. Never log it: use ``masked_url``.
-    url: str
-    #: What an application says of it beside that; records hold the URL alone.
-    options: BrokerOptions = PLAIN
-
-    @classmethod
-    def from_fields(
-        cls,
-        *,
-        hostname: str,
-        port: int | None = None,
-        userid: str | None = None,
-        password: str | None = None,
-        virtual_host: str | None = None,
-    ) -> Broker:
-        """Build an AMQP broker from the five fields of the reference.
-
-        What is None takes RabbitMQ's default: port 5672, guest/guest, virtual host ``/``.
-        """
-        login = f"{quote(userid or 'guest', safe='')}:{quote(password or 'guest', safe='')}"
-        host = f"[{hostname}]" if ":" in hostname else hostname
-        return cls(f"amqp://{login}@{host}:{port or 5672}/{quote(virtual_host or '/', safe='')}")
-
-    @property
-    def scheme(self) -> str:
-        """The kind of broker: ``amqp``, ``redis``, ..., without a ``+`` suffix."""
-        return self.url.partition("://")[0].partition("+")[0].lower()
-
-    @property
-    def is_amqp(self) -> bool:
-        return self.scheme in {"amqp", "amqps", "pyamqp"}
-
-    @property
-    def hostname(self) -> str | None:
-        """The host, without brackets; None for a Unix socket."""
-        return parts_of(self.url).hostname
-
-    @property
-    def port(self) -> int | None:
-        """The port, or the scheme's default one; None for a Unix socket."""
-        parts = parts_of(self.url)
-        return parts.port or (
-            None if parts.scheme.endswith(_SOCKET) else _DEFAULT_PORTS.get(self.scheme)
-        )
-
-    @property
-    def userid(self) -> str | None:
-        user = parts_of(self.url).username
-        return unquote(user) if user else None
-
-    @property
-    def password(self) -> str | None:
-        return password_in(self.url) or None
-
-    @property
-    def virtual_host(self) -> str:
-        """The virtual host of AMQP (``/`` when none is named), the database of Redis."""
-        parts = parts_of(self.url)
-        if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
-            return dict(parse_qsl(parts.query)).get("virtual_host", "0")
-        path = unquote(parts.path[1:])
-        return path or ("/" if self.is_amqp else "0")
-
-    @property
-    def masked_url(self) -> str:
-        """The URL with its password replaced, fit for replies and logs."""
-        return masked(self.url)
-
-    def __repr__(self) -> str:
-        return f"Broker({self.masked_url!r})"
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkerSpec:
-    """How a worker is run. None means: not given here, so the app's, else the default."""
-
-    broker: Broker | None = None
-    #: URL of Celery's result backend, where the broker is not it.
-    result_backend: str | None = field(default=None, repr=False)
-    pool: str | None = None  # ``prefork``, ``threads``, ``gevent``, ``eventlet`` or ``solo``
-    min_concurrency: int | None = None
-    max_concurrency: int | None = None
-    arguments: str | None = None
-    extra_config: str | None = None  # Celery settings, ``key=value`` separated by spaces
-    is_enabled: bool | None = None
-    celery_app: str | None = None  # the user's Celery application, as for ``celery -A``
-    workdir: str | None = None
-    python: str | None = None
-    #: Environment variables, sorted pairs of name and value.
-    env: tuple[tuple[str, str], ...] | None = field(default=None, repr=False)
-    #: What a branch must be labelled with to run it, sorted pairs of key and value.
-    labels: tuple[tuple[str, str], ...] | None = None
-    #: How long its tasks may take to finish when it stops, in seconds.
-    stop_timeout: float | None = None
-    show_arguments: bool | None = None  # whether operators are shown the arguments of its tasks
-    #: ``start-first`` or ``stop-first``, see ``cyme.models.restart_order``.
-    restart_order: str | None = None
-
-    def over(self, defaults: WorkerSpec) -> WorkerSpec:
-        """Return this spec with everything that it leaves open taken from ``defaults``."""
-        given = {
-            name: value
-            for name in self.__dataclass_fields__
-            if (value := getattr(self, name)) is not None
-        }
-        return replace(defaults, **given) if given else defaults
-
-
-#: What a worker is when neither its instance nor its app says otherwise.
-DEFAULT_SPEC = WorkerSpec(pool="prefork", min_concurrency=1, max_concurrency=1, is_enabled=True)
-
 
 #: The greatest counter of a stamp that is ever written; receivers refuse those from 2**53 on.
 COUNTER_MAX = 2**53 - 1
@@ -235,12 +89,12 @@ class Queue:
 
     app: AppName
     name: QueueName
-    exchange: str | None = None
-    exchange_type: str | None = None
-    routing_key: str | None = None
+    exchange: str | None = declared(None, Parameter(Kind.TEXT, "Exchange"))
+    exchange_type: str | None = declared(None, Parameter(Kind.TEXT, "Exchange type"))
+    routing_key: str | None = declared(None, Parameter(Kind.TEXT, "Routing key"))
     #: JSON-encoded mapping of queue, exchange and binding options
     #: (``kombu.compat.entry_to_queue``), or None.
-    options: str | None = None
+    options: str | None = declared(None, Parameter(Kind.JSON_OBJECT, "Options"))
     stamp: Stamp
     version: int = 1
     created_at: float = 0.0
@@ -264,7 +118,10 @@ class Instance:
 
     name: InstanceName
     app: AppName
-    home: BranchId  # the branch that the instance was placed on
+    #: The branch that the instance was placed on.
+    home: BranchId = declared(
+        MISSING, Parameter(Kind.NAME, "Branch", name="branch", effect=Effect.PLACE)
+    )
     owner: BranchId  # the branch that runs it now
     epoch: int = 1  # grows with every change of owner, from 1
     generation: int = 1  # grows by one when it is created again after it was deleted, from 1
@@ -273,8 +130,17 @@ class Instance:
     version: int = 1
     spec: WorkerSpec
     #: Names of the queues to consume from, sorted, without the direct queue.
-    queues: tuple[QueueName, ...] = ()
-    pinned: bool = False  # whether it may run on its home only
+    queues: tuple[QueueName, ...] = declared(
+        (),
+        Parameter(
+            Kind.NAMES,
+            "Queues",
+            "Names, separated by commas. Each worker also has a queue of its own.",
+            group=WORK,
+        ),
+    )
+    #: Whether it may run on its home only.
+    pinned: bool = declared(False, Parameter(Kind.FLAG, "Pinned", effect=Effect.PLACE))
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
@@ -294,23 +160,49 @@ class Schedule:
 
     app: AppName
     name: ScheduleName
-    task: str
+    task: str = declared(MISSING, Parameter(Kind.TEXT, "Task", most=255, form="the name of a task"))
     #: JSON list of the positional arguments and those by name.
-    arguments: str = field(default="[[], {}]", repr=False)
-    queue: QueueName | None = None  # None for where the application sends the task
-    priority: int | None = None
-    expires_s: float | None = None  # a worker that comes to it later than that discards a run
-    cron: str | None = None
-    every_s: float | None = None
-    solar: str | None = None
-    at: str | None = None
-    timezone: str = "UTC"
+    arguments: str = declared(
+        "[[], {}]",
+        Parameter(Kind.JSON_LIST, "Arguments", name="args", is_secret=True),
+        Parameter(Kind.JSON_OBJECT, "Arguments by name", name="kwargs", is_secret=True),
+    )
+    #: None for where the application sends the task.
+    queue: QueueName | None = declared(None, Parameter(Kind.TEXT, "Queue"))
+    priority: int | None = declared(None, Parameter(Kind.NUMBER, "Priority", most=255))
+    #: A worker discards a run that it reaches later than that.
+    expires_s: float | None = declared(None, Parameter(Kind.DURATION, "Expires", name="expires"))
+    cron: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Cron",
+            form="minute, hour, day of the month, month and day of the week, as in a crontab",
+        ),
+    )
+    every_s: float | None = declared(
+        None, Parameter(Kind.DURATION, "Every", name="every", form="a number of seconds over 0")
+    )
+    solar: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Sun",
+            form="an event of the sun, a latitude and a longitude, as sunset 48.2 16.4",
+        ),
+    )
+    at: str | None = declared(
+        None, Parameter(Kind.TEXT, "At", form="a time, for one run, as 2026-12-24 18:00")
+    )
+    timezone: str = declared(
+        "UTC", Parameter(Kind.TEXT, "Time zone", form="a time zone such as Europe/Vienna")
+    )
     #: What becomes of runs that could not be sent in time: the latest one is made up for
     #: (``once``), or none (``skip``).
-    missed: str = "once"
+    missed: str = declared("once", Parameter(Kind.CHOICE, "Missed runs", choices=("once", "skip")))
     #: Whether a run is sent while the one before has not ended (``allow``, ``skip``).
-    overlap: str = "allow"
-    is_enabled: bool = True
+    overlap: str = declared("allow", Parameter(Kind.CHOICE, "Overlap", choices=("allow", "skip")))
+    is_enabled: bool = declared(True, Parameter(Kind.FLAG, "Enabled"))
     since: float = 0.0  # runs that are due up to then are not sent; ``every_s`` counts from there
     #: When the last runs up to then were due, the latest first: what says when it runs may have
     #: been another.
@@ -393,6 +285,21 @@ class Release:
         return int(self.name)
 
 
+#: The parameters of each kind of record, by name.
+PARAMETERS: Mapping[str, Mapping[str, Parameter]] = {
+    "app": parameters_of(WorkerSpec),
+    "instance": {**parameters_of(WorkerSpec), **parameters_of(Instance)},
+    "queue": parameters_of(Queue),
+    "schedule": parameters_of(Schedule),
+}
+
+
+def parameters_of_kind(*kinds: Kind) -> frozenset[str]:
+    """Return the names of the parameters, of all records, that have one of some kinds."""
+    every = (each for parameters in PARAMETERS.values() for each in parameters.values())
+    return frozenset(each.name for each in every if each.kind in kinds)
+
+
 Record = App | Queue | Schedule | Instance | Release
 
 
@@ -438,7 +345,3 @@ def _content_order(instance: Instance) -> tuple[bool, Stamp]:
 def _rule_order(instance: Instance) -> tuple[int, BranchId, BranchId]:
     # Whoever raised the epoch chose the home too; it stands here to leave nothing to chance.
     return instance.epoch, instance.owner, instance.home
-
-
-def env_map(spec: WorkerSpec) -> Mapping[str, str]:
-    return dict(spec.env or ())

@@ -29,7 +29,6 @@ from cyme.models.declarations import OPTIONS_CHARS_MAX
 from cyme.models.member import PROTOCOL
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.parameters import (
-    APP_CHARS_MAX,
     ENV_CHARS_MAX,
     ENV_VARIABLES_MAX,
     PATH_CHARS_MAX,
@@ -47,6 +46,7 @@ from cyme.models.records import (
 )
 from cyme.models.worker_options import ARGUMENTS_CHARS_MAX
 from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
+from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.scheduler.changes import ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX
 from tests.cluster import messages
 from tests.cluster.messages import many
@@ -178,7 +178,7 @@ def largest_instance(letter):
         arguments=filled(ARGUMENTS_CHARS_MAX),
         extra_config=filled(EXTRA_CONFIG_CHARS_MAX),
         is_enabled=True,
-        celery_app=filled(APP_CHARS_MAX),
+        celery_app=filled(WORKER_PARAMETERS["celery_app"].limit),
         workdir=filled(PATH_CHARS_MAX),
         python=filled(PATH_CHARS_MAX),
         env=variables,

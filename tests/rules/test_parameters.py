@@ -85,8 +85,8 @@ def test_takes_what_is_right(name, value):
         ("result_backend", "redis://\n", "control character"),
         ("pool", "processes", "must be one of prefork"),
         ("pool", 3, "must be one of"),
-        ("min_concurrency", 0, "must be 1 to"),
-        ("max_concurrency", 100_001, "must be 1 to"),
+        ("min_concurrency", 0, "from 1 to"),
+        ("max_concurrency", 100_001, "from 1 to"),
         ("max_concurrency", True, "whole number"),
         ("max_concurrency", "4", "whole number"),
         ("arguments", "--pool=solo", "parameter pool"),
@@ -121,7 +121,7 @@ def test_takes_what_is_right(name, value):
             ("stop_timeout", value, "number of seconds from 0")
             for value in (-1, "30", True, float("nan"), 1e9)
         ),
-        ("restart_order", "never", "must be start-first or stop-first"),
+        ("restart_order", "never", "one of start-first, stop-first"),
         ("max_concurency", 3, "did you mean max_concurrency?"),
     ],
 )

@@ -1,199 +1,34 @@
-/* What can be said of how workers are run: the parameters of an app and of an instance, how each
-   is written in a form, and what a change of it does to a worker that runs.
+/* Shows and reads the parameters of an app or an instance in a form. The branch declares them.
 
    Laws:
-    - a text that was not touched is never sent: what the branch masked cannot overwrite a secret;
-    - an empty text means "as the app says", or for an app "as usual": it resets the parameter. */
+    - a text that was not touched is never sent, so a mask cannot overwrite a secret;
+    - an empty text resets the parameter: an instance takes its app's value, an app the default. */
+
+import { GROWING_POOLS, NAME_CHARS_MAX, PARAMETERS } from "./parameters.js";
 
 export const MASK = "********";
-
-export const POOLS = ["prefork", "threads", "gevent", "eventlet", "solo"];
-
-/** Pools whose limits can be changed while the worker runs. */
-const GROWING = new Set(["prefork", "gevent", "eventlet"]);
 
 const NAME = /^[A-Za-z0-9_][A-Za-z0-9._-]*$/;
 const VARIABLE = /^[A-Za-z_][A-Za-z0-9_]*$/;
 const LABEL_WORD = /^[A-Za-z0-9_][A-Za-z0-9._-]{0,62}$/;
-const NAME_CHARS_MAX = 128;
 
-/**
- * One parameter.
- *
- * kind: how it is written; effect: `restart`, `live`, `start-stop`, `place`, or `pool` (live if
- * the pool can grow, a restart if not).
- */
-export const FIELDS = [
-  {
-    name: "queues",
-    label: "Queues",
-    kind: "names",
-    group: "Work",
-    effect: "live",
-    of: "instance",
-    hint: "Names, separated by commas. Each worker also has a queue of its own.",
-  },
-  {
-    name: "pool",
-    label: "Pool",
-    kind: "choice",
-    choices: POOLS,
-    group: "Work",
-    effect: "restart",
-    usual: "prefork",
-    hint: "How tasks run side by side: processes, threads or greenlets.",
-  },
-  {
-    name: "max_concurrency",
-    label: "Max concurrency",
-    kind: "number",
-    group: "Work",
-    effect: "pool",
-    usual: "1",
-    hint: "Tasks that it runs at a time at most.",
-  },
-  {
-    name: "min_concurrency",
-    label: "Min concurrency",
-    kind: "number",
-    group: "Work",
-    effect: "pool",
-    usual: "1",
-    hint: "With autoscale the worker grows and shrinks between the two.",
-  },
-  {
-    name: "is_enabled",
-    label: "Enabled",
-    kind: "flag",
-    group: "Work",
-    effect: "start-stop",
-    usual: "yes",
-    hint: "Whether the worker is to run at all.",
-  },
-  {
-    name: "stop_timeout",
-    label: "Seconds for tasks at a stop",
-    kind: "seconds",
-    group: "Work",
-    effect: "live",
-    usual: "as the branch has it: as long as they take",
-    hint: "What runs longer when the worker stops is dropped.",
-  },
-  {
-    name: "restart_order",
-    label: "Restart order",
-    kind: "choice",
-    choices: ["start-first", "stop-first"],
-    group: "Work",
-    effect: "live",
-    usual: "as its Celery application needs",
-    hint: "With stop-first the next worker waits for the old one to end, as it must if that owns a port or a lock.",
-  },
-  {
-    name: "show_arguments",
-    label: "Show arguments of tasks",
-    kind: "flag",
-    group: "Work",
-    effect: "live",
-    usual: "no",
-    hint: "To operators. Leave it off where arguments hold secrets.",
-  },
-  {
-    name: "broker",
-    label: "Broker",
-    kind: "broker",
-    group: "Connections",
-    effect: "restart",
-    isSecret: true,
-    usual: "what its Celery application names, else the branch's own",
-    hint: "Such as amqp://user:password@host:5672/vhost. Leave the asterisks to keep the password.",
-  },
-  {
-    name: "result_backend",
-    label: "Result backend",
-    kind: "url",
-    group: "Connections",
-    effect: "restart",
-    isSecret: true,
-    usual: "as the broker",
-    hint: "Only where the broker is not to keep results. With a password, write all of it anew.",
-  },
-  {
-    name: "arguments",
-    label: "Worker options",
-    kind: "text",
-    group: "Celery",
-    effect: "restart",
-    isSecret: false,
-    hint: "As on a command line: --time-limit=300 --max-tasks-per-child=100",
-  },
-  {
-    name: "extra_config",
-    label: "Celery settings",
-    kind: "text",
-    group: "Celery",
-    effect: "restart",
-    hint: "task_acks_late=true worker_prefetch_multiplier=1",
-  },
-  {
-    name: "labels",
-    label: "Labels",
-    kind: "labels",
-    group: "Place",
-    effect: "place",
-    hint: "Such as zone=a,disk=ssd: it runs on branches only that have all of them.",
-  },
-  {
-    name: "celery_app",
-    label: "Celery application",
-    kind: "text",
-    group: "Code",
-    isCode: true,
-    effect: "restart",
-    usual: "Cyme's own",
-    hint: "Module or module:attribute, as for celery -A: proj.celery:app",
-  },
-  {
-    name: "workdir",
-    label: "Working directory",
-    kind: "path",
-    group: "Code",
-    isCode: true,
-    effect: "restart",
-    hint: "An absolute path on every machine that may run it.",
-  },
-  {
-    name: "python",
-    label: "Python",
-    kind: "path",
-    group: "Code",
-    isCode: true,
-    effect: "restart",
-    usual: "the branch's own",
-    hint: "The interpreter of a virtual environment: /srv/app/bin/python",
-  },
-  {
-    name: "env",
-    label: "Environment",
-    kind: "env",
-    group: "Code",
-    isCode: true,
-    isSecret: true,
-    effect: "restart",
-    hint: 'One NAME=value a line. A value of several lines is written as "one\\ntwo".',
-  },
-];
+const UNITS_S = { w: 7 * 86400, d: 86400, h: 3600, m: 60, s: 1 };
+const COUNT = String.raw`\d+(?:\.\d+)?`;
+const DURATION = new RegExp(
+  `^${Object.keys(UNITS_S)
+    .map((unit) => `(?:(${COUNT})${unit})?`)
+    .join("")}$`,
+);
 
-export const GROUPS = ["Work", "Connections", "Celery", "Place", "Code"];
-
-/** The parameters of an app (`app`) or an instance (`instance`). */
+/** The parameters in the form of an app (`app`) or an instance (`instance`); queues come first. */
 export function fieldsOf(noun) {
-  return FIELDS.filter((field) => !field.of || field.of === noun);
+  const shown = PARAMETERS[noun].filter((field) => field.group);
+  return shown.toSorted((a, b) => Number(b.name === "queues") - Number(a.name === "queues"));
 }
 
 /** Whether a pool's limits can change while it runs. */
 export function canGrow(pool) {
-  return GROWING.has(pool || "prefork");
+  return GROWING_POOLS.includes(pool || "prefork");
 }
 
 /**
@@ -276,7 +111,7 @@ const READERS = {
   choice: (text) => ({ value: text }),
   flag: (text) => ({ value: text === "true" }),
   number: readNumber,
-  seconds: readSeconds,
+  duration: readDuration,
   path: readPath,
   url: readUrl,
   broker: readBroker,
@@ -285,14 +120,19 @@ const READERS = {
   env: readEnv,
 };
 
-function readSeconds(text) {
-  return /^\d+(\.\d+)?$/.test(text) ? { value: Number(text) } : { fault: "Seconds, 0 or more." };
+function readDuration(text, { least = 0, most }) {
+  const counts = DURATION.exec(/^[\d.]+$/.test(text) ? `${text}s` : text);
+  const value = counts && Object.values(UNITS_S).reduce((sum, unit, at) => sum + unit * Number(counts[at + 1] ?? 0), 0);
+  if (!counts || value < least || value > most) {
+    return { fault: `A duration such as 90s, 5m or 1h30m, of at most ${most / UNITS_S.d} days.` };
+  }
+  return { value };
 }
 
-function readNumber(text) {
+function readNumber(text, { least = 0, most }) {
   const value = Number(text);
-  if (!/^\d+$/.test(text) || value < 1 || value > 10000) {
-    return { fault: "A whole number from 1 to 10000." };
+  if (!/^\d+$/.test(text) || value < least || value > most) {
+    return { fault: `A whole number from ${least} to ${most}.` };
   }
   return { value };
 }
@@ -320,11 +160,9 @@ function readBroker(text, field, before) {
   return { value: { url: text, password } };
 }
 
+/** An application names its queues as it likes, so only the branch can check these names. */
 function readNames(text) {
-  const names = [...new Set(text.split(/[,\s]+/).filter(Boolean))];
-  const wrong = names.find((name) => nameFault(name));
-  if (wrong !== undefined) return { fault: `${wrong}: ${nameFault(wrong)}` };
-  return { value: names.sort() };
+  return { value: [...new Set(text.split(/[,\s]+/).filter(Boolean))].sort() };
 }
 
 function readLabels(text) {

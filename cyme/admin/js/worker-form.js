@@ -9,7 +9,8 @@
 
 import { field } from "./dialog.js";
 import { h } from "./dom.js";
-import { GROUPS, fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
+import { GROUPS } from "./parameters.js";
+import { fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
 
 const FLAGS = [
   ["true", "Yes"],
@@ -58,7 +59,7 @@ export class WorkerForm {
 
   #group(group, lead, role) {
     const fields = fieldsOf(this.#noun).filter((each) => each.group === group);
-    const isLocked = group === "Code" && role !== "admin";
+    const isLocked = fields.every((each) => each.role === "admin") && role !== "admin";
     const body = h(
       "fieldset",
       { class: "form-grid", disabled: isLocked },

@@ -13,62 +13,30 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cyme.errors import CymeError
+from cyme.models.fields import Kind
+from cyme.models.records import PARAMETERS
 
 Parameters = Mapping[str, Any]
 
-#: How workers are run: parameters of an app, the defaults of its instances, and of an instance.
-WORKER_PARAMETERS: Mapping[str, type] = {
-    "broker": str,
-    "result_backend": str,
-    "pool": str,
-    "min_concurrency": int,
-    "max_concurrency": int,
-    "arguments": str,
-    "extra_config": str,
-    "is_enabled": bool,
-    "celery_app": str,
-    "workdir": str,
-    "python": str,
-    "env": dict,
-    "labels": dict,
-    "stop_timeout": float,
-    "show_arguments": bool,
-    "restart_order": str,
+#: The type of a value in a file, where that is no text.
+_TYPES: Mapping[Kind, type] = {
+    Kind.FLAG: bool,
+    Kind.NUMBER: int,
+    Kind.DURATION: float,
+    **dict.fromkeys((Kind.NAMES, Kind.JSON_LIST), list),
+    **dict.fromkeys((Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT), dict),
 }
 
-#: Parameters of an instance besides.
-INSTANCE_PARAMETERS: Mapping[str, type] = {
-    **WORKER_PARAMETERS,
-    "queues": list,
-    "pinned": bool,
-    "branch": str,
-}
 
-#: Parameters of a queue.
-QUEUE_PARAMETERS: Mapping[str, type] = {
-    "exchange": str,
-    "exchange_type": str,
-    "routing_key": str,
-    "options": dict,
-}
+def _types(record: str) -> Mapping[str, type]:
+    return {name: _TYPES.get(each.kind, str) for name, each in PARAMETERS[record].items()}
 
-#: Parameters of a schedule.
-SCHEDULE_PARAMETERS: Mapping[str, type] = {
-    "task": str,
-    "args": list,
-    "kwargs": dict,
-    "cron": str,
-    "every": float,
-    "solar": str,
-    "at": str,
-    "timezone": str,
-    "queue": str,
-    "priority": int,
-    "expires": float,
-    "missed": str,
-    "overlap": str,
-    "is_enabled": bool,
-}
+
+WORKER_PARAMETERS = _types("app")
+#: Plans and files name the branch of an instance last.
+INSTANCE_PARAMETERS = dict(sorted(_types("instance").items(), key=lambda it: it[0] == "branch"))
+QUEUE_PARAMETERS = _types("queue")
+SCHEDULE_PARAMETERS = _types("schedule")
 
 #: What an app has beside its parameters, and the parameters of that.
 SECTIONS: Mapping[str, Mapping[str, type]] = {

@@ -25,6 +25,9 @@ from cyme.client.fleet.model import (
     value_of,
 )
 from cyme.client.fleet.values import MAPS, is_same
+from cyme.models.fields import Effect
+from cyme.models.pools import POOLS
+from cyme.models.records import PARAMETERS
 
 #: The parameters of each kind, and which of them the cluster chooses where nobody does: left out,
 #: these stay as they are.
@@ -35,21 +38,13 @@ _PARAMETERS: Mapping[Kind, tuple[Mapping[str, type], frozenset[str]]] = {
     Kind.SCHEDULE: (SCHEDULE_PARAMETERS, frozenset({"timezone"})),
 }
 
-#: What a worker is started with and cannot be told while it runs.
-STARTED_WITH = (
-    "broker",
-    "result_backend",
-    "pool",
-    "arguments",
-    "extra_config",
-    "celery_app",
-    "workdir",
-    "python",
-    "env",
+#: The parameters whose change restarts a worker.
+STARTED_WITH = tuple(
+    name for name, each in PARAMETERS["app"].items() if each.effect is Effect.RESTART
 )
 
 #: Pools whose limits cannot change while they run.
-_FIXED_POOLS = frozenset({"threads", "solo"})
+_FIXED_POOLS = frozenset(name for name, pool in POOLS.items() if not pool.can_autoscale)
 
 _ORDER = tuple(Kind)
 

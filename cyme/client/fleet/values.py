@@ -11,13 +11,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from cyme.masking import is_secret_name
+from cyme.models.fields import Kind
+from cyme.models.records import parameters_of_kind
 from cyme.urls import MASK, masked, normal, password_in
 
 #: What is told, and compared, key by key.
-MAPS = frozenset({"env", "labels"})
+MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
 
 #: What is written as a duration.
-DURATIONS = frozenset({"every", "expires"})
+DURATIONS = parameters_of_kind(Kind.DURATION)
 
 #: Parameters whose members may be secret, as their names tell.
 _WITH_SECRETS = frozenset({"env", "kwargs"})

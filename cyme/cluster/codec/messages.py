@@ -57,6 +57,7 @@ from cyme.cluster.protocol.messages import (
 )
 from cyme.errors import ProtocolError
 from cyme.models.branches import BranchState
+from cyme.models.fields import Kind
 from cyme.models.member import PROTOCOL, Profile, Statement
 from cyme.models.names import (
     DIRECT_QUEUE_PREFIX,
@@ -92,6 +93,7 @@ from cyme.models.sync_items import (
     Item,
     StatusUpdate,
 )
+from cyme.models.worker_spec import WORKER_PARAMETERS
 
 #: Characters of what is told in words, of a label's key or value, and of a URL or a path.
 WORDS_CHARS_MAX = 8_192
@@ -162,12 +164,17 @@ class _SpecRow(RowFormat[WorkerSpec]):
 STAMP = RowFormat(
     Stamp, time_ms=whole(MOMENT_S_MAX * 1000), origin=text(NAME_CHARS_MAX, r"\A[A-Za-z0-9._-]*\Z")
 )
+#: The first release sent so many fields of a spec. Branches may leave out those after them.
+_FIRST_SPEC_FIELDS = 13
+_KINDS = {Kind.ENV: _pairs, Kind.LABELS: _pairs, Kind.DURATION: _duration}
 SPEC = _SpecRow(
     WorkerSpec,
-    appended=3,
-    env=_pairs | None,
-    labels=_pairs | None,
-    stop_timeout=_duration | None,
+    appended=len(WORKER_PARAMETERS) - _FIRST_SPEC_FIELDS,
+    **{
+        name: _KINDS[each.kind] | None
+        for name, each in WORKER_PARAMETERS.items()
+        if each.kind in _KINDS
+    },
 )
 APP = RowFormat(App, appended=2, paused_queues=_queues)
 QUEUE = RowFormat(Queue, name=_name(_declared))

@@ -9,7 +9,9 @@ not referred to, because records of other branches arrive in any order.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any
 
 from peewee import (
     BigIntegerField,
@@ -18,13 +20,16 @@ from peewee import (
     CharField,
     CompositeKey,
     DoubleField,
+    Field,
     ForeignKeyField,
     IntegerField,
     Model,
     TextField,
 )
 
+from cyme.models.fields import Kind
 from cyme.models.names import NAME_CHARS_MAX
+from cyme.models.worker_spec import WORKER_PARAMETERS
 
 DIGEST_CHARS = 64
 TASK_ID_CHARS_MAX = 128
@@ -88,28 +93,26 @@ class RecordTable(BaseTable):
     deleted = BooleanField()
 
 
-class Specified(RecordTable):
-    """The columns of a ``WorkerSpec``; null means that it is not given here."""
+#: The column of a parameter, where that is no text. Maps are JSON objects in a text.
+_COLUMNS: Mapping[Kind, Callable[..., Field]] = {
+    Kind.BROKER: partial(ForeignKeyField, BrokerTable, column_name="broker_id", backref="+"),
+    Kind.NUMBER: BigIntegerField,
+    Kind.DURATION: DoubleField,
+    Kind.FLAG: BooleanField,
+}
 
-    broker = ForeignKeyField(BrokerTable, null=True, column_name="broker_id", backref="+")
-    result_backend = TextField(null=True)
-    pool = TextField(null=True)
-    min_concurrency = BigIntegerField(null=True)
-    max_concurrency = BigIntegerField(null=True)
-    arguments = TextField(null=True)
-    extra_config = TextField(null=True)
-    is_enabled = BooleanField(null=True)
-    celery_app = TextField(null=True)
-    workdir = TextField(null=True)
-    python = TextField(null=True)
-    env = TextField(null=True)  # a JSON object
-    labels = TextField(null=True)  # a JSON object
-    stop_timeout = DoubleField(null=True)
-    show_arguments = BooleanField(null=True)
-    restart_order = TextField(null=True)
+#: The columns of a ``WorkerSpec``; null means that a parameter is not set.
+Specified: Any = type(
+    "Specified",
+    (RecordTable,),
+    {
+        name: _COLUMNS.get(each.kind, TextField)(null=True)
+        for name, each in WORKER_PARAMETERS.items()
+    },
+)
 
 
-class AppTable(Specified):
+class AppTable(Specified):  # type: ignore[misc]
     name = CharField(max_length=NAME_CHARS_MAX, primary_key=True)
     paused_queues = TextField(null=True)  # a JSON list
     follows_beat = BooleanField()
@@ -118,7 +121,7 @@ class AppTable(Specified):
         table_name = "cyme_app"
 
 
-class InstanceTable(Specified):
+class InstanceTable(Specified):  # type: ignore[misc]
     name = CharField(max_length=NAME_CHARS_MAX, primary_key=True)
     app = CharField(max_length=NAME_CHARS_MAX)
     home = CharField(max_length=NAME_CHARS_MAX)

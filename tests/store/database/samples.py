@@ -90,6 +90,7 @@ def _made(kind):
     return st.builds(kind, **{n: st.none() | m if n in optional else m for n, m in made.items()})
 
 
+_MADE["Pairs"] = _MADE["tuple[tuple[str, str], ...]"]
 _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))

@@ -1,0 +1,119 @@
+"""A message broker, and the options that reach it: plain values."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from urllib.parse import parse_qsl, quote, unquote
+
+from cyme.urls import masked, parts_of, password_in
+
+_DEFAULT_PORTS = {
+    "amqp": 5672,
+    "amqps": 5671,
+    "pyamqp": 5672,
+    "redis": 6379,
+    "rediss": 6379,
+    "sentinel": 26379,
+}
+_SOCKET = "+socket"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BrokerOptions:
+    """What it takes to reach a broker, and the workers on it, beside its URL.
+
+    The application says it (``cyme.models.application``), and no record holds it. Maps are written
+    as literals of Python, since Celery's options have keys and values that JSON has not.
+    """
+
+    transport: str = field(default="{}", repr=False)  # ``broker_transport_options``
+    #: ``broker_use_ssl``; it may hold the password of a key.
+    ssl: str = field(default="False", repr=False)
+    login_method: str | None = None  # ``broker_login_method``, None for the transport's own
+    serializer: str = "json"  # how remote control is written (``task_serializer``)
+    accepts: tuple[str, ...] = ("json",)  # what workers and Cyme read (``accept_content``)
+    control_exchange: str = "celery"
+    event_exchange: str = "celeryev"
+
+
+PLAIN = BrokerOptions()
+
+
+@dataclass(frozen=True, slots=True)
+class Broker:
+    """What it takes to reach one message broker.
+
+    Its properties are those of the first URL, where there are several.
+    """
+
+    #: The whole URL, password included, or several, separated by ``;``, of which one that works is
+    #: taken. Never log it: use ``masked_url``.
+    url: str
+    #: What an application says of it beside that; records hold the URL alone.
+    options: BrokerOptions = PLAIN
+
+    @classmethod
+    def from_fields(
+        cls,
+        *,
+        hostname: str,
+        port: int | None = None,
+        userid: str | None = None,
+        password: str | None = None,
+        virtual_host: str | None = None,
+    ) -> Broker:
+        """Build an AMQP broker from the five fields of the reference.
+
+        What is None takes RabbitMQ's default: port 5672, guest/guest, virtual host ``/``.
+        """
+        login = f"{quote(userid or 'guest', safe='')}:{quote(password or 'guest', safe='')}"
+        host = f"[{hostname}]" if ":" in hostname else hostname
+        return cls(f"amqp://{login}@{host}:{port or 5672}/{quote(virtual_host or '/', safe='')}")
+
+    @property
+    def scheme(self) -> str:
+        """The kind of broker: ``amqp``, ``redis``, ..., without a ``+`` suffix."""
+        return self.url.partition("://")[0].partition("+")[0].lower()
+
+    @property
+    def is_amqp(self) -> bool:
+        return self.scheme in {"amqp", "amqps", "pyamqp"}
+
+    @property
+    def hostname(self) -> str | None:
+        """The host, without brackets; None for a Unix socket."""
+        return parts_of(self.url).hostname
+
+    @property
+    def port(self) -> int | None:
+        """The port, or the scheme's default one; None for a Unix socket."""
+        parts = parts_of(self.url)
+        return parts.port or (
+            None if parts.scheme.endswith(_SOCKET) else _DEFAULT_PORTS.get(self.scheme)
+        )
+
+    @property
+    def userid(self) -> str | None:
+        user = parts_of(self.url).username
+        return unquote(user) if user else None
+
+    @property
+    def password(self) -> str | None:
+        return password_in(self.url) or None
+
+    @property
+    def virtual_host(self) -> str:
+        """The virtual host of AMQP (``/`` when none is named), the database of Redis."""
+        parts = parts_of(self.url)
+        if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
+            return dict(parse_qsl(parts.query)).get("virtual_host", "0")
+        path = unquote(parts.path[1:])
+        return path or ("/" if self.is_amqp else "0")
+
+    @property
+    def masked_url(self) -> str:
+        """The URL with its password replaced, fit for replies and logs."""
+        return masked(self.url)
+
+    def __repr__(self) -> str:
+        return f"Broker({self.masked_url!r})"

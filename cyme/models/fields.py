@@ -1,0 +1,102 @@
+"""Declares the fields of records that users set, their *parameters*.
+
+A parameter is declared once, as metadata of its field. The checks, the API and its OpenAPI
+document, the database's columns, fleet files, the command's units and the page's forms are derived
+from that declaration.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, fields, replace
+from enum import StrEnum
+from functools import cache
+from typing import Any
+
+from cyme.models.access import Role
+
+TEXT_CHARS_MAX = 8192
+URL_CHARS_MAX = 2048
+PATH_CHARS_MAX = 1024
+DURATION_S_MAX = 366 * 86_400
+
+
+class Kind(StrEnum):
+    """The kind of a parameter's value."""
+
+    TEXT = "text"
+    CHOICE = "choice"
+    FLAG = "flag"
+    NUMBER = "number"  # a whole one
+    DURATION = "duration"  # in seconds; the command, fleet files and the page also read ``5m``
+    PATH = "path"
+    URL = "url"
+    BROKER = "broker"
+    NAME = "name"
+    NAMES = "names"
+    ENV = "env"
+    LABELS = "labels"
+    JSON_LIST = "json-list"
+    JSON_OBJECT = "json-object"
+
+
+class Effect(StrEnum):
+    """The effect that a change of a parameter has on a running worker."""
+
+    LIVE = "live"  # the worker keeps running
+    RESTART = "restart"
+    POOL = "pool"  # a restart, unless the pool can grow and shrink
+    START_STOP = "start-stop"
+    PLACE = "place"  # the instance may have to run on another branch
+
+
+#: The greatest value, or the most characters, of a parameter that sets no limit of its own.
+_MOST: Mapping[Kind, int] = {
+    Kind.TEXT: TEXT_CHARS_MAX,
+    Kind.URL: URL_CHARS_MAX,
+    Kind.BROKER: URL_CHARS_MAX,
+    Kind.PATH: PATH_CHARS_MAX,
+    Kind.DURATION: DURATION_S_MAX,
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Parameter:
+    """The declaration of a parameter."""
+
+    kind: Kind
+    label: str
+    help: str = ""
+    name: str = ""  # its name in requests and files, if that is not the name of its field
+    least: int = 0
+    most: int | None = None  # of a number or a duration, or the characters of a text
+    choices: tuple[str, ...] = ()
+    form: str = ""  # completes "it must be ..." where the kind is too general
+    usual: str = ""  # describes the value that applies while the parameter is not set
+    group: str = ""  # its section in the page's form; the form omits a parameter without one
+    effect: Effect = Effect.LIVE
+    #: The least role that may change it. Some values need more, see ``parameters.role_needed``.
+    role: Role = Role.OPERATOR
+    is_secret: bool = False  # whether it may contain a secret
+
+    @property
+    def limit(self) -> int | None:
+        """The greatest value, or the most characters; None if there is no limit."""
+        return self.most if self.most is not None else _MOST.get(self.kind)
+
+
+def declared(default: Any, *parameters: Parameter) -> Any:
+    """Return a field of a dataclass that stores the value of one parameter, or of several."""
+    is_secret = any(each.is_secret for each in parameters)
+    return field(default=default, repr=not is_secret, metadata={Parameter: parameters})
+
+
+@cache
+def parameters_of(record: type) -> Mapping[str, Parameter]:
+    """Return the parameters of a class of records by name, in the order of its fields."""
+    named = (
+        replace(parameter, name=parameter.name or each.name)
+        for each in fields(record)
+        for parameter in each.metadata.get(Parameter, ())
+    )
+    return {parameter.name: parameter for parameter in named}

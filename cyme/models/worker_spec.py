@@ -1,0 +1,232 @@
+"""The parameters that apps and instances share: how a worker is run.
+
+The order of the fields is their order on the wire, so a new one goes last.
+``docs/development.rst`` lists the other steps that a new parameter needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+
+from cyme.models.access import Role
+from cyme.models.broker import Broker
+from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
+from cyme.models.pools import POOLS
+
+#: Names and values, sorted.
+Pairs = tuple[tuple[str, str], ...]
+
+CONCURRENCY_MAX = max(pool.concurrency_max for pool in POOLS.values())
+
+#: The sections of the page's form, in their order.
+GROUPS = WORK, CONNECTIONS, CELERY, PLACE, CODE = "Work", "Connections", "Celery", "Place", "Code"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerSpec:
+    """How a worker is run. A field that is None takes the app's value, or else the default."""
+
+    broker: Broker | None = declared(
+        None,
+        Parameter(
+            Kind.BROKER,
+            "Broker",
+            "Such as amqp://user:password@host:5672/vhost. Leave the asterisks to keep the "
+            "password.",
+            usual="the Celery application's, else the branch's",
+            group=CONNECTIONS,
+            effect=Effect.RESTART,
+            is_secret=True,
+        ),
+    )
+    result_backend: str | None = declared(
+        None,
+        Parameter(
+            Kind.URL,
+            "Result backend",
+            "Set it only if the broker shall not store the results.",
+            usual="the broker",
+            group=CONNECTIONS,
+            effect=Effect.RESTART,
+            is_secret=True,
+        ),
+    )
+    pool: str | None = declared(
+        None,
+        Parameter(
+            Kind.CHOICE,
+            "Pool",
+            "The pool runs tasks in processes, threads or greenlets.",
+            choices=tuple(POOLS),
+            usual="prefork",
+            group=WORK,
+            effect=Effect.RESTART,
+        ),
+    )
+    min_concurrency: int | None = declared(
+        None,
+        Parameter(
+            Kind.NUMBER,
+            "Min concurrency",
+            "The pool grows and shrinks between the two limits.",
+            least=1,
+            most=CONCURRENCY_MAX,
+            usual="1",
+            group=WORK,
+            effect=Effect.POOL,
+        ),
+    )
+    max_concurrency: int | None = declared(
+        None,
+        Parameter(
+            Kind.NUMBER,
+            "Max concurrency",
+            "The worker runs at most this many tasks at a time.",
+            least=1,
+            most=CONCURRENCY_MAX,
+            usual="1",
+            group=WORK,
+            effect=Effect.POOL,
+        ),
+    )
+    arguments: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Worker options",
+            "As on a command line: --time-limit=300 --max-tasks-per-child=100",
+            group=CELERY,
+            effect=Effect.RESTART,
+        ),
+    )
+    extra_config: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Celery settings",
+            "Separated by spaces: task_acks_late=true worker_prefetch_multiplier=1",
+            group=CELERY,
+            effect=Effect.RESTART,
+        ),
+    )
+    is_enabled: bool | None = declared(
+        None,
+        Parameter(
+            Kind.FLAG,
+            "Enabled",
+            "A disabled instance has no worker.",
+            usual="yes",
+            group=WORK,
+            effect=Effect.START_STOP,
+        ),
+    )
+    celery_app: str | None = declared(
+        None,
+        Parameter(
+            Kind.TEXT,
+            "Celery application",
+            "A module or module:attribute, as for celery -A: proj.celery:app",
+            most=256,
+            usual="Cyme's own",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
+    workdir: str | None = declared(
+        None,
+        Parameter(
+            Kind.PATH,
+            "Working directory",
+            "An absolute path that exists on every machine that may run the worker.",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
+    python: str | None = declared(
+        None,
+        Parameter(
+            Kind.PATH,
+            "Python",
+            "The interpreter of a virtual environment: /srv/app/bin/python",
+            usual="the branch's own",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
+    env: Pairs | None = declared(
+        None,
+        Parameter(
+            Kind.ENV,
+            "Environment",
+            'One NAME=value a line. Write a value of several lines as "one\\ntwo".',
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+            is_secret=True,
+        ),
+    )
+    labels: Pairs | None = declared(
+        None,
+        Parameter(
+            Kind.LABELS,
+            "Labels",
+            "Such as zone=a,disk=ssd. The worker runs only on branches that have all of them.",
+            group=PLACE,
+            effect=Effect.PLACE,
+        ),
+    )
+    stop_timeout: float | None = declared(
+        None,
+        Parameter(
+            Kind.DURATION,
+            "Time for tasks at a stop",
+            "Such as 90s or 5m. A worker that stops drops the tasks that run longer.",
+            usual="the branch's setting, by default no limit",
+            group=WORK,
+        ),
+    )
+    show_arguments: bool | None = declared(
+        None,
+        Parameter(
+            Kind.FLAG,
+            "Show arguments of tasks",
+            "Operators can read them. Leave it off if arguments contain secrets.",
+            usual="no",
+            group=WORK,
+        ),
+    )
+    restart_order: str | None = declared(
+        None,
+        Parameter(
+            Kind.CHOICE,
+            "Restart order",
+            "With stop-first, the next worker starts when the old one has ended. A worker that "
+            "owns a port, a lock or a file needs that.",
+            choices=("start-first", "stop-first"),
+            usual="chosen by the application's hooks",
+            group=WORK,
+        ),
+    )
+
+    def over(self, defaults: WorkerSpec) -> WorkerSpec:
+        """Return this spec with everything that it leaves open taken from ``defaults``."""
+        given = {
+            name: value
+            for name in self.__dataclass_fields__
+            if (value := getattr(self, name)) is not None
+        }
+        return replace(defaults, **given) if given else defaults
+
+
+WORKER_PARAMETERS = parameters_of(WorkerSpec)
+
+#: The values that apply if neither the instance nor its app sets them.
+DEFAULT_SPEC = WorkerSpec(pool="prefork", min_concurrency=1, max_concurrency=1, is_enabled=True)
+
+
+def env_map(spec: WorkerSpec) -> Mapping[str, str]:
+    return dict(spec.env or ())

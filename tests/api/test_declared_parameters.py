@@ -1,0 +1,54 @@
+"""Every face has the parameters that the records declare, with the same limits."""
+
+import inspect
+import json
+import re
+from typing import get_args, get_type_hints
+
+import pytest
+
+from cyme.client import App, Apps, Instance, Instances
+from cyme.errors import InvalidRequest
+from cyme.models.fields import Kind
+from cyme.models.parameters import check_changes
+from cyme.models.records import PARAMETERS
+from cyme.models.restart_order import RestartOrder
+from tests.api.branch import ADMIN
+
+BROKER_PARTS = {"hostname", "port", "userid", "password", "virtual_host", "vhost"}
+NUMBERS = [each for each in PARAMETERS["app"].values() if each.kind in {Kind.NUMBER, Kind.DURATION}]
+
+
+def arguments_of(method):
+    """Return the names that a type checker accepts, those behind ``**`` included."""
+    *named, rest = inspect.signature(method).parameters
+    (typed,) = get_args(get_type_hints(method)[rest])
+    return {*named, *get_type_hints(typed)}
+
+
+@pytest.mark.parametrize(
+    ("record", "model", "section"), [("app", App, Apps), ("instance", Instance, Instances)]
+)
+def test_the_client_has_typed_arguments_for_all_parameters(record, model, section):
+    declared = PARAMETERS[record].keys() | BROKER_PARTS
+    assert arguments_of(model.update) - {"self", "if_match"} == declared
+    assert arguments_of(section.add) >= declared
+    assert [name for name in PARAMETERS[record] if not hasattr(model, name)] == []
+
+
+@pytest.mark.parametrize("parameter", NUMBERS, ids=lambda each: each.name)
+def test_the_api_the_checks_and_the_page_have_the_same_limits(client, parameter):
+    name, most = parameter.name, parameter.limit
+    check_changes({name: most})
+    with pytest.raises(InvalidRequest, match=f"{most}"):
+        check_changes({name: most + 1})
+    given = {"pool": "gevent", "max_concurrency": PARAMETERS["app"]["max_concurrency"].limit}
+    assert client.put("/shop/", json=given | {name: most}, headers=ADMIN).json[name] == most
+    assert f"{most}" in client.put("/shop/", json={name: most + 1}, headers=ADMIN).json["detail"]
+    module = client.get("/admin/static/js/parameters.js").text
+    on_the_page = json.loads(re.search(r"PARAMETERS = (.*);", module)[1])["app"]
+    assert [each["most"] for each in on_the_page if each["name"] == name] == [most]
+
+
+def test_the_restart_orders_are_the_declared_ones():
+    assert PARAMETERS["app"]["restart_order"].choices == tuple(RestartOrder)
