@@ -182,6 +182,9 @@ class BrokerSchedules:
                 pause_s = REFUSED_S
             except CymeError as exc:
                 self._log.warn("runs of schedules are not sent from here", exc.detail)
+                is_first = self._obstacle is None or self._obstacle.reason == _HELD_ELSEWHERE
+                if is_first and not self.is_held:
+                    pause_s = AGAIN_S  # mostly the broker has closed a connection that waited
                 self._note_obstacle(exc.detail)
             except Exception:  # the top of a greenlet; it must go on
                 logger.exception("sending the runs of schedules failed")
