@@ -35,6 +35,10 @@ def test_an_app_is_created_and_changed_once_the_change_was_shown(workshop, open_
     expect(broker).to_have_value("amqp://guest:********@127.0.0.1:5672//")
     broker.fill("amqp://guest:********@localhost:5672//")
     press(form, "Review changes")
+    expect(form).to_contain_text("Write the password itself in place of the asterisks.")
+    broker.fill("amqp://guest:first-secret@localhost:5672//")
+    form.get_by_label("Time for tasks at a stop").fill("1h30m")
+    press(form, "Review changes")
     review = dialog(page, "Change store?")
     expect(review.get_by_role("row", name="Pool")).to_contain_text("not set (prefork)")
     expect(review.get_by_role("row", name="Broker")).to_contain_text("@localhost:5672")
@@ -51,6 +55,7 @@ def test_an_app_is_created_and_changed_once_the_change_was_shown(workshop, open_
     now = workshop.get("/store/")
     assert isinstance(now, dict)
     assert (now["pool"], now["broker"]["hostname"]) == ("threads", "127.0.0.1")
+    assert now["stop_timeout"] == 5400
     assert workshop.instance("store", "says")["pool"] == "solo"
 
 

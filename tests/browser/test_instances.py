@@ -32,7 +32,7 @@ def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     form.get_by_label("Name", exact=True).fill("no/name")
     form.get_by_label("Max concurrency").fill("many")
     press(form, "Create")
-    expect(form).to_contain_text("A whole number from 1 to 10000.")
+    expect(form).to_contain_text("A whole number from 1 to 100000.")
     expect(form).to_contain_text("Letters, digits")
     form.get_by_label("Name", exact=True).fill("worker")
     form.get_by_label("Max concurrency").fill("2")
