@@ -26,6 +26,7 @@ from typing import Any
 from celery import Celery, shared_task
 from celery.signals import worker_init
 
+from cyme.tasks.aliases import follow_aliases
 from cyme.tasks.cancelled_tasks import heed_cancelled_tasks
 from cyme.tasks.control import speak_json
 from cyme.tasks.events import tell_at_once, tell_groups
@@ -39,6 +40,7 @@ from cyme.tasks.release import tell_release
 from cyme.tasks.requests import OutgoingRequest, follow
 from cyme.tasks.results import WebhookTask
 from cyme.tasks.scheduled_runs import take_runs_once
+from cyme.tasks.slots import keep_slots
 from cyme.tasks.stacks import tell_stacks
 from cyme.tasks.urls import Url
 
@@ -63,6 +65,8 @@ ADDED = (
     keep_failed_tasks,
     keep_refused_messages,
     make_room,
+    keep_slots,
+    follow_aliases,
     consume_declared,
     tell_release,
     take_runs_once,

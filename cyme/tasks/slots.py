@@ -1,0 +1,235 @@
+"""Keeps a worker able to run as many tasks at a time as its upper limit allows.
+
+Cyme starts workers with ``--autoscale`` so that their limits can change while they run. Celery
+then derives the prefetch count from the current size of the pool, and the size of the pool from the
+prefetched tasks. A small pool therefore stays small after a reconnect.
+
+Laws:
+
+* the prefetch count follows the upper limit, never the current size of the pool;
+* where Celery lowers it after a reconnect, it rises again as each task from before ends;
+* a pool of processes grows for every task that is ready to run, however it became ready;
+* a pool that is larger than a lowered limit runs no more tasks than the limit;
+* a pool of greenlets always has its full size, because an unused slot costs nothing there.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from typing import Any
+
+from celery import bootsteps
+from celery.utils.imports import symbol_by_name
+from celery.worker import state
+
+#: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.
+CHECK_S = 1.0
+
+#: How often it checks whether a task that is held back by a lowered limit may run, in seconds.
+RELEASE_S = 0.2
+
+_CELERY_AUTOSCALER = "celery.worker.autoscale:Autoscaler"
+
+
+def keep_slots(app: Any) -> None:
+    app.steps["worker"].add(Slots)
+    app.steps["consumer"].add(PrefetchCheck)
+
+
+class Slots(bootsteps.Step):  # type: ignore[misc]
+    """Extends the worker's classes. Celery initializes all steps before it creates any part."""
+
+    def __init__(self, worker: Any, **_: object) -> None:
+        if worker.prefetch_multiplier:  # 0 sets no limit
+            worker.consumer_cls = _extended(worker.consumer_cls, FullPrefetch)
+        if not worker.pool_cls.is_green:
+            worker.autoscaler_cls = _extended(worker.autoscaler_cls, ProcessScaling)
+        elif symbol_by_name(worker.autoscaler_cls) is symbol_by_name(_CELERY_AUTOSCALER):
+            worker.autoscaler_cls = _extended(worker.autoscaler_cls, GreenletScaling)
+
+
+def _extended(cls: Any, mixin: type) -> type:
+    base = symbol_by_name(cls)
+    return type(base.__name__, (mixin, base), {})
+
+
+def _in_pool(pool: Any) -> set[Any]:
+    """Return the tasks that a pool has got and will report the end of."""
+    jobs = getattr(getattr(pool, "_pool", None), "_cache", None)
+    if jobs is None:  # it is no pool of processes
+        return set(state.active_requests)
+    # Up to Celery 5.5 that pool forgets its jobs at a reconnect, and their tasks stay "active".
+    known = set(jobs.values())
+    requests = {*state.reserved_requests, *state.active_requests}
+    return {each for each in requests if (job := each._apply_result) and job() in known}  # noqa: SLF001 - a weak reference to the job
+
+
+class FullPrefetch:
+    """A mixin for Celery's ``Consumer``, which derives the prefetch count from the upper limit."""
+
+    connection: Any
+    controller: Any
+    pool: Any
+    qos: Any
+    task_consumer: Any
+    initial_prefetch_count: int
+    prefetch_multiplier: int
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self._slots = self.initial_prefetch_count // self.prefetch_multiplier
+        #: Tasks that came by a lost connection. The broker does not count them any more.
+        self.carried_over: set[Any] = set()
+
+    @property
+    def max_prefetch_count(self) -> int:
+        return self._slots * self.prefetch_multiplier
+
+    def on_connection_error_after_connected(self, exc: BaseException) -> None:
+        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
+        is_lowered = self.initial_prefetch_count < self.max_prefetch_count
+        self.carried_over = set(state.active_requests) if is_lowered else set()
+        self.initial_prefetch_count = self._wanted_count()
+        # Celery would raise the count only as new tasks end, which takes long with long tasks.
+        self._maximum_prefetch_restored = True
+
+    def _update_prefetch_count(self, index: int = 0) -> None:
+        """Follow a change of the upper limit by ``index`` slots."""
+        self._slots += index
+        if self.controller.max_concurrency:
+            self.controller.max_concurrency = self._slots  # worker_disable_prefetch reads it
+        self.adjust_prefetch()
+
+    def adjust_prefetch(self) -> None:
+        self.carried_over &= _in_pool(self.pool)
+        change = self._wanted_count() - self.initial_prefetch_count
+        if not change:
+            return
+        self.initial_prefetch_count += change
+        # The count in use is higher by the tasks that wait for their time, so it is not replaced.
+        if change > 0:
+            self.qos.increment_eventually(change)
+        else:
+            self.qos.decrement_eventually(-change)
+        if self._is_count_per_consumer():
+            self.call_soon(self._renew_consumers)  # type: ignore[attr-defined]
+
+    def _wanted_count(self) -> int:
+        return max(1, self._slots - len(self.carried_over)) * self.prefetch_multiplier
+
+    def _is_count_per_consumer(self) -> bool:
+        """Return whether RabbitMQ applies a new count to new consumers only, as for quorum."""
+        if self.task_consumer is None or self.connection is None:
+            return False
+        if self.connection.transport.driver_type != "amqp":
+            return False
+        types = [
+            (each.queue_arguments or {}).get("x-queue-type") for each in self.task_consumer.queues
+        ]
+        return getattr(self, "qos_global", None) is False or "quorum" in types
+
+    def _renew_consumers(self) -> None:
+        self.qos.update()
+        for queue in self.task_consumer.queues:
+            if not queue.auto_delete:  # the broker would delete it with its messages
+                self.task_consumer.cancel_by_queue(queue.name)
+                self.task_consumer.add_queue(queue)
+        self.task_consumer.consume()
+
+
+class PrefetchCheck(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step of the consumer, which raises a lowered prefetch count. It starts at each connect."""
+
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+    _timer_entry: Any = None
+
+    def start(self, consumer: Any) -> None:
+        if getattr(consumer, "carried_over", None):
+            self._timer_entry = consumer.timer.call_repeatedly(CHECK_S, consumer.adjust_prefetch)
+
+    def stop(self, consumer: Any) -> None:
+        if self._timer_entry is not None:
+            consumer.timer.cancel(self._timer_entry)
+            self._timer_entry = None
+
+
+class ProcessScaling:
+    """A mixin for Celery's ``Autoscaler``, which makes a pool of processes follow its limit."""
+
+    pool: Any
+    processes: int
+    max_concurrency: int
+
+    def __init__(self, *args: Any, worker: Any, **kwargs: Any) -> None:
+        super().__init__(*args, worker=worker, **kwargs)  # type: ignore[call-arg]
+        if not worker.use_eventloop:  # a thread scales every second
+            return
+        self._hub = worker.hub
+        self._held_back: deque[Any] = deque()
+        self._timer_entry: Any = None
+        # Celery calls the first when a task is ready to run, and the second when a process is free.
+        self._submit, self._execute = worker.process_task, worker._process_task  # noqa: SLF001
+        worker.process_task, worker._process_task = self._scale_for, self._admit  # noqa: SLF001
+
+    @property
+    def qty(self) -> int:
+        # Up to Celery 5.5 a reconnect removes the running tasks from the reserved ones.
+        uncounted = sum(each not in state.reserved_requests for each in state.active_requests)
+        return len(state.reserved_requests) + uncounted
+
+    def _scale_for(self, request: Any) -> Any:
+        # Celery scales when a message arrives, but not when a countdown or a rate limit ends.
+        if self.processes < self.max_concurrency:
+            self.maybe_scale()  # type: ignore[attr-defined]
+        return self._submit(request)
+
+    def _admit(self, request: Any) -> None:
+        """Keep to a lowered limit. Celery removes idle processes only, and a busy pool has none."""
+        if self.processes <= self.max_concurrency and not self._held_back:
+            self._execute(request)
+        else:
+            self._held_back.append(request)
+            self._hub.call_soon(self._release)  # the task that has just ended still counts now
+
+    def _release(self) -> None:
+        free = self.max_concurrency - len(_in_pool(self.pool))
+        while self._held_back and free > 0:
+            request = self._held_back.popleft()
+            # After a reconnect or a handover the broker has the message again.
+            if request in state.reserved_requests and not request.acknowledged:
+                self._execute(request)
+                free -= 1
+        if self._timer_entry is not None:
+            self._timer_entry.cancel()
+        if self._held_back:
+            self._timer_entry = self._hub.call_later(RELEASE_S, self._release)
+
+
+class GreenletScaling:
+    """A mixin for Celery's ``Autoscaler``, which would add one greenlet a second to a full pool."""
+
+    pool: Any
+    mutex: Any
+    max_concurrency: int
+    min_concurrency: int
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.pool.limit = self.max_concurrency  # the pool has not started yet
+
+    def maybe_scale(self, req: Any = None) -> None:
+        """Leave the pool at its full size."""
+
+    def update(self, max: int | None = None, min: int | None = None) -> tuple[int, int]:  # noqa: A002 - Celery's names
+        with self.mutex:
+            if max is not None:
+                change = max - self.max_concurrency
+                if change > 0:
+                    self.pool.grow(change)
+                elif change < 0:
+                    self.pool.shrink(-change)
+                self._update_consumer_prefetch_count(max)  # type: ignore[attr-defined]
+                self.pool.limit = self.max_concurrency = max
+            if min is not None:
+                self.min_concurrency = min
+            return self.max_concurrency, self.min_concurrency
