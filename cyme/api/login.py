@@ -9,11 +9,11 @@ from typing import Annotated, Any, NoReturn
 import gevent
 import msgspec
 
-import cyme
 from cyme.api.auth import Authenticator
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 from cyme.api.sessions import check_csrf, is_secure
+from cyme.build import build_version
 from cyme.controller.controller import Controller
 from cyme.errors import InvalidRequest, NotAuthenticated
 from cyme.greenlets.rate_limit import RateLimit
@@ -118,7 +118,7 @@ class LoginResource(Resource):
             open=self._authenticator.open_access,
             branch=self._service.branches.branch_id,
             cluster=self._service.branches.view().name,
-            version=cyme.__version__,
+            version=build_version(),
         )
 
     def _refuse(self, env: Mapping[str, Any]) -> NoReturn:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import textwrap
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from pathlib import Path
 
-import cyme
 from cyme.branch.base import Base
 from cyme.branch.binding import is_loopback, url_of
 from cyme.branch.cluster_setup import ClusterSetup, is_exposed
 from cyme.branch.directory import DATABASE_FILE
 from cyme.branch.registry import RunningBranch, start_mark
+from cyme.build import build_version
 from cyme.settings import Loaded
 from cyme.urls import masked
 
@@ -74,7 +76,10 @@ def facts_of(
         branch=branch,
         rows=[(label, str(text)) for label, text in rows.items() if text],
         commands=commands_for(
-            url, admin_token if needs_token else None, is_tls=settings.tls_cert is not None
+            url,
+            admin_token if needs_token else None,
+            is_tls=settings.tls_cert is not None,
+            state_dir=settings.state_dir,
         ),
         warnings=[*more_warnings, *_warnings(loaded, is_public)],
     )
@@ -102,14 +107,20 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
         yield "-C/--numc is only shown with the branch: one process serves all requests at once"
 
 
-def commands_for(url: str | None, token_file: str | None, *, is_tls: bool) -> Sequence[str]:
+def commands_for(
+    url: str | None, token_file: str | None, *, is_tls: bool, state_dir: Path | None = None
+) -> Sequence[str]:
     """Return commands to begin with, none for a branch without HTTP; ``token_file`` is for curl."""
     if url is None:
         return ()
     trust, options = ("CYME_CA=CA.pem ", " --cacert CA.pem") if is_tls else ("", "")
     if token_file is not None:
         options += f' -H "Authorization: Bearer $(cat {token_file})"'
+    finding = (
+        [f"export CYME_STATE_DIR={shlex.quote(str(state_dir.absolute()))}"] if state_dir else []
+    )
     return (
+        *finding,
         f"{trust}cyme create app foo                   # an app named foo",
         f"{trust}cyme create instance -a foo --wait    # a Celery worker for it",
         f"{trust}cyme top                              # all of it, live",
@@ -123,7 +134,7 @@ def banner(facts: BranchFacts, fate: str, columns: int) -> str:
     """Return the text for a terminal; ``fate`` is what becomes of the workers at the end."""
     branch = facts.branch
     lines = [
-        f"Cyme {cyme.__version__}: branch {branch.id!r} is ready (process {branch.pid}).",
+        f"Cyme {build_version()}: branch {branch.id!r} is ready (process {branch.pid}).",
         *(f"  {label:{_LABEL_COLUMNS}}{text}" for label, text in facts.rows),
         *(
             textwrap.fill(

@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 from gevent.threadpool import ThreadPool
 
-import cyme
 from cyme.branch.base import Base
 from cyme.branch.binding import url_of
+from cyme.build import build_version
 from cyme.cluster.codec import wire
 from cyme.cluster.driver import Driver
 from cyme.cluster.members import ClusterMembers
@@ -146,7 +146,7 @@ def node_settings(
             numc=settings.numc,
             sup_interval_s=settings.sup_interval_s,
             instances_max=settings.capacity,
-            version=cyme.__version__,
+            version=build_version(),
             labels=tuple(sorted(dict(settings.labels).items())),
             drained=known.drained,
         ),

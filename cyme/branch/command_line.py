@@ -9,9 +9,9 @@ from typing import Any
 
 import click
 
-import cyme
 from cyme.branch import daemon
 from cyme.branch.options import SectionedCommand, options, split
+from cyme.build import build_version
 from cyme.errors import CymeError, DirectoryUnusable, StartupError, StorageUnavailable
 from cyme.settings import read_settings
 
@@ -91,7 +91,7 @@ def _call(command: click.Command, arguments: list[str], name: str) -> int:
 
 def _show_version(ctx: click.Context, _option: click.Parameter, wanted: bool) -> None:
     if wanted:
-        click.echo(f"{PROGRAM} {cyme.__version__} (Python {platform.python_version()})")
+        click.echo(f"{PROGRAM} {build_version()} (Python {platform.python_version()})")
         ctx.exit()
 
 

@@ -1,7 +1,8 @@
 """Which branch a command talks to, and why that one.
 
 In this order: ``--url`` or ``CYME_URL``; the context of ``--context``, of ``CYME_CONTEXT`` or the
-current one; a branch of this user that runs on this machine; http://127.0.0.1:8000.
+current one; a branch of this user that runs on this machine. The command never guesses
+an address: any program of any user may listen there.
 
 A token is only ever sent to the URL that it belongs to: that of ``CYME_TOKEN`` to whatever was
 chosen, that of a context to the URLs of the context, and the administrator's token in a branch's
@@ -12,12 +13,13 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cyme.cli.contexts import Context, read_config
 from cyme.cli.environment import variable, whole
-from cyme.cli.exits import BadUsage
-from cyme.client.addresses import DEFAULT_URL, LOOPBACK, address_of, may_be_token
+from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.client.addresses import LOOPBACK, address_of, may_be_token
 
 if TYPE_CHECKING:
     from cyme.branch.registry import RunningBranch
@@ -35,9 +37,20 @@ class Chosen:
     app: str | None
     context: str | None
 
+    def need_urls(self) -> tuple[str, ...]:
+        """Return the URLs, or explain how to get a branch if there is none."""
+        if not self.urls:
+            raise CommandFailed(
+                f"There is no branch to talk to: {self.why}. Start one with 'cyme-branch'. For a "
+                "branch with its own --state-dir, give the same --state-dir or set CYME_STATE_DIR. "
+                "For any other branch, give --url (such as --url :8000) or set CYME_URL.",
+                Exit.UNREACHABLE,
+            )
+        return self.urls
 
-def choose(url: str | None, context: str | None) -> Chosen:
-    """Return what to talk to, given what ``--url`` and ``--context`` say."""
+
+def choose(url: str | None, context: str | None, state_dir: str | None = None) -> Chosen:
+    """Return the branches to talk to, given ``--url``, ``--context`` and ``--state-dir``."""
     if url is not None and context is not None:
         raise BadUsage("Give --url or --context, not both.")
     said = {
@@ -48,11 +61,13 @@ def choose(url: str | None, context: str | None) -> Chosen:
     }
     source = next((name for name, text in said.items() if text is not None), "'cyme context use'")
     text = said[source] if source in said else read_config().current
+    if state_dir is not None and url is None and context is None:
+        text = None  # an option takes precedence over variables and the current context
     kept, name = Context(), None
     nearby: Mapping[str, RunningBranch] = {}
     if text is None:
-        nearby, why = _nearby()
-        urls = tuple(nearby) or (DEFAULT_URL,)
+        nearby, why = _nearby(state_dir)
+        urls = tuple(nearby)
     elif source in {"--url", "CYME_URL"}:
         urls, why = _urls(text.split(","), source), f"{source} says so"
     else:
@@ -63,7 +78,7 @@ def choose(url: str | None, context: str | None) -> Chosen:
         tokens: Mapping[str, str] = dict.fromkeys(urls, token)
         token_from = "CYME_TOKEN" if variable("CYME_TOKEN") else f"the context {name!r}"
     else:
-        tokens, token_from = _tokens_of(nearby or _on_this_machine(urls))
+        tokens, token_from = _tokens_of(nearby or _on_this_machine(urls, state_dir))
     if not all(map(may_be_token, tokens.values())):
         raise BadUsage(f"The token from {token_from} has characters that no token has.")
     ca, app = variable("CYME_CA") or kept.ca, variable("CYME_APP") or kept.app
@@ -72,29 +87,31 @@ def choose(url: str | None, context: str | None) -> Chosen:
 
 def _urls(texts: Sequence[str], source: str) -> tuple[str, ...]:
     try:
-        urls = (address_of(text).url for text in texts if text.strip())
-        return tuple(dict.fromkeys(urls)) or (DEFAULT_URL,)
+        urls = tuple(dict.fromkeys(address_of(text).url for text in texts if text.strip()))
     except ValueError as exc:
         raise BadUsage(f"{exc} It is from {source}.") from exc
+    if not urls:
+        raise BadUsage(f"There is no URL in {source}.")
+    return urls
 
 
-def _nearby() -> tuple[Mapping[str, RunningBranch], str]:
+def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
     """Return the branches of the first cluster of this user on this machine, and why these."""
-    running = _running()
+    running = _running(state_dir)
     if not running:
-        return {}, "no branch of this user runs on this machine, so it is the usual address"
+        return {}, f"no branch of this user runs with the state directory {_state(state_dir)}"
     first = next(iter(running.values()))
     which = f", the first of {len(running)}" if len(running) > 1 else ""
     same = {url: branch for url, branch in running.items() if branch.cluster == first.cluster}
     return same, f"the branch {first.id!r} runs on this machine{which}"
 
 
-def _on_this_machine(urls: Sequence[str]) -> Mapping[str, RunningBranch]:
+def _on_this_machine(urls: Sequence[str], state_dir: str | None) -> Mapping[str, RunningBranch]:
     """Return those of the URLs that are branches of this user on this machine."""
     wanted = {_place(url): url for url in urls}
     if not any(host == "loopback" for host, _ in wanted):
         return {}
-    running = _running().items()
+    running = _running(state_dir).items()
     return {wanted[_place(url)]: branch for url, branch in running if _place(url) in wanted}
 
 
@@ -104,11 +121,17 @@ def _tokens_of(branches: Mapping[str, RunningBranch]) -> tuple[Mapping[str, str]
     return tokens, next((str(branches[url].token_file) for url in tokens), "")
 
 
-def _running() -> Mapping[str, RunningBranch]:
+def _state(given: str | None) -> Path | None:
+    from cyme.branch import registry  # noqa: PLC0415 - not where a URL or a context is given
+
+    return Path(given).expanduser().absolute() if given else registry.state_dir(whole())
+
+
+def _running(state_dir: str | None) -> Mapping[str, RunningBranch]:
     """Return the branches of this user that run on this machine and serve HTTP, by URL."""
     from cyme.branch import registry  # noqa: PLC0415 - not where a URL or a context is given
 
-    state = registry.state_dir(whole())
+    state = _state(state_dir)
     found = registry.running(state) if state is not None else []
     return {address_of(branch.url).url: branch for branch in found if branch.url}
 

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import NoReturn
 
 from cyme.cli.discovery import choose
-from cyme.cli.exits import CommandFailed
+from cyme.cli.exits import CommandFailed, Exit
 from cyme.client import Client, ClientError
 
 PROGRAM = "cyme-list-branches"
@@ -36,13 +36,13 @@ def run(arguments: Sequence[str]) -> int:
         return _complain("--limit takes a whole number, 0 or more.", _USAGE)
     try:
         chosen = choose(None, None)
-        url, *others = chosen.urls
+        url, *others = chosen.need_urls()
         with Client(
             url, urls=others, token=chosen.tokens, ca=chosen.ca, timeout_s=TIMEOUT_S
         ) as client:
             ids = _ids(client, given.broker)
     except CommandFailed as exc:
-        return _complain(exc.detail, _USAGE)
+        return _complain(exc.detail, _REFUSED if exc.exit_code is Exit.UNREACHABLE else _USAGE)
     except ClientError as exc:
         return _complain(exc.detail, _REFUSED)
     sys.stdout.write(json.dumps(ids[: given.limit]) + "\n")

@@ -17,11 +17,6 @@ from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
 
-_NO_BRANCH = (
-    " If none runs on this machine, 'cyme-branch :8000' starts one; --url or CYME_URL names one "
-    "elsewhere, or one of another user."
-)
-
 #: Why what is printed cannot be written: its reader left, or what it goes to is full or broken.
 _UNWRITABLE = frozenset({errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
 _FORESEEN = (click.exceptions.Exit, click.ClickException, CymeError)
@@ -86,13 +81,8 @@ def _told(error: Exception) -> int:
                 import traceback  # noqa: PLC0415 - only for a programmer
 
                 traceback.print_exception(error)
-            from cyme.client.addresses import DEFAULT_URL  # noqa: PLC0415 - not for the overview
-
-            code = exit_of(error)
-            # It is the usual address that is asked where no branch was found, or named.
-            is_usual = code is Exit.UNREACHABLE and getattr(error, "url", None) == DEFAULT_URL
-            _say(told(error) + (_NO_BRANCH if is_usual else ""))
-            return code
+            _say(told(error))
+            return exit_of(error)
     _say(
         f"This should not have happened: {type(error).__name__}: {error}. "
         "CYME_DEBUG=1 shows where; please report it."

@@ -47,6 +47,7 @@ class Given:
     app: str | None = None
     url: str | None = None
     context: str | None = None
+    state_dir: str | None = None
     timeout_s: float | None = None
     nowait: bool = False
     format: str | None = None
@@ -189,6 +190,7 @@ NOWAIT = kept("-n, --nowait", "Do not wait for a change; the branch finishes it.
 CONNECTION = (
     kept("-u, --url URL", "The branch to talk to; separate several with commas."),
     kept("--context NAME", "The context to use for this command.", type=CONTEXT),
+    kept("--state-dir DIR", "Find the branch that runs with this --state-dir.", type=_DIRECTORY),
     kept("--timeout SECONDS", "How long to wait for an answer.  [default: 30]", type=_ANSWER_S),
 )
 LOCAL = (

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import click
 
-import cyme
 from cyme.cli.catalogue import ALIASES, ENTRIES, NAMES, SECTIONS
 from cyme.cli.exits import Exit, did_you_mean
 from cyme.cli.options import APP, CONNECTION, CONTEXT_SETTINGS, LOCAL, NOWAIT
@@ -30,9 +29,9 @@ Manage clusters of Celery workers through any branch.
 """
 
 _WHERE = """\
-It talks to the branch that --url or CYME_URL names, else to the context of 'cyme context use', else
-to a branch that runs on this machine, whose token it finds by itself. 'cyme context show' tells
-which one and why. Every command has a --help with examples.
+The command talks to the branch that --url or CYME_URL names, or else to the current context, or
+else to a branch of yours on this machine. 'cyme context show' shows which branch that is, and why.
+Every command has a --help with examples.
 """
 
 
@@ -113,6 +112,14 @@ def _with_aliases(name: str) -> str:
     return ", ".join((name, *(alias for alias, meant in ALIASES.items() if meant == name)))
 
 
+def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) -> None:
+    if is_asked and not ctx.resilient_parsing:
+        from cyme.build import build_version  # noqa: PLC0415 - it asks git
+
+        click.echo(f"{PROGRAM} {build_version()}")
+        ctx.exit()
+
+
 def _nothing_more(ctx: click.Context) -> None:
     if ctx.invoked_subcommand is None:
         click.echo(ctx.get_help())
@@ -128,8 +135,11 @@ root = Root(
 )
 for _option in (APP, *CONNECTION, NOWAIT, *LOCAL):
     _option(root)
-click.version_option(
-    cyme.__version__,
-    message="%(prog)s %(version)s",
+click.option(
+    "--version",
+    is_flag=True,
+    is_eager=True,
+    expose_value=False,
+    callback=_show_version,
     help="Show the version of this program and exit.",
 )(root)

@@ -45,7 +45,7 @@ class Session:
     def chosen(self) -> Chosen:
         from cyme.cli.discovery import choose  # noqa: PLC0415 - not for what works locally
 
-        return choose(self.given.url, self.given.context)
+        return choose(self.given.url, self.given.context, self.given.state_dir)
 
     @cached_property
     def calls(self) -> Calls:
@@ -56,7 +56,7 @@ class Session:
         from cyme.client.connections import Connections  # noqa: PLC0415 - only where HTTP is spoken
 
         chosen = self.chosen
-        addresses = [address_of(url) for url in chosen.urls]
+        addresses = [address_of(url) for url in chosen.need_urls()]
         connections = Connections(addresses, chosen.tokens, ca=chosen.ca)
         return Calls(connections, timeout_s=self.timeout_s, retry_after_s_max=GRACE_S)
 

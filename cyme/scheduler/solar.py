@@ -125,7 +125,7 @@ def _ephem() -> Any:
         return import_module("ephem")
     except ImportError as exc:
         raise _fault(
-            "needs the Python package ephem, which is not installed here: pip install 'cyme[solar]'"
+            "needs the Python package ephem, which is not installed here: pip install ephem"
         ) from exc
 
 

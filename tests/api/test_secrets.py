@@ -51,6 +51,8 @@ def test_a_token_shows_the_secrets_on_an_open_branch(branch):
     assert (shown["broker"]["password"], shown["env"]) == ("hush-broker", SECRETS["env"])
     assert branch.client.get(f"{W1}log/", headers=OPERATOR).text == "key hush-api-key refused\n"
     assert branch.client.get(f"{W1}log/", headers=VIEWER).text == f"key {MASK} refused\n"
+    chunk = branch.client.get("/instances/w1/log/chunk/", headers=VIEWER).json
+    assert chunk["text"].endswith(f"key {MASK} refused\n")
 
 
 def test_rows_of_a_stream_are_masked_without_a_token(branch, served, monkeypatch):

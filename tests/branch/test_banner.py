@@ -1,3 +1,5 @@
+from pathlib import Path
+
 from cyme.branch.banner import BranchFacts, banner, commands_for
 from cyme.branch.registry import RunningBranch
 
@@ -33,3 +35,8 @@ def test_the_commands_carry_what_a_protected_branch_asks_for():
     text = "\n".join(commands_for(URL, "/d/admin.token", is_tls=True))
     assert "CYME_CA=CA.pem cyme create app foo " in text
     assert 'curl --cacert CA.pem -H "Authorization: Bearer $(cat /d/admin.token)" -X PUT' in text
+
+
+def test_a_state_directory_of_its_own_comes_before_the_first_command():
+    first, *_ = commands_for(URL, None, is_tls=False, state_dir=Path("/srv/my state"))
+    assert first == "export CYME_STATE_DIR='/srv/my state'"

@@ -94,7 +94,7 @@ def test_it_runs_from_a_checkout(home):
         text=True,
         check=False,
     )
-    assert done.stdout.startswith(f"cyme-branch {cyme.__version__} "), done.stderr
+    assert done.stdout.startswith(f"cyme-branch {cyme.__version__}"), done.stderr
 
 
 @pytest.mark.parametrize(

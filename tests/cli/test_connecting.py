@@ -39,23 +39,32 @@ def register(tmp_path, url, *, id_="b1", token=ADMIN_TOKEN, cluster="default"):
     registry.register(tmp_path / "state", running)
 
 
-def test_it_is_the_usual_address_where_nothing_is_known(cli):
-    assert shown(cli, "--url", "")["urls"] == ["http://127.0.0.1:8000"]
-    found = shown(cli)
-    assert found["urls"] == ["http://127.0.0.1:8000"]
-    assert found["token_from"] is None
-    assert "no branch of this user runs" in str(found["why"])
+def test_guesses_no_address_and_says_how_to_name_a_branch(cli, monkeypatch):
+    monkeypatch.setattr(socket.socket, "connect", lambda *given: pytest.fail(f"dialled {given}"))
+    monkeypatch.setenv("CYME_TOKEN", ADMIN_TOKEN)
+    assert shown(cli)["urls"] == []
+    ran = cli("status", code=Exit.UNREACHABLE)
+    assert "no branch of this user runs with the state directory" in ran.err
+    assert "give the same --state-dir" in ran.err
+    assert "There is no URL in --url" in cli("--url", "", "status", code=Exit.USAGE).err
 
 
-def test_says_how_to_get_a_branch_where_none_is_at_the_usual_address(cli, monkeypatch):
+def test_says_in_one_line_that_a_branch_cannot_be_reached(cli):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"http://127.0.0.1:{server.getsockname()[1]}"
     ran = cli("--url", url, "status", code=Exit.UNREACHABLE)
     assert ran.err.startswith(f"cyme: {url} cannot be reached")
     assert ran.err.count("\n") == 1
-    monkeypatch.setattr("cyme.client.addresses.DEFAULT_URL", url)
-    ran = cli("--url", url, "status", code=Exit.UNREACHABLE)
-    assert "'cyme-branch :8000' starts one; --url or CYME_URL names" in ran.err
+
+
+def test_finds_a_branch_with_a_state_directory_of_its_own(cli, branch, tmp_path, monkeypatch):
+    monkeypatch.setenv("CYME_STATE_DIR", str(tmp_path / "usual"))
+    with served(branch.closed_app) as url:
+        register(tmp_path, url)
+        cli("get apps", code=Exit.UNREACHABLE)
+        cli("--state-dir state create app shop")
+        monkeypatch.setenv("CYME_URL", "http://127.0.0.1:1")
+        assert cli("get apps -o name --state-dir state").out == "app/shop\n"
 
 
 def test_finds_a_branch_on_this_machine_and_its_token(cli, branch, tmp_path):

@@ -1,5 +1,6 @@
 """What is shipped: licence, metadata, the wheel and the source distribution."""
 
+import re
 import shutil
 import subprocess
 import sys
@@ -13,6 +14,7 @@ import pytest
 
 import cyme
 from cyme.api.page_files import page_files
+from cyme.build import commit
 from tests.house.checkout import ROOT
 
 pytestmark = pytest.mark.timeout(300)  # a busy machine takes its time to build
@@ -104,3 +106,25 @@ def test_the_source_distribution_can_be_tested_and_documented(distributions):
 def _only(archive, names, suffix):
     (name,) = [name for name in names if name.endswith(suffix)]
     return archive.read(name).decode()
+
+
+@pytest.mark.slow
+def test_a_wheel_knows_the_commit_of_its_checkout(tmp_path):
+    source = tmp_path / "source"
+    shutil.copytree(ROOT, source, ignore=not_shipped)
+
+    def run(*words):
+        return subprocess.run(words, cwd=source, check=True, capture_output=True, text=True).stdout
+
+    run("git", "init")
+    run("git", "-c", "user.name=n", "-c", "user.email=n@test", "commit", "--allow-empty", "-m", "m")
+    run(sys.executable, "-m", "build", "--no-isolation", "--outdir", tmp_path / "dist")
+    (wheel,) = (tmp_path / "dist").glob("*.whl")
+    shutil.unpack_archive(wheel, source / "site", "zip")
+    assert commit(source / "site/cyme") == run("git", "rev-parse", "HEAD")[:8]
+
+
+def test_no_text_installs_the_other_program_that_pypi_calls_cyme():
+    texts = [ROOT / "README.rst", *ROOT.glob("docs/*.rst"), *(ROOT / "cyme").rglob("*.py")]
+    pattern = re.compile(r"pipx? install (-\S+ )*['\"]?cyme")
+    assert [path for path in texts if pattern.search(path.read_text())] == []

@@ -90,5 +90,5 @@ def test_an_error_says_what_to_write(text, instead):
 
 def test_ephem_is_an_extra(monkeypatch):
     monkeypatch.setitem(sys.modules, "ephem", None)
-    with pytest.raises(InvalidRequest, match=r"pip install 'cyme\[solar\]'"):
+    with pytest.raises(InvalidRequest, match="pip install ephem"):
         recurrence_of.__wrapped__(solar="sunset 48.2 16.4")  # which may be known

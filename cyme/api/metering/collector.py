@@ -18,13 +18,13 @@ from prometheus_client.core import Metric as Family
 from prometheus_client.registry import Collector
 from prometheus_client.samples import Sample
 
-import cyme
 from cyme.api.auth import Authenticator
 from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
 from cyme.api.replies import in_turns
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
+from cyme.build import build_version
 from cyme.controller.controller import Controller
 from cyme.models.branches import BranchState
 from cyme.models.histogram import Histogram
@@ -122,7 +122,7 @@ class MetricsCollector(Collector):
 
 
 def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Family]:
-    yield _family("cyme_build_info", [((cyme.__version__, platform.python_version()), 1)])
+    yield _family("cyme_build_info", [((build_version(), platform.python_version()), 1)])
     yield _single("cyme_load", figures.branch.load)
     yield _single("cyme_memory_bytes", figures.branch.memory_bytes)
     yield _single("cyme_hub_lag_seconds", figures.branch.hub_lag_s)

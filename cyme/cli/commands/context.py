@@ -68,7 +68,7 @@ def use(session: Session, name: str) -> None:
     config = read_config()
     chosen = config.context(name)
     write_config(config.with_context(name, chosen, use=True))
-    session.say(f"From now on it is {name}, at {', '.join(chosen.urls) or 'the usual address'}.")
+    session.say(f"From now on it is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
 
 
 @command("set", "Make a context, or change it.", group=context)
@@ -134,7 +134,7 @@ def show(session: Session) -> None:
         "app": session.app,
     }
     lines = {
-        "branch": ", ".join(chosen.urls),
+        "branch": ", ".join(chosen.urls) or "none",
         "because": chosen.why,
         "token": f"from {chosen.token_from}" if chosen.token_from else "none",
         "trusts": chosen.ca,

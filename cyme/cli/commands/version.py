@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import platform
 
-import cyme
+from cyme.build import build_version
 from cyme.cli.options import OUTPUT, command, option
 from cyme.cli.printing import print_told
 from cyme.cli.reading import here
@@ -15,7 +15,7 @@ from cyme.cli.session import Session
 @option("--client", "Do not ask a branch.", name="client_only")
 @OUTPUT
 def version(session: Session, client_only: bool) -> None:
-    own = {"version": cyme.__version__, "python": platform.python_version()}
+    own = {"version": build_version(), "python": platform.python_version()}
     branch = None if client_only else session.get("branches", here(session))
     lines = [f"cyme {own['version']} (Python {own['python']})"]
     if branch is not None:

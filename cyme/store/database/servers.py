@@ -48,7 +48,7 @@ class _Server(Backend):
 
     can_vanish = True
     driver: str
-    extra: str  # of Cyme's package, which brings the driver
+    requirement: str  # what pip installs for the driver
     default_port: int
     defaults: Mapping[str, Any]  # options of the driver, which the URL may say otherwise
 
@@ -58,7 +58,7 @@ class _Server(Backend):
         except ImportError as exc:
             raise DatabaseUnusable(
                 f"The database needs the Python package {self.driver}, which is not installed "
-                f"here: pip install 'cyme[{self.extra}]'"
+                f"here: pip install '{self.requirement}'"
             ) from exc
         self._database = unquote(parts.path.strip("/"))
         host, port = parts.hostname, parts.port or self.default_port
@@ -104,7 +104,7 @@ class Postgres(_Server):
     types = MappingProxyType(
         {"text": "TEXT", "blob": "BYTEA", "double": "DOUBLE PRECISION", "table_options": ""}
     )
-    driver, extra, default_port = "psycopg", "postgres", 5432
+    driver, requirement, default_port = "psycopg", "psycopg[binary]", 5432
     defaults = MappingProxyType(
         {
             "connect_timeout": CONNECT_TIMEOUT_S,
@@ -172,7 +172,7 @@ class Mysql(_Server):
             "table_options": "ENGINE=InnoDB DEFAULT CHARSET=utf8mb4 COLLATE=utf8mb4_bin",
         }
     )
-    driver, extra, default_port = "pymysql", "mysql", 3306
+    driver, requirement, default_port = "pymysql", "pymysql", 3306
     defaults = MappingProxyType(
         {
             "connect_timeout": CONNECT_TIMEOUT_S,

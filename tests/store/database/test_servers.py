@@ -141,12 +141,11 @@ def test_what_takes_connections_and_says_nothing_holds_no_start_up(scheme, datab
 
 
 @pytest.mark.parametrize(
-    ("url", "module", "extra"),
-    [("postgresql://h/x", "psycopg", "postgres"), ("mysql://h/x", "pymysql", "mysql")],
+    ("url", "module"), [("postgresql://h/x", "psycopg"), ("mysql://h/x", "pymysql")]
 )
-def test_names_the_package_that_is_missing(url, module, extra, database, monkeypatch):
+def test_names_the_package_that_is_missing(url, module, database, monkeypatch):
     monkeypatch.setitem(sys.modules, module, None)
-    with pytest.raises(DatabaseUnusable, match=rf"pip install 'cyme\[{extra}\]'"):
+    with pytest.raises(DatabaseUnusable, match=f"pip install '{module}"):
         database(url)
 
 
