@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import datetime
 from functools import partial
 
 import msgspec
@@ -27,6 +28,19 @@ class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
     origin: Origin
 
 
+class LoadFailureReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The application does not load on a branch; ``has_fallback`` if earlier code does."""
+
+    branch: str
+    instances: Sequence[str]
+    celery_app: str
+    workdir: str | None
+    since: datetime
+    error: str
+    has_fallback: bool
+    summary: str
+
+
 class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     """What the workers of an app run with.
 
@@ -46,6 +60,7 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
     tasks: Sequence[str]
     doubts: Sequence[str]
     error: str
+    load_failures: Sequence[LoadFailureReply]
 
 
 class AppsResource(Resource):
@@ -98,6 +113,7 @@ class AppsResource(Resource):
             restart_order_reason=in_use.restarts.reason,
             doubts=in_use.doubts,
             error=in_use.error,
+            load_failures=in_use.load_failures,
         )
 
     def _shown(self, req: ApiRequest, app: App) -> AppReply:

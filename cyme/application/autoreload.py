@@ -6,12 +6,12 @@ installed into. Code that cannot be loaded restarts nothing: the workers run on 
 
 from __future__ import annotations
 
-import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
+from cyme.application.code_watch import Moments, moments
 from cyme.application.known import LoadedApplications
 from cyme.application.launch import source_of, told_spec
 from cyme.errors import WorkerStartFailed
@@ -26,9 +26,6 @@ PERIOD_S: Final = 1.0
 
 #: Names of changed files that are told.
 FILES_TOLD_MAX: Final = 3
-
-#: When each file was changed, in nanoseconds since 1970; 0 for one that is gone.
-_Moments = Mapping[str, int]
 
 
 class Autoreload(PeriodicTask):
@@ -54,8 +51,8 @@ class Autoreload(PeriodicTask):
         self._python = python
         self._restart = restart
         self._journal = journal
-        self._running: dict[ApplicationSource, _Moments] = {}  # what workers were started with
-        self._latest: dict[ApplicationSource, _Moments] = {}
+        self._running: dict[ApplicationSource, Moments] = {}  # what workers were started with
+        self._latest: dict[ApplicationSource, Moments] = {}
 
     def poll(self) -> None:
         """Look once, and restart the workers whose code has changed and can be loaded."""
@@ -70,10 +67,10 @@ class Autoreload(PeriodicTask):
                 self._compare(source, dict(application.files), its)
 
     def _compare(
-        self, source: ApplicationSource, loaded: _Moments, instances: Sequence[Instance]
+        self, source: ApplicationSource, loaded: Moments, instances: Sequence[Instance]
     ) -> None:
         running = self._running.setdefault(source, loaded)
-        now = in_thread(lambda: _moments(loaded))
+        now = in_thread(lambda: moments(loaded))
         is_settled = self._latest.get(source) == now  # editors and pip write for a while
         self._latest[source] = now
         changed = [path for path, moment in now.items() if running.get(path, moment) != moment]
@@ -83,24 +80,13 @@ class Autoreload(PeriodicTask):
         app = instances[0].app
         try:
             self._applications.load(source)
-        except WorkerStartFailed as exc:
-            self._journal.record("app.code-broken", f"workers run on as they are: {exc}", app=app)
+        except WorkerStartFailed:  # which the watch of the code reports
             return
         self._journal.record(
             "app.code-changed", f"{_told(changed)} changed, so its workers restart", app=app
         )
         for instance in instances:
             self._restart(instance.name)
-
-
-def _moments(paths: Iterable[str]) -> _Moments:
-    moments = {}
-    for path in paths:
-        try:
-            moments[path] = os.stat(path).st_mtime_ns  # noqa: PTH116 - thousands of them
-        except OSError:
-            moments[path] = 0
-    return moments
 
 
 def _told(paths: Sequence[str]) -> str:

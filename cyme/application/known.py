@@ -1,92 +1,276 @@
-"""What is known on this branch of the applications that instances run."""
+"""What this branch knows of the applications that instances run, and which of them do not load."""
 
 from __future__ import annotations
 
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import lru_cache, partial
-from typing import Protocol
+from typing import Protocol, TypeVar
 
-from cyme.application.launch import source_of
+from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
+from cyme.application.last_good_file import Failure, LastGoodFile
+from cyme.application.launch import source_of, told_spec
+from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
-from cyme.models.records import WorkerSpec
+from cyme.models.load_failures import LoadFailure
+from cyme.models.records import App, Instance, Record, WorkerSpec
+from cyme.store.records import RecordStore
+
+_T = TypeVar("_T")
 
 _SOURCES_MAX = 4096
 
-#: What another branch said is asked for again after so long, in seconds.
+#: Another branch is asked for its application again after so long, in seconds.
 HEARD_S = 60.0
-#: Applications of other branches that are remembered.
+#: Applications for which the time of that question is remembered.
 HEARD_MAX = 1024
+FAILURES_MAX = 1024
+
+#: Returns the spec that an instance, or an app alone, runs with: its own, but with its last
+#: good code while the present code has not loaded.
+SpecInUse = Callable[[Instance | None, App | None], WorkerSpec]
 
 
 class LoadedApplications(Protocol):
-    """What Celery applications say of themselves, as this machine has them."""
+    """Loads the Celery applications that this machine has."""
 
     def known(self, source: ApplicationSource) -> Application | None:
-        """Return what an application said when it was loaded last, None if it never was."""
+        """Return the answers of an application when it was loaded last, None if it never was."""
 
     def load(self, source: ApplicationSource) -> Application:
-        """Return what an application says now; it is loaded if it changed since it was asked last.
+        """Return the answers of an application; it is loaded if it changed since it was last.
 
         Raises:
             WorkerStartFailed: It cannot be loaded; the message says why.
         """
 
+    def check(self, source: ApplicationSource) -> Application:
+        """Do as ``load``, but leave the answers that ``known`` returns as they are."""
+
     def break_off(self, source: ApplicationSource) -> None:
-        """Give up a load that is under way; who waits for it hears that it failed."""
+        """Give up a load that is under way; it fails for all callers that wait for it."""
 
 
 class KnownApplications:
-    """Returns what the application of a spec said last; ``cyme.models.application.Said``.
+    """Returns the last good answers of the application of a spec; ``models.application.Said``.
 
-    An application can only be loaded where its code is. What other branches know of theirs is
-    remembered here too, since any branch is asked for any app. ``python`` is the interpreter of
-    workers for which none was named.
+    It is also a ``LoadedApplications`` that notes how each load ends. An application can only be
+    loaded where its code is. The answers of other branches are kept here too, because any branch is
+    asked for any app and may have to take its instances over.
+
+    Args:
+        python: The interpreter of workers for which none was named.
     """
 
-    def __init__(self, applications: LoadedApplications, python: str, clock: Clock) -> None:
-        self._applications = applications
-        self._clock = clock
-        self._heard: dict[ApplicationSource, tuple[float, Application]] = {}
+    def __init__(
+        self,
+        applications: LoadedApplications,
+        python: str,
+        clock: Clock,
+        records: RecordStore,
+        file: LastGoodFile | None = None,
+    ) -> None:
+        self._applications, self._clock = applications, clock
+        self._records, self._file = records, file
         self._source = lru_cache(_SOURCES_MAX)(partial(source_of, python=python))
+        self._code = LastGoodCode(self._source)
+        self._failures: dict[ApplicationSource, Failure] = {}
+        self._heard_at: dict[ApplicationSource, float] = {}
+        self._breaks = 0  # how many loads were given up
+        self._saved: tuple[int, Mapping[ApplicationSource, Failure]] = (0, {})
+
+    def follow_records(self) -> None:
+        """Read the file, and follow the records from now on."""
+        if self._file is not None:
+            good, self._failures = self._file.read()
+            self._code.restore(good)
+            for app, name in good:
+                if (self._records.instance(name) if name else self._records.app(app)) is None:
+                    self._code.forget((app, name))
+        self._follow(self._records.apps())
+        self._records.listen(lambda records, _here: self._follow(records))
+
+    def save(self) -> None:
+        """Write the file if anything changed, or raise ``OSError``."""
+        state = self._code.version, dict(self._failures)
+        if self._file is not None and state != self._saved:
+            self._file.write(self._code.good, self._failures)
+            self._saved = state
+
+    def _follow(self, records: Iterable[Record]) -> None:
+        for record in records:
+            if isinstance(record, App):
+                self._want((record.name, ""), None)
+                for instance in self._records.instances_of(record.name):
+                    self._want((record.name, instance.name), instance)
+            elif isinstance(record, Instance) and record.deleted:
+                self._code.forget((record.app, record.name))
+            elif isinstance(record, Instance):
+                self._want((record.app, record.name), record)
+
+    def _want(self, user: User, instance: Instance | None) -> None:
+        told = told_spec(instance, self._records.app(user[0]))
+        source = self._source(told)
+        self._code.want(user, told, None if source is None else self.known(source))
+
+    # --- answers --------------------------------------------------------------------------------
 
     def __call__(self, told: WorkerSpec) -> Application | None:
         if told.celery_app is None or (source := self._source(told)) is None:
             return None
-        return self._applications.known(source) or self._heard.get(source, (0.0, None))[1]
+        good = self._code.answering_for(source)
+        if good is None:
+            return self.known(source)
+        return self.known(self._source(good.spec) or source) or good.application
+
+    def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
+        """See ``SpecInUse``."""
+        told, good = told_spec(instance, app), self._code.fallback(_user(instance, app))
+        return told if good is None else with_code(told, good.spec)
+
+    def last_good(self, instance: Instance | None, app: App | None) -> LastGood | None:
+        spec = self.spec_in_use(instance, app)
+        application = self(spec)
+        if application is None or _user(instance, app) not in self._code.good:
+            return None
+        return LastGood(spec=with_code(WorkerSpec(), spec), application=application)
+
+    def is_behind(self, instance: Instance | None, app: App | None) -> bool:
+        """Return whether earlier code is in use, because the present code has not loaded."""
+        return self._code.fallback(_user(instance, app)) is not None
 
     def is_here(self, told: WorkerSpec) -> bool:
         source = self._source(told)
-        return source is not None and self._applications.known(source) is not None
+        return source is not None and self.known(source) is not None
 
-    def is_due(self, told: WorkerSpec) -> bool:
-        """Tell whether other branches should be asked for the application of a spec."""
+    # --- other branches -------------------------------------------------------------------------
+
+    def is_due(self, instance: Instance | None, app: App) -> bool:
+        """Return whether other branches should be asked for the application of an instance."""
+        told = told_spec(instance, app)
         source = self._source(told)
-        if source is None or self.is_here(told):
+        if source is None:
             return False
-        heard = self._heard.get(source)
-        return heard is None or self._clock.monotonic() - heard[0] > HEARD_S
+        if self.is_behind(instance, app) or _user(instance, app) not in self._code.good:
+            return True
+        heard_at = self._heard_at.get(source)
+        is_old = heard_at is None or self._clock.monotonic() - heard_at > HEARD_S
+        return is_old and not self.is_here(told)
 
-    def hear(self, told: WorkerSpec, application: Application) -> None:
-        """Remember what another branch knows."""
-        source = self._source(told)
-        if source is not None:
-            self._heard.pop(source, None)
-            self._heard[source] = (self._clock.monotonic(), application)
-            if len(self._heard) > HEARD_MAX:
-                del self._heard[next(iter(self._heard))]
+    def hear(self, instance: Instance | None, app: App, good: LastGood) -> None:
+        """Note the last good code that another branch has for an instance, or for an app."""
+        source = self._source(told_spec(instance, app))
+        if source is None:
+            return
+        if self._source(good.spec) != source:
+            self._code.adopt(_user(instance, app), good)
+            return
+        self._heard_at.pop(source, None)
+        self._heard_at[source] = self._clock.monotonic()
+        _trim(self._heard_at, HEARD_MAX)
+        # Code that loads on another machine may still fail on this one.
+        owned = {(each.app, each.name) for each in self._records.instances_owned()}
+        for user in self._code.users_of(source):
+            if user not in owned:
+                self._code.confirm(user, good.application)
+
+    # --- loading --------------------------------------------------------------------------------
+
+    def known(self, source: ApplicationSource) -> Application | None:
+        return self._applications.known(source)
+
+    def load(self, source: ApplicationSource) -> Application:
+        application = self._attempt(self._applications.load, source)
+        for user in self._code.users_of(source):
+            self._code.confirm(user, application)
+        return application
+
+    def check(self, source: ApplicationSource) -> Application:
+        return self._attempt(self._applications.check, source)
+
+    def break_off(self, source: ApplicationSource) -> None:
+        self._breaks += 1
+        self._applications.break_off(source)
 
     def load_for(self, told: WorkerSpec) -> None:
-        """Have an application loaded on this machine.
+        """Load the application of a spec on this machine; raises as ``load``."""
+        if (source := self._source(told)) is not None:
+            self.load(source)
 
-        Raises:
-            WorkerStartFailed: It cannot be; the message says why.
-        """
-        source = self._source(told)
-        if source is not None:
-            self._applications.load(source)
+    def break_off_for(self, told: WorkerSpec) -> None:
+        if (source := self._source(told)) is not None:
+            self.break_off(source)
 
-    def break_off(self, told: WorkerSpec) -> None:
-        """Give up loading an application, if that is under way."""
-        source = self._source(told)
-        if source is not None:
-            self._applications.break_off(source)
+    def _attempt(
+        self, load: Callable[[ApplicationSource], Application], source: ApplicationSource
+    ) -> Application:
+        breaks = self._breaks
+        try:
+            application = load(source)
+        except WorkerStartFailed as exc:
+            if breaks == self._breaks:  # a load that was given up proves nothing
+                before = self._failures.pop(source, None)
+                since = self._clock.wall() if before is None else before.since
+                self._failures[source] = Failure(exc.detail, since)
+                _trim(self._failures, FAILURES_MAX)
+            raise
+        self._failures.pop(source, None)
+        return application
+
+    # --- failures -------------------------------------------------------------------------------
+
+    def has_failed(self, source: ApplicationSource | None) -> bool:
+        """Return whether the latest attempt to load some code failed."""
+        return source in self._failures
+
+    def is_awaited(self, source: ApplicationSource) -> bool:
+        """Return whether an app or instance is behind until some code has loaded."""
+        return any(self._code.fallback(user) for user in self._code.users_of(source))
+
+    def source(self, told: WorkerSpec) -> ApplicationSource | None:
+        return self._source(told)
+
+    def wanted_here(self) -> Mapping[ApplicationSource, Sequence[Instance]]:
+        """Return the code that the enabled instances of this branch should run."""
+        found: dict[ApplicationSource, list[Instance]] = defaultdict(list)
+        for instance in self._records.instances_owned():
+            told = told_spec(instance, self._records.app(instance.app))
+            if told.is_enabled is not False and (source := self._source(told)) is not None:
+                found[source].append(instance)
+        return found
+
+    def failures(self) -> Sequence[LoadFailure]:
+        """Return which applications of this branch's instances do not load."""
+        if not self._failures:
+            return ()
+        names: dict[tuple[str, ApplicationSource, bool], list[str]] = defaultdict(list)
+        for source, instances in self.wanted_here().items():
+            for each in instances if source in self._failures else ():
+                good = self._code.fallback((each.app, each.name))
+                has_fallback = good is not None and not self.has_failed(self._source(good.spec))
+                names[each.app, source, has_fallback].append(each.name)
+        return [
+            LoadFailure(
+                app=app,
+                branch=self._records.branch_id,
+                instances=tuple(sorted(its)),
+                celery_app=source.celery_app,
+                workdir=source.workdir,
+                since=self._failures[source].since,
+                error=self._failures[source].error,
+                has_fallback=has_fallback,
+            )
+            for (app, source, has_fallback), its in names.items()
+        ]
+
+
+def _user(instance: Instance | None, app: App | None) -> User:
+    if instance is not None:
+        return instance.app, instance.name
+    return ("" if app is None else app.name), ""
+
+
+def _trim(table: dict[ApplicationSource, _T], size_max: int) -> None:
+    while len(table) > size_max:
+        del table[next(iter(table))]

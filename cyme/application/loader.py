@@ -17,7 +17,7 @@ from contextlib import suppress
 from functools import partial
 from hashlib import sha256
 from pathlib import Path
-from typing import BinaryIO
+from typing import Any, BinaryIO
 
 import gevent
 from gevent.subprocess import DEVNULL, Popen, TimeoutExpired
@@ -26,10 +26,10 @@ from gevent.util import wrap_errors
 from cyme.application.environment import COMMAND, check_place, inheritable
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.parameters import uncontrolled
 from cyme.store.files import replace_file
-from cyme.urls import masked_in
 
 logger = logging.getLogger(__name__)
 
@@ -57,6 +57,8 @@ class ApplicationLoader:
         self._directory = directory
         self._environment = inheritable(environment)
         self._known: dict[ApplicationSource, Application] = {}
+        #: Answers that are newer than the known ones, and the same as they are written.
+        self._checked: dict[ApplicationSource, tuple[Application, str]] = {}
         self._unknown: set[ApplicationSource] = set()
         self._loading: dict[ApplicationSource, gevent.Greenlet] = {}
 
@@ -69,7 +71,14 @@ class ApplicationLoader:
         return self._known.get(source)
 
     def load(self, source: ApplicationSource) -> Application:
-        """Load an application, once for all who ask at a time, also where that fails."""
+        application = self.check(source)
+        if (checked := self._checked.pop(source, None)) is not None:
+            self._keep_in_mind(source, checked[0])
+            self._write(source, ".said", checked[1])
+        return application
+
+    def check(self, source: ApplicationSource) -> Application:
+        """Load an application, once for all callers that ask at a time, also where that fails."""
         if (loading := self._loading.get(source)) is None:
             loading = gevent.spawn(wrap_errors(WorkerStartFailed, self._load), source)
             self._loading[source] = loading
@@ -94,7 +103,7 @@ class ApplicationLoader:
             del self._loading[source]
 
     def _load(self, source: ApplicationSource) -> Application:
-        known = self.known(source)
+        known = self._checked[source][0] if source in self._checked else self.known(source)
         if known is not None and in_thread(lambda: _is_current(known)):
             return known
         try:
@@ -110,8 +119,9 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} cannot run on the broker that it names: "
                 f"{reason}, or set the parameter broker"
             )
-        self._keep_in_mind(source, application)
-        self._write(source, ".said", repr(dict(told)))
+        while len(self._checked) >= KNOWN_MAX:
+            del self._checked[next(iter(self._checked))]
+        self._checked[source] = application, repr(dict(told))
         return application
 
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
@@ -129,7 +139,7 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} was not loaded within "
                 f"{LOAD_TIMEOUT_S:.0f} s; {self._file(source, '.out')} has the line at which it was"
             )
-        said = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
+        said: Any = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
         if not isinstance(said, Mapping):
             raise TypeError("it is not a map")
         if "lacks" in said:
@@ -138,14 +148,14 @@ class ApplicationLoader:
                 "or set the parameter python to an interpreter that has it."
             )
         if "error" in said:
-            reason = masked_in(str(said["error"]))[:REASON_CHARS_MAX]
+            reason = masked_text(str(said["error"]), secrets_of(env))[:REASON_CHARS_MAX]
             where = f" ({said['where']})" if said.get("where") else ""
             raise WorkerStartFailed(
                 f"{reason}{where}, when {source.python} loaded the application "
                 f"{source.celery_app!r} in {workdir}; {self._file(source, '.out')} has all that it "
                 "printed"
             )
-        return said
+        return {**said, "files": _as_named(said["files"], workdir)}
 
     # --- what is kept ---------------------------------------------------------------------------
 
@@ -181,6 +191,18 @@ def _keep(path: Path, text: str) -> None:
     kept = sorted(path.parent.glob(f"*{path.suffix}"), key=lambda each: each.stat().st_mtime)
     for old in kept[:-FILES_MAX]:
         old.unlink()
+
+
+def _as_named(files: Sequence[tuple[str, int]], workdir: str) -> list[tuple[str, int]]:
+    """Return files by their paths through the working directory, which may be a symbolic link.
+
+    A deployment that points the link at another release then changes them.
+    """
+    real = os.path.realpath(workdir) + os.sep
+    return [
+        (str(Path(workdir, path.removeprefix(real))) if path.startswith(real) else path, moment)
+        for path, moment in files
+    ]
 
 
 def _is_current(application: Application) -> bool:

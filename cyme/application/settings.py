@@ -13,15 +13,11 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cyme.application.launch import effective_spec, result_backend_of, settings_told, usual_settings
+from cyme.masking import harmless_options
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec
-from cyme.urls import MASK, masked, masked_in
+from cyme.urls import masked, masked_in
 
-#: Texts among the options of a transport that are no secrets; numbers never are.
-_HARMLESS = frozenset(
-    {"confirm_publish", "fanout_prefix", "global_keyprefix", "master_name", "queue_name_prefix",
-     "queue_order_strategy", "region", "sep"}
-)  # fmt: skip
 _THIS_MACHINE = frozenset({None, "", "localhost", "127.0.0.1", "::1"})
 #: How a value is written on the command line of a worker.
 _TYPED = re.compile(r"\A\((?:json|string|bool|int|float)\)")
@@ -152,19 +148,7 @@ def _truth(value: bool) -> str:
 
 def _harmless(options: Mapping[str, object]) -> str | None:
     """Return options of a transport as a text; what may be a secret is masked."""
-    return (
-        ", ".join(
-            f"{name}={value if _is_harmless(name, value) else MASK}"
-            for name, value in options.items()
-        )
-        or None
-    )
-
-
-def _is_harmless(name: str, value: object) -> bool:
-    if isinstance(value, list | tuple):
-        return all(_is_harmless(name, each) for each in value)
-    return name in _HARMLESS or value is None or isinstance(value, bool | int | float)
+    return ", ".join(f"{name}={value}" for name, value in harmless_options(options).items()) or None
 
 
 def _place(broker: Broker) -> tuple[object, ...]:

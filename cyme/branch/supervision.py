@@ -9,12 +9,15 @@ from functools import partial
 from math import inf
 
 from cyme.application.autoreload import Autoreload
-from cyme.application.known import LoadedApplications
+from cyme.application.code_watch import CodeWatch
+from cyme.application.known import KnownApplications
+from cyme.application.last_good_file import LastGoodFile
 from cyme.application.launch import WorkerDefaults
+from cyme.application.loader import ApplicationLoader
 from cyme.branch import logs
 from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
-from cyme.branch.directory import CANCELLED_TASKS_FILE, WORKERS_DIR
+from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
@@ -43,8 +46,21 @@ WAITING_TOLD_S = 60.0
 STARTS_PER_PROCESSOR = 4
 
 
+def start_applications(base: Base) -> KnownApplications:
+    """Start what loads the Celery applications of apps, and watches their code."""
+    directory = base.directory / APPLICATIONS_DIR
+    loader = ApplicationLoader(directory, worker_environment())
+    base.lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
+    file = LastGoodFile(directory / "last-good.json")
+    known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
+    known.follow_records()
+    base.records.said = known
+    base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
+    return known
+
+
 def start_supervisor(
-    base: Base, cluster: ClusterSetup, brokers: Brokers, applications: LoadedApplications
+    base: Base, cluster: ClusterSetup, brokers: Brokers, applications: KnownApplications
 ) -> Supervisor:
     """Start what keeps the workers, and what looks after their logs."""
     settings, lifetimes, records = base.settings, base.lifetimes, base.records
@@ -84,6 +100,7 @@ def start_supervisor(
         is_unfenced=cluster.driver.is_unfenced,
         keeps=cluster.driver.keeps,
         on_standby=cluster.driver.on_standby,
+        spec_in_use=applications.spec_in_use,
     )
     supervisor = Supervisor(
         instances,
@@ -101,6 +118,7 @@ def start_supervisor(
         defaults=defaults,
         default_broker=base.default.broker,
         applications=applications,
+        spec_in_use=applications.spec_in_use,
         wait_after_revived_s=settings.wait_after_broker_revived_s,
     )
     cluster.driver.attach(supervisor, examiner.examine)

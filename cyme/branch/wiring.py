@@ -11,7 +11,6 @@ import logging
 import os
 import socket
 import ssl
-import sys
 from collections.abc import Callable
 from dataclasses import asdict, dataclass
 from functools import partial
@@ -20,17 +19,15 @@ import psutil
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
-from cyme.application.known import KnownApplications
-from cyme.application.loader import ApplicationLoader
 from cyme.branch.alerting import alert_secret, outboxes_of, thresholds_of
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
-from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
+from cyme.branch.directory import CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
-from cyme.branch.supervision import start_supervisor
+from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.surveys import CelerySurveys
@@ -154,10 +151,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     )
     cancelled_tasks = CancelledTasks(base.directory / CANCELLED_TASKS_FILE, clock)
     base.lifetimes.step("", cancelled_tasks.load)
-    applications = ApplicationLoader(base.directory / APPLICATIONS_DIR, worker_environment())
-    base.lifetimes.at_end(partial(applications.stop, PART_STOP_TIMEOUT_S))
-    known = records.said = KnownApplications(applications, sys.executable, clock)
-    supervisor = start_supervisor(base, cluster, brokers, applications)
+    known = start_applications(base)
+    supervisor = start_supervisor(base, cluster, brokers, known)
 
     def leads(broker: Broker) -> bool:
         return controller.telemetry.collecting.leader(broker) == branch_id

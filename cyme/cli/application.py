@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from cyme.cli.kinds import column
 from cyme.cli.printing import table
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.figures import clock_time
 from cyme.cli.text.tables import Row
 from cyme.client.errors import ClientError
 
@@ -64,7 +65,14 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
 
 def _notes(said: Row | None) -> Sequence[str]:
     """Return what somebody should know who expects the application to run as it is."""
-    return [each for each in (said["error"], *said["doubts"]) if each] if said else []
+    if not said:
+        return []
+    failures = said.get("load_failures", ())  # which an earlier release does not report
+    notes = [f"Since {clock_time(each['since'])} {each['summary']}" for each in failures]
+    is_repeated = any(each["error"] == said["error"] for each in failures)
+    return [
+        each for each in ("" if is_repeated else said["error"], *notes, *said["doubts"]) if each
+    ]
 
 
 def _read(session: Session, app: str) -> Row | None:

@@ -7,19 +7,19 @@ for long enough that the worker could have come back to it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import gevent
 from gevent.lock import Semaphore
 
-from cyme.application.known import LoadedApplications
+from cyme.application.known import LoadedApplications, SpecInUse
 from cyme.application.launch import WorkerDefaults, broker_of, source_of, told_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
 from cyme.models.names import node_name
-from cyme.models.records import Broker, Instance
+from cyme.models.records import Broker, Instance, WorkerSpec
 from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
 from cyme.supervisor.rules.state import Policy
@@ -61,6 +61,7 @@ class LivenessCheck:
         defaults: WorkerDefaults,
         default_broker: Broker,
         applications: LoadedApplications | None = None,
+        spec_in_use: SpecInUse = told_spec,
         wait_after_revived_s: float = Policy().wait_after_broker_revived_s,
     ) -> None:
         self._brokers = brokers
@@ -68,7 +69,7 @@ class LivenessCheck:
         self._machine = machine
         self._defaults = defaults
         self._default_broker = default_broker
-        self._applications = applications
+        self._applications, self._spec_in_use = applications, spec_in_use
         self._wait_after_revived_s = wait_after_revived_s
         self._turns: dict[Broker, _Turns] = {}
 
@@ -82,20 +83,29 @@ class LivenessCheck:
         if app is None:
             return Verdict.UNFIT, f"its app {instance.app!r} is not known here"
         told = told_spec(instance, app)
-        if lacking := self._machine.lacks(told.python or self._defaults.python, told.workdir):
-            return Verdict.UNFIT, lacking
-        source = source_of(told, self._defaults.python)
-        if self._applications is not None and source is not None:
-            try:
-                self._applications.load(source)
-            except WorkerStartFailed as exc:
-                return Verdict.UNFIT, exc.detail
-        broker = broker_of(instance, app, self._default_broker, self._records.said)
+        if why := self._why_unfit(told):
+            last_good = self._spec_in_use(instance, app)
+            if last_good == told or self._why_unfit(last_good):
+                return Verdict.UNFIT, why
+        in_use = replace(instance, spec=self._spec_in_use(instance, app))
+        broker = broker_of(in_use, None, self._default_broker, self._records.said)
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:
             return Verdict.UNFIT, exc.detail
         return self._ask_witness(broker, control, node_name(instance.name, instance.owner))
+
+    def _why_unfit(self, spec: WorkerSpec) -> str:
+        """Return why a worker with a spec cannot start on this machine; empty if it can."""
+        if lacking := self._machine.lacks(spec.python or self._defaults.python, spec.workdir):
+            return lacking
+        source = source_of(spec, self._defaults.python)
+        if self._applications is not None and source is not None:
+            try:
+                self._applications.load(source)
+            except WorkerStartFailed as exc:
+                return exc.detail
+        return ""
 
     def _ask_witness(self, broker: Broker, control: Control, node: str) -> tuple[Verdict, str]:
         try:

@@ -6,17 +6,21 @@ Where its tasks are sent from, and their results read, is known here, too.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
+from itertools import chain
 from typing import TypeVar
 
 import gevent
 
+from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_of, told_spec
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
+from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 
@@ -38,6 +42,9 @@ class Applications(UseCases):
             self.insist_on(record, timeout_s, is_to_be_current=True)
         except (WorkerStartFailed, DeadlineExceeded) as exc:
             error = exc.detail
+        failures = self.load_failures(app, timeout_s=ASK_S)
+        if not error and self._is_behind(record):
+            error = failures[0].error if failures else _still_loading(record.spec)
         known = self._records.said(record.spec)
         application = None if error else known
         return ApplicationInUse(
@@ -48,7 +55,33 @@ class Applications(UseCases):
             doubts=() if application is None else doubts(record, application, self._default_broker),
             restarts=restart_strategy(record.spec, known),
             error=error,
+            load_failures=failures,
         )
+
+    def load_failures(self, app: str | None = None, *, timeout_s: float) -> Sequence[LoadFailure]:
+        """Return which applications do not load, on all branches that answer."""
+        instances = self._records.instances() if app is None else self._records.instances_of(app)
+        others = {each.owner for each in instances}.intersection(self._owners.others())
+        answers = self._owners.gather(sorted(others), self.load_failures_here, timeout_s=timeout_s)
+        found = chain(self.load_failures_here(), *answers.values())
+        return sorted(
+            (each for each in found if app in (None, each.app)),
+            key=lambda each: (each.since, each.app, each.branch),
+        )
+
+    @remote(writes=False)
+    def load_failures_here(self) -> Sequence[LoadFailure]:
+        """Return which applications of this branch's instances do not load."""
+        return () if self._parts.learning is None else self._parts.learning.failures()
+
+    @remote(writes=False)
+    def last_good_here(self, app: str, instance: str | None = None) -> LastGood | None:
+        """Return the code that this branch uses for an app, or for one instance."""
+        if self._parts.learning is None:
+            return None
+        its = self._records.instance(instance) if instance is not None else None
+        good = self._parts.learning.last_good(its, self._records.app(app))
+        return good and replace(good, application=replace(good.application, files=()))
 
     @remote(writes=False)
     def application_here(self, app: str, instance: str | None = None) -> Application | None:
@@ -73,22 +106,42 @@ class Applications(UseCases):
         """Know what the application of an app says, whichever branch has to be asked.
 
         Without that its tasks would go to another broker than it consumes from. It is loaded here
-        if no branch knows and, if it ``is_to_be_current``, where its code has changed.
+        if no branch knows and, if it ``is_to_be_current``, where its code has changed. Unless it
+        is to be current, its last good answers do where new code does not load.
 
         Raises:
             WorkerStartFailed: It cannot be loaded here.
             DeadlineExceeded: It takes longer to load.
         """
-        if self._parts.learning is None or app.spec.celery_app is None:
+        learning = self._parts.learning
+        if learning is None or app.spec.celery_app is None:
             return
-        is_known = self._records.said(app.spec) is not None
-        if is_known and not is_to_be_current:
+        may_be_old = self._records.said(app.spec) is not None and not is_to_be_current
+        if may_be_old and not self._is_behind(app):
             return
-        if self._ask_others(app, None, self._records.instances_of(app.name)):
-            return
-        if is_known and not self._parts.learning.is_here(app.spec):
-            return
-        self.load_here(app.spec, timeout_s)
+        is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
+        if self._is_behind(app):
+            is_to_load = self._has_place(app.spec) or not is_heard
+        else:
+            is_known = self._records.said(app.spec) is not None
+            is_to_load = not is_heard and (not is_known or learning.is_here(app.spec))
+        if is_to_load and not may_be_old:
+            self.load_here(app.spec, timeout_s)
+        elif is_to_load and not learning.has_failed(learning.source(app.spec)):
+            with suppress(WorkerStartFailed, DeadlineExceeded):
+                self.load_here(app.spec, timeout_s / 2)  # the caller needs time, too
+
+    def _is_behind(self, app: App) -> bool:
+        return self._parts.learning is not None and self._parts.learning.is_behind(None, app)
+
+    def _has_place(self, spec: WorkerSpec) -> bool:
+        machine = self._parts.machine
+        return machine is None or not machine.lacks(spec.python, spec.workdir)
+
+    def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
+        """Return the spec of an instance or an app, with its last good code while it is behind."""
+        learning = self._parts.learning
+        return told_spec(instance, app) if learning is None else learning.spec_in_use(instance, app)
 
     def load_here(self, told: WorkerSpec, timeout_s: float) -> None:
         """Load an application on this machine where its code has changed; raises as ``insist_on``.
@@ -101,16 +154,14 @@ class Applications(UseCases):
         try:
             failure = loading.get(timeout=timeout_s)
         except gevent.Timeout:
-            raise DeadlineExceeded(
-                f"The application {told.celery_app!r} is still being loaded; try again."
-            ) from None
+            raise DeadlineExceeded(_still_loading(told)) from None
         if failure is not None:
             raise failure
 
     def break_off(self, told: WorkerSpec) -> None:
         """Have an application that is being loaded loaded anew by who asks next."""
         if self._parts.learning is not None:
-            self._parts.learning.break_off(told)
+            self._parts.learning.break_off_for(told)
 
     def insist_on_queues(self, app: str, queues: Iterable[str], timeout_s: float) -> None:
         """Know what the application of an app says if it alone may declare one of the queues."""
@@ -120,30 +171,38 @@ class Applications(UseCases):
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
         """Ask the branches that own instances; return whether one of them knew."""
-        learning, told = self._parts.learning, told_spec(instance, app)
-        if learning is None or told.celery_app is None or not learning.is_due(told):
+        learning = self._parts.learning
+        owners = sorted({each.owner for each in known} - {self._records.branch_id})
+        if learning is None or not owners or not learning.is_due(instance, app):
             return False
-        name = instance.name if instance is not None else None
-        for owner in sorted({each.owner for each in known} - {self._records.branch_id}):
-            if self._owners.is_absent(owner):
-                continue
+        is_heard = False
+        for owner in owners:
+            good = None if self._owners.is_absent(owner) else self._ask(owner, app, instance)
+            if good is not None:
+                learning.hear(instance, app, good)
+                is_heard = True
+                if not learning.is_behind(instance, app):
+                    break
+        return is_heard
+
+    def _ask(self, owner: BranchId, app: App, instance: Instance | None) -> LastGood | None:
+        names = {"app": app.name, "instance": instance.name if instance is not None else None}
+        try:
             try:
-                said = self._owners.at(
-                    owner, self.application_here, app=app.name, instance=name, timeout_s=ASK_S
-                )
-            except CymeError:
-                continue  # it is away for the moment, or of an older version
-            if said is not None:
-                learning.hear(told, said)
-                return True
-        return False
+                return self._owners.at(owner, self.last_good_here, timeout_s=ASK_S, **names)
+            except NotSupported:  # an earlier release, which answers for the present code alone
+                said = self._owners.at(owner, self.application_here, timeout_s=ASK_S, **names)
+                spec = told_spec(instance, app)
+                return None if said is None else LastGood(spec=spec, application=said)
+        except CymeError:
+            return None  # it is away for the moment
 
     # --- where its tasks are sent from, and their results read -----------------------------------
 
     def source_of(self, app: App) -> ApplicationSource | None:
         """Return what it takes to ask a user's application of its tasks; None if there is none."""
         instances = (None, *self._records.instances_of(app.name))
-        every = (told_spec(instance, app) for instance in instances)
+        every = (self.spec_in_use(instance, app) for instance in instances)
         told = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
         source = source_of(told, OWN_PYTHON)
         if source is None or told.result_backend is None:
@@ -196,6 +255,10 @@ class Applications(UseCases):
         )
 
 
+def _still_loading(told: WorkerSpec) -> str:
+    return f"The application {told.celery_app!r} is still being loaded; try again."
+
+
 def _with_variable(source: ApplicationSource, name: str, value: str) -> ApplicationSource:
     return replace(source, env=tuple(sorted({**dict(source.env), name: value}.items())))
 
@@ -210,6 +273,7 @@ class ApplicationInUse:
     doubts: Sequence[str]  # what somebody should know who expects it to run as it is
     restarts: RestartStrategy
     error: str  # why it cannot be loaded; empty if it can
+    load_failures: Sequence[LoadFailure] = ()  # on the branches that run its instances
 
 
 def _failure_of(load: Callable[[WorkerSpec], None], told: WorkerSpec) -> CymeError | None:

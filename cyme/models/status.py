@@ -11,6 +11,9 @@ IN_TURN = "runs anew, one after the other"
 #: What the reason says before why a worker runs on as it was, as nothing runs with the change.
 NOT_TAKEN_UP = "what it was changed to cannot be taken up"
 
+#: What the reason ends with while a worker waits for its application to load before it restarts.
+LOADING = "its application is being loaded"
+
 
 class InstanceState(StrEnum):
     """Where an instance stands between the desired state and what runs.

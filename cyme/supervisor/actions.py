@@ -19,7 +19,7 @@ from gevent.pool import Pool
 from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
-from cyme.errors import BrokerRefused, CymeError
+from cyme.errors import BrokerRefused, CymeError, WorkerStartFailed
 from cyme.models.workers import Process
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.managed_instances import ManagedInstances
@@ -51,6 +51,9 @@ CONTROL_TIMEOUT_S = 5.0
 
 #: A worker has so long to say what it runs; what follows is done all the same.
 ANSWER_TIMEOUT_S = 2.0
+
+#: An application that does not load is tried again after so long, in seconds.
+LEARN_PERIOD_S = 60.0
 
 #: Actions under way at once; further ones make the loop wait, which is the wanted brake.
 ACTIONS_MAX = 200
@@ -187,17 +190,17 @@ class ActionRunner:
     # --- the application ------------------------------------------------------------------------
 
     def learn(self, managed: ManagedInstance) -> None:
-        """Have the application of a worker that runs already loaded, of which nothing is known."""
+        """Have the application of a running worker loaded."""
         self._pool.spawn(self._learn, managed)
 
     def _learn(self, managed: ManagedInstance) -> None:
         try:
             self._has_news(managed)
         except CymeError as exc:
-            managed.why_unknown = exc.detail
             logger.warning("instance %s: %s", managed.name, exc)
         except Exception:  # the top of a greenlet; it is tried again
             logger.exception("loading the application of instance %s failed", managed.name)
+        self._instances.touch(managed.name)
 
     def reconsider(self, managed: ManagedInstance) -> None:
         """Give up a start that waits for its application, if it is to be another one by now."""
@@ -215,9 +218,36 @@ class ActionRunner:
 
     def _has_news(self, managed: ManagedInstance) -> bool:
         """Have the application loaded if it changed; tell whether it says something new."""
-        if managed.source is None or self._applications.load(managed.source) == managed.application:
+        source = managed.source
+        if source is None:
+            return False
+        try:
+            application = self._applications.load(source)
+        except WorkerStartFailed as exc:
+            if managed.source == source:
+                managed.load_error = exc.detail
+            raise
+        has_news = application != managed.application or managed.fallback is not None
+        if has_news:
+            self._instances.learnt(managed)
+        if managed.source == source and managed.is_understood and managed.fallback is None:
+            managed.learn_at, managed.load_error = 0.0, ""
+            managed.loaded_at = self._clock.monotonic()
+        return has_news
+
+    def _falls_back(self, managed: ManagedInstance) -> bool:
+        """Load the last good code of an instance; return whether its worker can start with that."""
+        if managed.fallback is None:
+            return False
+        try:
+            self._applications.load(managed.fallback)
+        except WorkerStartFailed:
             return False
         self._instances.learnt(managed)
+        managed.learn_at = self._clock.monotonic() + LEARN_PERIOD_S
+        self._workers.log(
+            managed.name, f"The worker starts with the last code that loaded: {managed.load_error}"
+        )
         return True
 
     def _follow_application(self, managed: ManagedInstance) -> None:
@@ -226,6 +256,10 @@ class ActionRunner:
             managed.loading = gevent.getcurrent(), managed.source
         try:
             has_news = self._has_news(managed)
+        except WorkerStartFailed:
+            has_news = self._falls_back(managed)
+            if not has_news:
+                raise
         finally:
             managed.loading, managed.loads_long = None, False
         if has_news:

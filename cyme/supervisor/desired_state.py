@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import replace
+from math import inf
 
+from cyme.application.known import SpecInUse
 from cyme.application.launch import (
     WorkerDefaults,
     consumed_queues,
@@ -28,12 +31,15 @@ def follow_record(
     records: RecordStore,
     defaults: WorkerDefaults,
     default_broker: Broker,
+    spec_in_use: SpecInUse = told_spec,
 ) -> None:
-    """Have an instance follow its record, its app and what its application says."""
+    """Have an instance follow its record, its app and its application's last good answers."""
     app = records.app(record.app)
-    told = told_spec(record, app)
-    source, application = source_of(told, defaults.python), records.said(told)
-    spec = effective_spec(record, app, default_broker, records.said)
+    told = spec_in_use(record, app)
+    source = source_of(told_spec(record, app), defaults.python)
+    in_use, application = source_of(told, defaults.python), records.said(told)
+    fallback = None if in_use == source else in_use
+    spec = effective_spec(replace(record, spec=told), None, default_broker, records.said)
     paused = app.paused_queues if app is not None else ()
     consumed = consumed_queues(record, records.queues_consumed(record), application)
     queues = [queue for queue in consumed if queue.name not in paused]
@@ -61,7 +67,7 @@ def follow_record(
         is_enabled=spec.is_enabled is not False,
         why_not=why_not,
         digest=launch.digest if launch is not None else "",
-        source=source if launch is None else None,
+        source=source if launch is None or fallback is not None else None,
         queues=declared,
         limits=limits if pool.can_autoscale else None,
         answers_when_busy=pool.answers_when_busy,
@@ -70,8 +76,9 @@ def follow_record(
         stop_timeout_s=spec.stop_timeout,
         may_overlap=restart_strategy(told, application).order is RestartOrder.START_FIRST,
     )
-    if source != managed.source:
-        managed.learn_at, managed.why_unknown = 0.0, ""
+    if (source, fallback) != (managed.source, managed.fallback):
+        managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
+    managed.fallback = fallback
     managed.record, managed.broker = record, spec.broker or default_broker
     managed.source, managed.application, managed.launch = source, application, launch
     managed.queues = {

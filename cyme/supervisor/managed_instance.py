@@ -13,11 +13,12 @@ from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
-from cyme.models.status import NOT_TAKEN_UP, InstanceState, InstanceStatus
+from cyme.models.status import LOADING, NOT_TAKEN_UP, InstanceState, InstanceStatus
 from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.interfaces import Workers
 from cyme.supervisor.rules import causes
+from cyme.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.supervisor.rules.running import MISSED_SHOWN
 from cyme.supervisor.rules.state import DesiredState, Memory, ObservedState
 
@@ -38,6 +39,9 @@ ADOPTION_S = 30.0
 
 
 NOTHING = DesiredState(runs=False)
+
+#: An application that loaded so many seconds ago is taken to load still.
+LOADED_S = 10.0
 
 
 class ManagedAs(StrEnum):
@@ -61,7 +65,9 @@ class ManagedInstance:
     desired: DesiredState = NOTHING
     broker: Broker
     source: ApplicationSource | None = None  # of its application; None for Cyme's own
-    application: Application | None = None  # what that says, if it is known
+    #: Its last good code, which is in use until ``source`` has loaded.
+    fallback: ApplicationSource | None = None
+    application: Application | None = None  # the answers of the code in use, if they are known
     #: What its worker is started with, without the queues that did harm; None while that cannot be
     #: said, and no worker is started.
     launch: Launch | None = None
@@ -79,7 +85,9 @@ class ManagedInstance:
     loads_long: bool = False  # whether that takes long, so that others need not wait for it
     waits_for: str = ""  # which instance of its app restarts before it
     learn_at: float = 0.0  # when to load the application of its running worker next
-    why_unknown: str = ""  # why that could not be loaded, in words
+    loaded_at: float = -inf  # when that last succeeded
+    load_error: str = ""  # why it failed since, in words
+    waits_for_code: bool = False  # whether its worker stays as it is until that has succeeded
     #: How long its tasks have from now on if it is to stop, until that was taken in.
     stop_within_s: float | None = None
     #: Whether its worker outlived a time in which this branch did not act: its restart, or a stall.
@@ -112,6 +120,21 @@ class ManagedInstance:
         """Whether all is known that its worker depends on, its broker among it."""
         return self.source is None or self.application is not None
 
+    def needs_load(self, now: float) -> bool:
+        """Return whether its application has to load before its worker may restart for a change.
+
+        Its files may have broken since the worker started, and the worker would have no successor.
+        """
+        if self.source is None or self.memory.process is None:
+            return False
+        if self.application is None or self.fallback is not None:
+            return True
+        is_due = self.desired.runs and self.memory.state is not InstanceState.STOPPING
+        if not is_due or self.waits_for or is_asked(self.desired, self.memory):
+            return False
+        is_changed = why_restart(self.desired, self.memory) is not None
+        return is_changed and now - self.loaded_at > LOADED_S
+
     @property
     def is_alive(self) -> bool:
         """Whether its worker was alive when it was observed last."""
@@ -123,7 +146,7 @@ class ManagedInstance:
         return (
             self.memory.is_settled
             and (self.memory.process is None or (self.is_alive and self.is_understood))
-            and not self.waits_for
+            and not (self.waits_for or self.waits_for_code)
             and self.managed_as is not ManagedAs.HELD
         )
 
@@ -175,6 +198,7 @@ class ManagedInstance:
             asked_at=answer.asked_at if answer is not None else None,
             report=answer.report if answer is not None else None,
             waits_for=self.waits_for,
+            waits_for_code=self.waits_for_code,
             leaving=self.leaving,
             stop_within_s=self.stop_within_s,
         )
@@ -220,8 +244,8 @@ class ManagedInstance:
         if self.process_status is not None and self.memory.process is not None:
             pids = self.process_status.pids
         reason = self.memory.reason
-        if self.why_unknown and not self.is_understood:
-            reason += f"; {NOT_TAKEN_UP}: {self.why_unknown}"
+        if self.waits_for_code:
+            reason += f"; {NOT_TAKEN_UP}: {self.load_error}" if self.load_error else f"; {LOADING}"
         return InstanceStatus(
             state=self.memory.state,
             reason=reason,

@@ -24,7 +24,8 @@ from dataclasses import replace
 
 from gevent.event import Event as Signalled
 
-from cyme.application.launch import WorkerDefaults
+from cyme.application.known import SpecInUse
+from cyme.application.launch import WorkerDefaults, told_spec
 from cyme.events.log import Journal
 from cyme.models.clock import Clock
 from cyme.models.names import direct_queue, node_name
@@ -67,9 +68,10 @@ class ManagedInstances:
         is_unfenced: Callable[[], bool],
         keeps: Callable[[str], bool],
         on_standby: Callable[[Instance, bool, str], None],
+        spec_in_use: SpecInUse = told_spec,
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
-        self.is_unfenced = is_unfenced
+        self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby = keeps, on_standby
         self.by_name: dict[str, ManagedInstance] = {}
@@ -220,7 +222,9 @@ class ManagedInstances:
         return managed
 
     def _follow(self, managed: ManagedInstance, record: Instance) -> None:
-        follow_record(managed, record, self.records, self._defaults, self._default_broker)
+        follow_record(
+            managed, record, self.records, self._defaults, self._default_broker, self.spec_in_use
+        )
 
     def _begin(self, record: Instance, managed_as: ManagedAs) -> ManagedInstance:
         now, name = self.clock.monotonic(), record.name

@@ -19,7 +19,6 @@ from dataclasses import replace
 import gevent
 
 from cyme.application.known import LoadedApplications
-from cyme.application.launch import told_spec
 from cyme.brokers.monitor import Brokers, BrokerView
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
@@ -27,7 +26,7 @@ from cyme.models.records import Broker, Instance, Record
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
-from cyme.supervisor.actions import ActionRunner
+from cyme.supervisor.actions import LEARN_PERIOD_S, ActionRunner
 from cyme.supervisor.desired_state import concerned
 from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance, watched
 from cyme.supervisor.managed_instances import ManagedInstances
@@ -45,9 +44,6 @@ POLL_PERIOD_S = 1.0
 #: between them the event loop would run whoever is ready, and no timer until it is through.
 YIELD_EVERY = 25
 YIELD_S = 0.0005
-
-#: An application that cannot be loaded while its worker runs is tried again so often, in seconds.
-LEARN_PERIOD_S = 60.0
 
 #: A start whose application loads for longer holds up no others, in seconds; but no more than so
 #: many of them at a time, as each is an action under way.
@@ -172,7 +168,7 @@ class Supervisor:
         by_source = {each.source: each for each in self._managed.values() if each.source}
         records = self._instances.records
         for managed in by_source.values():
-            told = told_spec(managed.record, records.app(managed.app))
+            told = self._instances.spec_in_use(managed.record, records.app(managed.app))
             if records.said(told) is not managed.application:
                 self._instances.learnt(managed)
 
@@ -204,10 +200,11 @@ class Supervisor:
         fenced = instances.fenced(managed)
         if before.process is not None:
             managed.survived |= not instances.is_unfenced()
-            if not managed.is_understood and now >= managed.learn_at:
-                managed.learn_at = now + LEARN_PERIOD_S
-                self._actions.learn(managed)
         managed.waits_for = self._waits_for(managed)
+        managed.waits_for_code = managed.needs_load(now)
+        if managed.waits_for_code and now >= managed.learn_at:
+            managed.learn_at = now + LEARN_PERIOD_S
+            self._actions.learn(managed)
         # Which broker it uses its application may say.
         view = self._brokers.view_of(managed.broker) if managed.is_understood else _ASSUMED
         starting = [self._managed[name] for name in instances.starting & self._managed.keys()]
@@ -238,7 +235,8 @@ class Supervisor:
         desired, memory = managed.desired, managed.memory
         # One that this branch found running has not answered yet, and does its work all the same.
         is_well = managed.is_alive and memory.state is InstanceState.RUNNING
-        if desired.runs and why_restart(desired, memory) is not None:
+        # An instance whose code does not load must not keep the others waiting.
+        if desired.runs and why_restart(desired, memory) is not None and not managed.load_error:
             return self._turns.take(managed.app, managed.name) if is_well else ""
         if is_well or not desired.runs:
             self._turns.leave(managed.app, managed.name)

@@ -90,7 +90,6 @@ def test_code_that_cannot_be_loaded_restarts_nothing_until_it_can(project):
     project.applications.broken = "SyntaxError"
     project.change(1000)
     assert project.poll(3) == []
-    assert [event.kind for event in project.told] == ["app.code-broken"]
     project.applications.broken = ""
     project.change(2000)
     assert project.poll() == ["w1", "w2"]

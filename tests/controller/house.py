@@ -117,7 +117,10 @@ class House:
         self.members = FakeMembers(*infos)
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
-        self.known = self.records.said = KnownApplications(self.code, "/python", self.clock)
+        self.known = self.records.said = KnownApplications(
+            self.code, "/python", self.clock, self.records
+        )
+        self.known.follow_records()
         parts = ControllerParts(
             records=self.records,
             supervisor=self.supervisor,

@@ -5,7 +5,7 @@ import pytest
 from cyme.application.known import HEARD_S
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, Declaration
-from cyme.models.records import Broker, BrokerOptions, WorkerSpec
+from cyme.models.records import Broker, BrokerOptions
 from cyme.models.tasks import SendOptions, WebhookRequest
 from tests.controller.town import Town, put
 
@@ -52,7 +52,6 @@ def test_a_branch_without_the_code_asks_the_one_that_runs_it(town):
 
 def test_an_application_that_no_branch_knows_is_loaded_before_its_tasks_are_sent(town):
     assert send(town["b1"]).url == SHOP.broker_url
-    town["b2"].known.hear(WorkerSpec(celery_app="other"), SHOP)
     town.cut.add("b1")
     with pytest.raises(WorkerStartFailed, match="No module named 'shop'"):
         send(town["b2"])

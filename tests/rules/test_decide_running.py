@@ -224,3 +224,16 @@ def test_a_restart_that_somebody_asks_for_waits_for_nobody():
     walk = running()
     walk.desired = replace(CHANGED, restarts_asked=1)
     assert walk.see(sees(waits_for="w1")) == (Signal("TERM"),)
+
+
+def test_a_changed_worker_goes_on_until_its_application_has_loaded():
+    walk = running()
+    walk.desired = CHANGED
+    assert walk.see(sees(waits_for_code=True)) == ()
+    assert walk.see(sees()) != ()
+
+
+def test_a_worker_keeps_its_queues_while_those_of_its_application_are_not_known():
+    unknown = replace(DESIRED, digest="", source="shop")
+    walk = Walk(unknown, decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "orders"}))
+    assert walk.hear(consumes("dq.w", "orders")) == ()

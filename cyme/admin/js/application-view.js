@@ -4,6 +4,7 @@
    applicationView(context, name)   -> a node that loads itself, and again by its button */
 
 import { fill, h } from "./dom.js";
+import { moment } from "./format.js";
 import { breakable, button, facts, failed, notice } from "./parts.js";
 import { waiting } from "./waiting.js";
 
@@ -26,8 +27,12 @@ export function applicationView({ api, signal }, name) {
 
 function view(told, load) {
   const again = button("Read again", { icon: "restart", small: true, run: load });
+  const isRepeated = told.load_failures.some(({ error }) => error === told.error);
   return [
-    told.error ? notice({ kind: "error", title: "It cannot be loaded", body: told.error }) : null,
+    told.error && !isRepeated ? notice({ kind: "error", title: "It cannot be loaded", body: told.error }) : null,
+    told.load_failures.map(({ since, summary }) =>
+      notice({ kind: "error", title: `It has not loaded since ${moment(since)}`, body: summary }),
+    ),
     told.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
     facts([
       ...told.settings

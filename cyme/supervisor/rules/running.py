@@ -63,7 +63,7 @@ HELD_UP = "one of its tasks keeps all others from going on"
 def alive(case: Situation, memory: Memory) -> Decision:
     """Return what to do about an instance that should run and has a living process."""
     why = why_restart(case.desired, memory)
-    if why is None:
+    if why is None or (case.observed.waits_for_code and not is_asked(case.desired, memory)):
         return _supervised(case, memory)
     if not case.observed.waits_for or is_asked(case.desired, memory):
         cleared = replace(memory, restarts_seen=case.desired.restarts_asked, record=CLEAN)
@@ -229,6 +229,8 @@ def _mend(case: Situation, memory: Memory) -> Decision:
         missing = sorted(may_have.keys() - memory.queues)
         # What it was not told of its application has it consume from.
         surplus = sorted((memory.queues & memory.told.keys()) - case.desired.queues.keys())
+        if case.desired.source is not None and not case.desired.digest:
+            surplus = []  # the queues of its application are not known
         actions += [*map(AddConsumer, missing), *map(CancelConsumer, surplus)]
         events += [
             PendingEvent("instance.consume", f"told to consume from {queue!r}") for queue in missing

@@ -69,7 +69,7 @@ class DesiredState:
     #: As ``Launch.digest``: a worker started with another one must be restarted. Empty while it is
     #: not known what its application says.
     digest: str = ""
-    source: object = None  # from where that application is loaded, while nothing is known of it
+    source: object = None  # from where that application is loaded, until that has succeeded
     #: The queues that it consumes from, each with a digest of its declaration, which tells one that
     #: was mended from the one that did harm.
     queues: Mapping[str, str] = field(default_factory=dict)
@@ -83,7 +83,7 @@ class DesiredState:
     @property
     def settings(self) -> object:
         """What changes when somebody changes how it is started."""
-        return self.digest or self.source
+        return self.source or self.digest
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -103,6 +103,8 @@ class ObservedState:
     is_loading: bool = False  # whether another start waits long until their application is loaded
     fenced: str = ""  # why nothing may be done about it now, in words
     #: Which instance of its app has its turn to restart, while it is not this one's.
+    #: Whether its application has yet to load, so that its worker might have no successor.
+    waits_for_code: bool = False
     waits_for: str = ""
     leaving: tuple[ProcessStatus, ...] = ()  # the processes of ``Memory.leaving``
     #: How long its tasks have from now on if it is to stop, if somebody has just said so.

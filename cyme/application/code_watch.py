@@ -1,0 +1,141 @@
+"""Notices that the code of an application has stopped loading, or loads again.
+
+A running worker has its code in memory, so broken files on the disk show only when it needs a
+successor. The watch loads an application when its files have changed and come to rest, and retries
+one that failed. The answers of code that changed in place are put to use when a worker starts, not
+here: running workers still have the earlier code.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Final
+
+from gevent.pool import Pool
+
+from cyme.application.known import KnownApplications
+from cyme.errors import WorkerStartFailed
+from cyme.events.log import Journal
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.threads import in_thread
+from cyme.models.application import ApplicationSource
+from cyme.models.clock import Clock
+
+logger = logging.getLogger(__name__)
+
+PERIOD_S: Final = 1.0
+#: The files of each application are compared so often, in seconds.
+LOOK_S: Final = 5.0
+#: A failed load is retried after so many seconds, or after so many times its own duration.
+RETRY_S: Final = 15.0
+RETRY_FACTOR: Final = 10.0
+LOADS_MAX: Final = 4
+
+#: When each file was changed, in nanoseconds since 1970; 0 for a file that is gone.
+Moments = Mapping[str, int]
+
+
+@dataclass(slots=True)
+class _Watched:
+    loaded: Moments  # its files at the latest attempt to load it
+    seen: Moments | None = None  # the same at the latest look, if they differed
+    retry_at: float | None = None
+    is_loading: bool = False
+
+
+class CodeWatch(PeriodicTask):
+    """Watches the applications of this branch's instances, and saves their last good code."""
+
+    def __init__(self, known: KnownApplications, journal: Journal, clock: Clock) -> None:
+        super().__init__(self.poll, period_s=PERIOD_S, what="watching the code of applications")
+        self._known, self._journal, self._clock = known, journal, clock
+        self._watched: dict[ApplicationSource, _Watched] = {}
+        self._reported: set[tuple[str, float]] = set()  # app, and since when it fails
+        self._look_at = 0.0
+        self._loads = Pool(LOADS_MAX)
+
+    def start(self) -> None:
+        self._reported = {(each.app, each.since) for each in self._known.failures()}
+        super().start()
+
+    def stop(self, timeout_s: float) -> None:
+        super().stop(timeout_s)
+        self._loads.kill(timeout=timeout_s)
+        self._save()
+
+    def poll(self) -> None:
+        self._report()
+        self._save()
+        if self._clock.monotonic() >= self._look_at:
+            self._look_at = self._clock.monotonic() + LOOK_S
+            self._look()
+
+    def _save(self) -> None:
+        with suppress(OSError):  # the next round tries again, and a full disk has its own alert
+            self._known.save()
+
+    def _report(self) -> None:
+        failures = {(each.app, each.since): each for each in self._known.failures()}
+        for (app, since), failure in failures.items():
+            if (app, since) not in self._reported:
+                self._journal.record("app.code-broken", failure.summary, app=app)
+        mended = {app for app, _ in self._reported} - {app for app, _ in failures}
+        for app in sorted(mended):
+            why = "no instance of this branch is left with code that does not load"
+            self._journal.record("app.code-mended", why, app=app)
+        self._reported = set(failures)
+
+    def _look(self) -> None:
+        wanted = self._known.wanted_here()
+        self._watched = {source: each for source, each in self._watched.items() if source in wanted}
+        for source in wanted:
+            watched = self._watched.setdefault(source, _Watched({}))
+            if not watched.loaded and (application := self._known.known(source)) is not None:
+                watched.loaded = dict(application.files)
+            if (
+                not watched.is_loading
+                and not self._loads.full()
+                and self._needs_load(source, watched)
+            ):
+                watched.is_loading = True
+                self._loads.spawn(self._load, source, watched)
+
+    def _needs_load(self, source: ApplicationSource, watched: _Watched) -> bool:
+        files = in_thread(lambda: moments(watched.loaded))
+        before, watched.seen = watched.seen, None if files == watched.loaded else files
+        if watched.seen is not None:
+            return watched.seen == before  # editors and pip write for a while
+        if not self._known.has_failed(source):
+            watched.retry_at = None
+            return False
+        if watched.retry_at is None:
+            watched.retry_at = self._clock.monotonic() + RETRY_S
+        return self._clock.monotonic() >= watched.retry_at
+
+    def _load(self, source: ApplicationSource, watched: _Watched) -> None:
+        began = self._clock.monotonic()
+        watched.loaded, watched.seen = watched.seen or watched.loaded, None
+        try:
+            load = self._known.load if self._known.is_awaited(source) else self._known.check
+            watched.loaded = dict(load(source).files)
+        except WorkerStartFailed:
+            now = self._clock.monotonic()
+            watched.retry_at = now + max(RETRY_S, RETRY_FACTOR * (now - began))
+        except Exception:  # the top of a greenlet; the next change is tried again
+            logger.exception("checking the application %s failed", source.celery_app)
+        finally:
+            watched.is_loading = False
+
+
+def moments(paths: Iterable[str]) -> Moments:
+    found = {}
+    for path in paths:
+        try:
+            found[path] = os.stat(path).st_mtime_ns  # noqa: PTH116 - thousands of them
+        except OSError:
+            found[path] = 0
+    return found

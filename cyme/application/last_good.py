@@ -1,0 +1,123 @@
+"""The last code that loaded, for each app and each instance.
+
+An app or instance is *behind* from the moment that its parameters name other code until that code
+has loaded. Meanwhile its last good code stays in use: its queues, its broker, and the parameters
+that a worker is started with.
+
+Laws:
+
+* code counts as good for an instance when it loaded after the instance was given it;
+* a new instance inherits the last good code of its app only if it should run the app's code.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+
+from cyme.models.application import Application, ApplicationSource
+from cyme.models.records import WorkerSpec
+
+#: The name of an app, and that of an instance; the second is empty for the app itself.
+User = tuple[str, str]
+
+#: The parameters that take part in loading an application.
+_CODE = ("celery_app", "python", "workdir", "env", "broker", "arguments", "extra_config")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class LastGood:
+    """The parameters with which an application loaded, and its answers."""
+
+    spec: WorkerSpec
+    application: Application
+
+
+def with_code(spec: WorkerSpec, code: WorkerSpec) -> WorkerSpec:
+    """Return a spec that loads its application as another one does."""
+    return replace(spec, **{name: getattr(code, name) for name in _CODE})
+
+
+class LastGoodCode:
+    """Tracks which code each user should run, and which code it can run.
+
+    Attributes:
+        good: The last good code of each user that has any.
+        version: Grows with each change of ``good``.
+    """
+
+    def __init__(self, source_of: Callable[[WorkerSpec], ApplicationSource | None]) -> None:
+        self._source_of = source_of
+        self._wanted: dict[User, WorkerSpec] = {}
+        self._by_source: dict[ApplicationSource | None, LastGood] | None = None
+        self.good: dict[User, LastGood] = {}
+        self.version = 0
+
+    def restore(self, good: Mapping[User, LastGood]) -> None:
+        self.good, self._by_source = dict(good), None
+
+    def want(self, user: User, spec: WorkerSpec, known: Application | None) -> None:
+        """Note the spec of a user; ``known`` are earlier answers of its code on this machine."""
+        code = with_code(WorkerSpec(), spec)
+        source = self._source_of(code)
+        if source is None:
+            self.forget(user)
+            return
+        self._wanted[user] = code
+        good, app = self.good.get(user), (user[0], "")
+        if good is None and self._source_of(self._wanted.get(app, WorkerSpec())) == source:
+            good = self.good.get(app)
+        if good is not None and self._source_of(good.spec) != source:
+            self._by_source = None
+            self._set(user, good)
+        elif application := known or (good.application if good else None):
+            self._set(user, LastGood(spec=code, application=application))
+
+    def forget(self, user: User) -> None:
+        self._wanted.pop(user, None)
+        if self.good.pop(user, None) is not None:
+            self._by_source = None
+            self.version += 1
+
+    def users_of(self, source: ApplicationSource) -> list[User]:
+        """Return the users that should run some code."""
+        return [user for user, code in self._wanted.items() if self._source_of(code) == source]
+
+    def confirm(self, user: User, application: Application) -> None:
+        """Note that the code that a user should run has loaded."""
+        self._set(user, LastGood(spec=self._wanted[user], application=application))
+
+    def adopt(self, user: User, good: LastGood) -> None:
+        """Take the last good code of a user from the branch that runs it."""
+        if user in self._wanted:
+            self._set(user, good)
+
+    def fallback(self, user: User) -> LastGood | None:
+        """Return the last good code of a user that is behind, else None."""
+        good, wanted = self.good.get(user), self._wanted.get(user)
+        if good is None or wanted is None or self._source_of(good.spec) == self._source_of(wanted):
+            return None
+        return good
+
+    def answering_for(self, source: ApplicationSource) -> LastGood | None:
+        """Return that code itself if it is good for any user, else the code that it replaces."""
+        if self._by_source is None:
+            self._by_source = {
+                **{
+                    self._source_of(self._wanted[user]): good
+                    for user, good in self.good.items()
+                    if user in self._wanted
+                },
+                **{self._source_of(good.spec): good for good in self.good.values()},
+            }
+        return self._by_source.get(source)
+
+    def _set(self, user: User, good: LastGood) -> None:
+        before = self.good.get(user)
+        if before == good:
+            return
+        self.good[user] = good
+        self.version += 1
+        # One more user of code that is good already changes no answer.
+        if before is not None or (self._by_source or {}).get(self._source_of(good.spec)) != good:
+            self._by_source = None

@@ -1,0 +1,71 @@
+"""The file that keeps the last good code and the load failures over a restart of the branch.
+
+It is private, because it contains the environment of apps and the URLs of their brokers.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import msgspec
+
+from cyme.application.last_good import LastGood, User
+from cyme.greenlets.threads import in_thread
+from cyme.models.application import ApplicationSource
+from cyme.store.files import replace_file
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """Why some code does not load, and since when, in seconds since 1970."""
+
+    error: str
+    since: float
+
+
+@dataclass(frozen=True, slots=True)
+class _Content:
+    good: list[tuple[LastGood, list[User]]] = field(default_factory=list)
+    failures: list[tuple[ApplicationSource, Failure]] = field(default_factory=list)
+
+
+class LastGoodFile:
+    def __init__(self, path: Path) -> None:
+        self._path = path
+
+    def read(self) -> tuple[dict[User, LastGood], dict[ApplicationSource, Failure]]:
+        """Return what was written last; nothing if the file is missing or damaged."""
+        try:
+            content = msgspec.json.decode(self._path.read_bytes(), type=_Content)
+        except FileNotFoundError:
+            content = _Content()
+        except (OSError, ValueError, msgspec.DecodeError) as exc:
+            logger.warning("%s is unreadable and will be replaced: %s", self._path, exc)
+            content = _Content()
+        good = {user: each for each, users in content.good for user in users}
+        return good, dict(content.failures)
+
+    def write(
+        self, good: Mapping[User, LastGood], failures: Mapping[ApplicationSource, Failure]
+    ) -> None:
+        """Replace the file, or raise ``OSError``."""
+        entries, failed = list(good.items()), list(failures.items())
+        in_thread(lambda: self._write(entries, failed))
+
+    def _write(
+        self, good: list[tuple[User, LastGood]], failures: list[tuple[ApplicationSource, Failure]]
+    ) -> None:
+        users: dict[LastGood, list[User]] = {}
+        for user, each in good:
+            users.setdefault(each, []).append(user)
+        without_files = [
+            (replace(each, application=replace(each.application, files=())), its)
+            for each, its in users.items()
+        ]
+        self._path.parent.mkdir(mode=0o700, exist_ok=True)
+        replace_file(self._path, msgspec.json.encode(_Content(without_files, failures)).decode())
