@@ -23,16 +23,23 @@ class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class QueueVitalsReply(Figures, frozen=True, kw_only=True):
-    """What waits in a queue, and what comes and goes a second."""
+    """What waits in a queue, and what comes and goes a second.
+
+    ``waiting`` is ``depth``, the messages in the queue, and ``reserved``, the tasks that workers
+    have taken and not begun. ``age_s`` is the age of these figures.
+    """
 
     app: str
     name: str
     broker: str
+    waiting: int | None
     depth: int | None
+    reserved: int | None
     consumers: int | None
     oldest_s: float | None
     in_rate: float | None
     out_rate: float | None
+    age_s: float | None
     error: str
 
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
-from cyme.models.inspection import Inspection
+from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
 from cyme.models.stacks import StackFrame
 from cyme.models.tasks import WaitingTask
@@ -107,8 +107,18 @@ class Inspections(Protocol):
         Nothing where the worker does not say.
         """
 
-    def elsewhere(self, broker: Broker, queue: str, *, timeout_s: float) -> Mapping[str, int]:
-        """Return where else on the server messages wait in a queue of that name, and how many."""
+    def reserved(
+        self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
+    ) -> Mapping[str, WorkerAnswer]:
+        """Ask workers for their reserved tasks alone; return the answers that came in time."""
+
+    def strays(
+        self, broker: Broker, search: StraySearch, *, timeout_s: float
+    ) -> Sequence[StrayQueue]:
+        """Return the stray queues that were found in time."""
+
+    def backend_fault(self, url: str, *, timeout_s: float) -> str:
+        """Return why a result backend cannot be used; empty if no fault is seen."""
 
 
 class QueueProbe(Protocol):

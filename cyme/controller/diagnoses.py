@@ -13,9 +13,8 @@ from typing import Final
 
 import gevent
 
-from cyme.brokers.keys import Access
-from cyme.controller.cluster_facts import ClusterFactFinder
-from cyme.controller.diagnosis_facts import Asked
+from cyme.brokers.keys import Access, queues_at
+from cyme.controller.diagnosis.question import Asked, joined
 from cyme.controller.schedule_runs import queue_of
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import CymeError, NotFound, NotSupported
@@ -49,6 +48,8 @@ _NAMED_MAX: Final = 20
 
 _TASK_ID: Final = re.compile(r"[0-9a-fA-F]{8}-?(?:[0-9a-fA-F]{4}-?){3}[0-9a-fA-F]{12}")
 
+_LATE: Final = Diagnosis(unknown=("what is on a broker: it took too long",), is_whole=False)
+
 
 class Diagnoses(UseCases):
     def why(self, subject: str = "") -> Diagnosis:
@@ -78,7 +79,7 @@ class Diagnoses(UseCases):
         self, ask: Callable[[], Diagnosis], concerns: Callable[[Finding], bool] | None = None
     ) -> Diagnosis:
         """Return the diagnosis of brokers with the findings of the cluster, or some of these."""
-        gathering = gevent.spawn(ClusterFactFinder(self._controller).gather)
+        gathering = gevent.spawn(self._controller.facts.cluster.gather)
         try:
             brokers = ask()
             whole = with_cluster(brokers, gathering.get())
@@ -116,7 +117,7 @@ class Diagnoses(UseCases):
             found = self._ask(self._wherever(queues), left_s)
             about = tuple(each for each in found.findings if subject in each.tasks)
             return replace(found, findings=about, state=state)
-        if queues or is_one:
+        if queues or is_one or self._is_task_name(subject):
             return self._ask(self._wherever(queues), left_s, task=subject if is_one else "")
         found = self._ask(self._wherever(frozenset({subject})), left_s)
         about = tuple(each for each in found.findings if each.queue == subject)
@@ -156,21 +157,39 @@ class Diagnoses(UseCases):
         """
         wanted = None if queues is None else frozenset(queues)
         known = [each for each in self._places(wanted, instances) if each.key == key]
-        places = known or [
-            replace(each, queues=wanted) for each in self._places(None) if each.key == key
+        # The other apps on the broker may take tasks from these queues, or own queues alike.
+        others = [
+            replace(each, queues=frozenset() if known and wanted is not None else wanted)
+            for each in self._places(None)
+            if each.key == key and not any(each.broker == its.broker for its in known)
         ]
-        facts = self._controller.facts
-        gathered = [facts.gather(each, timeout_s=timeout_s / len(places)) for each in places]
-        found = together(diagnose(replace(each, task=task)) for each in gathered)
+        found = self._diagnose([*known, *others], task, timeout_s)
         if queues is None:
             found = replace(_shortened(found), state=found.state if task else "")
         return for_any_release(found)
 
-    def of_brokers_led(self, timeout_s: float) -> Diagnosis:
+    def of_brokers_led(self, *, is_thorough: bool) -> Diagnosis:
         """Return the diagnosis of the brokers whose events this branch reads."""
         here = self._records.branch_id
         led = (each for each in self._places(None) if self._owners.leader_of(each.broker) == here)
-        return self._ask(led, timeout_s)
+        return self._diagnose(
+            [replace(each, is_thorough=is_thorough) for each in led], "", TIMEOUT_S
+        )
+
+    def _diagnose(self, asked: Iterable[Asked], task: str, timeout_s: float) -> Diagnosis:
+        """Diagnose on this branch; apps that share queues are diagnosed together."""
+        places: dict[object, list[Asked]] = {}
+        for each in asked:
+            places.setdefault(queues_at((each.key, each.broker.options)), []).append(each)
+        questions = [each for each in map(joined, places.values()) if each.queues != frozenset()]
+        found = dict.fromkeys(range(len(questions)), _LATE)
+
+        def ask(number: int) -> None:
+            facts = self._controller.facts.gather(questions[number], timeout_s=timeout_s)
+            found[number] = diagnose(replace(facts, task=task))
+
+        for_all(list(found), ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        return together(found.values())
 
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}
@@ -225,6 +244,10 @@ class Diagnoses(UseCases):
         wanted = TaskFilter(text=subject, limit=_NAMED_MAX)
         seen = self._controller.task_reports.recent(wanted, timeout_s=TASKS_S)
         return [each for each in seen if subject in {each.uuid, each.name}]
+
+    def _is_task_name(self, subject: str) -> bool:
+        applications = (self._records.said(app.spec) for app in self._records.apps())
+        return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
         """Return the queues of tasks; None if neither events nor workers tell of any."""

@@ -7,27 +7,42 @@ missing.
 from __future__ import annotations
 
 import time
-from collections import Counter
+from collections import Counter, OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
-from typing import Final
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
 
 import gevent
+from gevent.pool import Group
 
-from cyme.controller.use_cases import UseCases
+from cyme.application.launch import result_backend_of
+from cyme.controller.diagnosis.cluster import ClusterFactFinder
+from cyme.controller.diagnosis.outcomes import OutcomeFactFinder
+from cyme.controller.diagnosis.question import Asked
+from cyme.controller.diagnosis.queues import QUEUES_MAX, QueueFactFinder
+from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.greenlets.gather import for_all
-from cyme.models.inspection import Inspection
-from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
+from cyme.models.access import Caller, Role
+from cyme.models.inspection import HeldTask, Inspection
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
-from cyme.monitoring.diagnosis.cluster import START_S
-from cyme.monitoring.diagnosis.consuming import FAILING, slips
-from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, WorkerFacts
+from cyme.monitoring.diagnosis.case import BUSY_S, Case
+from cyme.monitoring.diagnosis.facts import (
+    BackendFault,
+    Facts,
+    QueueFacts,
+    TroubledTask,
+    WorkerFacts,
+)
 from cyme.monitoring.diagnosis.seen import (
     WorkerSeen,
+    awaits_result,
+    longest_runtimes,
     losses_in,
+    parents,
     per_minute,
     stranded,
     timeouts_in,
@@ -35,23 +50,28 @@ from cyme.monitoring.diagnosis.seen import (
     workers_seen,
 )
 from cyme.monitoring.diagnosis.words import listed
-from cyme.monitoring.queue_plan import BrokerQueues
-from cyme.monitoring.vitals import QueueVitals
+from cyme.monitoring.task_stats import TaskLedger
 from cyme.supervisor.rules.running import HELD_UP, WORKS
+from cyme.urls import masked
 
-#: Workers that are asked what they do, and queues that are looked at anew.
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: Workers that are asked what they do, and how many brokers or backends are asked at a time.
 WORKERS_MAX: Final = 100
-QUEUES_MAX: Final = 20
+AT_A_TIME: Final = 16
 
 #: So much of the time that there is may be used for questions.
 GATHER_PART: Final = 0.75
 
-#: Workers have so long to answer, and the broker to tell of one queue, in seconds.
+#: Workers have so long to answer, and a result backend to take a connection, in seconds.
 INSPECT_S: Final = 1.2
-LOOK_S: Final = 1.0
+BACKEND_S: Final = 1.5
 
-#: Two looks at a queue that are so far apart show whether it moves, in seconds.
-BETWEEN_S: Final = 0.7
+#: Stacks that one diagnosis reads, how long a reading counts in seconds, and how many are kept.
+STACKS_MAX: Final = 2
+STACK_KEPT_S: Final = 120.0
+STACKS_KEPT_MAX: Final = 100
 
 #: Tasks of which the events are looked at.
 TASKS_MAX: Final = 10_000
@@ -65,93 +85,117 @@ HISTORY_S: Final = 0.8
 
 _FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
 
-#: Queues of a worker that consumes from one, and from its direct queue.
-_ALONE: Final = 2
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Asked:
-    """What somebody asks about on one broker."""
-
-    key: str
-    broker: Broker
-    there: BrokerQueues  # the queues on it, and who consumes from them
-    queues: frozenset[str] | None = None  # the queues that are asked about; None for all
-    instances: tuple[str, ...] = ()  # the instances that are asked about by their names
-    #: Where else workers consume from queues of those names.
-    consumed_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+#: Stacks are read in this name; only whether a task waits for a result is taken from them.
+_DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
 class DiagnosisFacts(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self.cluster = ClusterFactFinder(controller)
+        self._queues = QueueFactFinder(controller)
+        self._outcomes = OutcomeFactFinder(controller)
+        self._awaiting: OrderedDict[str, tuple[float, bool]] = OrderedDict()
+
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
-        """Return what is known of what somebody asks about; what takes longer is left out."""
-        inspections = self._parts.inspections
-        assert inspections is not None, "only a running branch is asked"
-        deadline = time.monotonic() + GATHER_PART * timeout_s
-        workers = self._workers(asked)
-        nodes = [
-            each.node
-            for each in workers
-            if _matters(asked, each) and self._controller.statuses.of(each).status.state in ASKABLE
-        ]
-        inspecting = gevent.spawn(
-            inspections.inspect, asked.broker, nodes[:WORKERS_MAX], timeout_s=INSPECT_S
-        )
-        began = time.monotonic()
+        """Return the facts for a question about a broker; those that take longer are left out."""
+        helpers = Group()
         try:
-            queues = self._queues(asked)
+            return self._gather(asked, helpers, time.monotonic() + GATHER_PART * timeout_s)
         except BrokerUnavailable as exc:
-            inspecting.kill(block=False)
-            return self._without_broker(asked, exc.reason or exc.detail)
-        inspection: Inspection = inspecting.get()
-        if inspection.failure:
-            return self._without_broker(asked, inspection.failure)
-        queues = self._again(asked, queues, began)
+            return self._without_broker(asked.broker, exc.reason or exc.detail)
+        finally:
+            helpers.kill(block=False)
+
+    def _gather(self, asked: Asked, helpers: Group, deadline: float) -> Facts:
+        began = time.monotonic()
+        ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
+        instances = self._instances(asked)
+        states = {each.name: self._controller.statuses.of(each).status.state for each in instances}
+        concerned = [each for each in instances if asked.concerns(each.name)]
+        askable = [each for each in concerned if states[each.name] in ASKABLE]
+        running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
+        inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX])
+        searching = helpers.spawn(self._queues.strays, asked, list(ledger.recents))
+        checking = helpers.spawn(self._backends, running)
+        counting = helpers.spawn(self._outcomes.gather, asked, ledger.outcomes)
+        stopped = [name for name, state in states.items() if state not in ASKABLE]
+        queues = self._queues.first_look(asked, stopped)
+        inspection, failed = inspecting.get()
+        if failed is not None:
+            return self._without_broker(failed, inspection.failure)
+        queues = self._queues.second_look(asked, queues, began)
+        facts = self._of_workers(asked, ledger, instances, inspection, queues)
+        nodes = [each.node for each in askable]
+        facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
+        reading = helpers.spawn(self._awaiting_results, facts, deadline - time.monotonic())
+        doubtful = _doubtful(asked, facts.workers, facts.queues, facts.tasks)
+        workers = self._with_histories(
+            facts.workers, doubtful, timeout_s=deadline - time.monotonic()
+        )
+        helpers.join(timeout=max(0.0, deadline - time.monotonic()))
+        strays = tuple(searching.value or ())
+        failing, not_run = counting.value or ((), ())
+        return replace(
+            facts,
+            workers=tuple(workers),
+            queues=tuple(self._queues.with_strays(asked, facts.queues, strays, facts.known_tasks)),
+            strays=strays,
+            backends=checking.value or (),
+            awaiting=reading.value or frozenset(),
+            failing=failing,
+            not_run=not_run,
+        )
+
+    def _of_workers(
+        self,
+        asked: Asked,
+        ledger: TaskLedger,
+        instances: Sequence[Instance],
+        inspection: Inspection,
+        queues: Sequence[QueueFacts],
+    ) -> Facts:
+        """Return the facts that the workers' answers and events give; nobody else is asked."""
         now = self._clock.wall()
-        ledger = self._telemetry.collecting.ledgers().get(asked.key)
-        tasks = ledger.recents.newest(lambda _: True, TASKS_MAX) if ledger is not None else []
-        seen, trouble = workers_seen(tasks, now), troubled(tasks, now)
-        heard = {each.node for each in ledger.workers(now) if each.is_heard} if ledger else ()
-        facts = [self._worker(asked, each, inspection, seen, heard, now) for each in workers]
-        queues = [_with_done(each, facts, seen, now) for each in queues]
-        if time.monotonic() < deadline:
-            doubtful = _doubtful(asked, facts, queues, trouble)
-            facts = self._with_histories(facts, doubtful, timeout_s=deadline - time.monotonic())
-        if asked.queues is not None:
-            queues = [
-                each if _is_served(each, facts) else self._with_places(asked, each, deadline)
-                for each in queues
-            ]
-        failing = [
-            each.instance
-            for each in facts
-            if each.state in FAILING
-            or (each.state is InstanceState.PENDING and each.state_s > START_S)
+        tasks = ledger.recents.newest(lambda _: True, TASKS_MAX)
+        seen = workers_seen(tasks, now)
+        heard = {each.node for each in ledger.workers(now) if each.is_heard}
+        workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
+        apps = {app for names in asked.there.queues.values() for app in names}
+        records = filter(None, map(self._records.app, apps))
+        applications = filter(None, (self._records.said(each.spec) for each in records))
+        names = {name for each in applications for name in each.tasks}
+        unmanaged = [
+            each
+            for each in self._controller.unmanaged_workers.known_here(asked.broker)
+            if asked.queues is None or not asked.queues.isdisjoint(each.queues)
         ]
         return Facts(
             now=now,
             broker=asked.broker.masked_url,
             driver=_driver(asked.broker),
-            queues=tuple(queues),
-            # Who asks about all means those, too, for which nothing waits.
-            instances=asked.instances if asked.queues is not None else tuple(failing),
-            workers=tuple(facts),
-            tasks=tuple(trouble),
+            queues=tuple(_with_done(each, workers, seen, now) for each in queues),
+            instances=asked.instances,
+            workers=tuple(workers),
+            tasks=tuple(troubled(tasks, now)),
             stranded=tuple(stranded(inspection.unacknowledged, tasks, now)),
             sizes=Counter(each.app for each in self._records.instances()),
             usual_s=self._controller.task_reports.usual_s(
-                tasks, {task.name for each in facts for task in each.active}
+                tasks, {task.name for each in workers for task in each.active}
             ),
-            gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)),
+            longest_s=longest_runtimes(tasks),
+            parents=parents(tasks),
+            known_tasks=frozenset(names.union(*(each.registered for each in workers))),
+            unmanaged=tuple(unmanaged),
         )
 
-    def _without_broker(self, asked: Asked, failure: str) -> Facts:
-        url, now = asked.broker.masked_url, self._clock.wall()
+    def _without_broker(self, broker: Broker, failure: str) -> Facts:
+        url, now = broker.masked_url, self._clock.wall()
         since = next((each.since for each in self._parts.alerts() if each.subject == url), now)
         return Facts(
             now=now,
             broker=url,
-            driver=_driver(asked.broker),
+            driver=_driver(broker),
             failure=failure,
             failure_s=now - since,
         )
@@ -167,90 +211,72 @@ class DiagnosisFacts(UseCases):
             return (gap,)
         return gap, f"how {more} more queues are: {QUEUES_MAX} were looked at"
 
-    # --- queues ---------------------------------------------------------------------------------
+    # --- result backends ------------------------------------------------------------------------
 
-    def _queues(self, asked: Asked) -> list[QueueFacts]:
-        """Return how the queues are that are asked about; filled ones are looked at anew."""
-        url = asked.broker.masked_url
-        known = {row.name: row for row in self._parts.watching.rows() if row.broker == url}
-        if asked.queues is None and known:
-            filled = sorted(known.values(), key=lambda row: -(row.depth or 0))
-            fresh = {row.name for row in filled[:QUEUES_MAX] if row.depth != 0}
-            names: Iterable[str] = known
-        else:
-            wanted = asked.there.queues if asked.queues is None else asked.queues
-            names = fresh = set(sorted(wanted)[:QUEUES_MAX])
-        found = [
-            self._queue(asked, self._look(asked, name) if name in fresh else known[name])
-            for name in names
-        ]
-        # Direct queues are seldom used; an empty one says nothing that the others do not.
-        return [
-            each for each in found if each.depth or not each.name.startswith(DIRECT_QUEUE_PREFIX)
-        ] or found
+    def _backends(self, running: Iterable[Instance]) -> tuple[BackendFault, ...]:
+        """Check each result backend from the machine of a worker that uses it."""
+        users: dict[str, list[Instance]] = {}
+        for each in running:
+            if (url := self._backend_of(each)) is not None:
+                users.setdefault(url, []).append(each)
+        found: list[BackendFault] = []
 
-    def _queue(self, asked: Asked, row: QueueVitals) -> QueueFacts:
-        app = self._records.app(row.app)
-        return QueueFacts(
-            name=row.name,
-            app=row.app,
-            depth=row.depth,
-            # Redis counts no consumers; what stands there is what Cyme knows itself.
-            consumers=row.consumers if asked.broker.is_amqp else None,
-            oldest_s=row.oldest_s,
-            in_rate=row.in_rate,
-            out_rate=row.out_rate,
-            error=row.error,
-            is_paused=app is not None and row.name in app.paused_queues,
-        )
+        def check(url: str) -> None:
+            first = users[url][0]
+            with suppress(CymeError):  # its branch is away, or of an older release
+                fault = self._owners.at_owner(
+                    first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
+                )
+                for app in sorted({each.app for each in users[url]}) if fault else ():
+                    names = tuple(each.name for each in users[url] if each.app == app)
+                    found.append(
+                        BackendFault(url=masked(url), fault=fault, app=app, instances=names)
+                    )
 
-    def _look(self, asked: Asked, name: str) -> QueueVitals:
-        app = next(iter(asked.there.queues.get(name, ())), "")
-        try:
-            return self._parts.watching.ask(asked.broker, app, name, timeout_s=LOOK_S)
-        except BrokerUnavailable:
-            raise
-        except CymeError as exc:
-            return QueueVitals(app=app, name=name, broker="", error=exc.detail)
+        for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        return tuple(found)
 
-    def _again(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
-        """Return filled queues as they are a little later, so that it is seen whether they move."""
-        if not any(each.depth for each in queues):
-            return queues
-        gevent.sleep(max(0.0, began + BETWEEN_S - time.monotonic()))
-        return [
-            replace(self._queue(asked, self._look(asked, each.name)), depth_before=each.depth)
-            if each.depth
-            else each
-            for each in queues
-        ]
+    @remote(writes=False)
+    def backend_fault_here(self, instance: str) -> str:
+        """Return why the result backend of an instance cannot be used; empty if no fault shows."""
+        url = self._backend_of(self._find.owned(instance))
+        if url is None or self._parts.inspections is None:
+            return ""
+        return self._parts.inspections.backend_fault(url, timeout_s=BACKEND_S)
 
-    def _with_places(self, asked: Asked, queue: QueueFacts, deadline: float) -> QueueFacts:
-        """Return a queue with where tasks may wait that were meant for it, and who takes them."""
-        if queue.depth:
-            return replace(queue, consumed_at=asked.consumed_at.get(queue.name, ()))
-        consumed = {name for names in asked.there.consumers.values() for name in names}
-        similar = {}
-        for name in slips(queue.name):
-            if name in consumed or time.monotonic() > deadline:
-                continue
-            found = self._look(asked, name)
-            if found.depth and not found.consumers:
-                similar[name] = found.depth
-        left_s = deadline - time.monotonic()
-        inspections = self._parts.inspections
-        if similar or left_s <= 0 or inspections is None:
-            return replace(queue, similar=similar)
-        places = inspections.elsewhere(asked.broker, queue.name, timeout_s=left_s)
-        return replace(queue, elsewhere=places)
+    def _backend_of(self, instance: Instance) -> str | None:
+        spec = self._find.effective(instance)
+        application = self._records.said(spec)
+        if spec.celery_app is not None:
+            return spec.result_backend or (application.result_backend if application else None)
+        return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
 
     # --- workers --------------------------------------------------------------------------------
 
-    def _workers(self, asked: Asked) -> list[Instance]:
-        """Return the instances on the broker, those that matter first."""
-        there = [self._records.instance(name) for name in asked.there.consumers]
-        instances = [each for each in there if each is not None]
-        return sorted(instances, key=lambda each: (not _matters(asked, each), each.name))
+    def _instances(self, asked: Asked) -> list[Instance]:
+        """Return the instances on the broker, those that the question concerns first."""
+        there = filter(None, map(self._records.instance, asked.there.consumers))
+        return sorted(there, key=lambda each: (not asked.concerns(each.name), each.name))
+
+    def _inspect(
+        self, asked: Asked, instances: Iterable[Instance]
+    ) -> tuple[Inspection, Broker | None]:
+        """Ask each worker as its application reaches the broker; also return a way that failed."""
+        inspections = self._parts.inspections
+        assert inspections is not None, "only a running branch is asked"
+        nodes: dict[Broker, list[str]] = {}
+        for each in instances:
+            nodes.setdefault(self._find.broker_of(each), []).append(each.node)
+        asking = {
+            broker: gevent.spawn(inspections.inspect, broker, its, timeout_s=INSPECT_S)
+            for broker, its in (nodes or {asked.broker: []}).items()
+        }
+        parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
+        for broker, part in parts.items():
+            if part.failure:
+                return part, broker
+        workers = {node: its for part in parts.values() for node, its in part.workers.items()}
+        return replace(next(iter(parts.values())), workers=workers), None
 
     def _worker(
         self,
@@ -259,27 +285,53 @@ class DiagnosisFacts(UseCases):
         inspection: Inspection,
         seen: Mapping[str, WorkerSeen],
         heard: Collection[str],
-        now: float,
     ) -> WorkerFacts:
-        fresh, node = self._controller.statuses.of(instance), instance.node
-        events = seen.get(node, WorkerSeen())
-        return WorkerFacts(
-            instance=instance.name,
-            app=instance.app,
-            queues=_consumed(asked, instance),
-            state=fresh.status.state,
-            reason=fresh.status.reason,
-            state_s=max(0.0, now - fresh.status.since) if fresh.status.since else 0.0,
-            lost_branch=instance.owner if self._owners.is_absent(instance.owner) else "",
-            heard_s=fresh.age_s or 0.0,
-            changed_s=max(0.0, now - instance.updated_at),
-            answer=inspection.workers.get(node),
-            is_silent=fresh.status.reason in {WORKS, HELD_UP},
-            is_heard=node in heard,
-            seen=tuple(events.tasks),
+        known = self.cluster.worker(instance, self._controller.statuses.of(instance))
+        events = seen.get(instance.node, WorkerSeen())
+        now = self._clock.wall()
+        return replace(
+            known,
+            queues=asked.consumed_by(instance.name),
+            answer=inspection.workers.get(instance.node),
+            is_silent=known.reason in {WORKS, HELD_UP},
+            is_heard=instance.node in heard,
+            seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
             slots=self._find.effective(instance).max_concurrency,
         )
+
+    def _awaiting_results(self, facts: Facts, timeout_s: float) -> frozenset[str]:
+        """Return the tasks that wait for results, of those that keep other tasks waiting."""
+        suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
+        for case in (Case.of(facts, queue) for queue in facts.queues):
+            running = [(each, task) for each in case.consuming for task in each.active]
+            is_full = all(each.is_busy for each in case.consuming)
+            is_old = all(facts.age(task.began_at) >= BUSY_S for _, task in running)
+            if running and case.waiting and is_full and is_old:
+                suspects |= {task.uuid: (each, task) for each, task in running[:STACKS_MAX]}
+        now = self._clock.monotonic()
+        known = self._awaiting
+        unread = [uuid for uuid in suspects if uuid not in known or known[uuid][0] < now]
+
+        def read(uuid: str) -> None:
+            worker, task = suspects[uuid]
+            awaits = False
+            with suppress(CymeError):  # the system may not let stacks be read
+                stack = self._owners.at_owner(
+                    self._find.instance(worker.instance),
+                    self._controller.running_tasks.stack_here,
+                    uuid=uuid,
+                    instance=worker.instance,
+                    caller=_DIAGNOSIS,
+                    timeout_s=timeout_s,
+                )
+                awaits = awaits_result(stack.threads)
+            known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), awaits
+            if len(known) > STACKS_KEPT_MAX:
+                known.popitem(last=False)
+
+        for_all(unread[:STACKS_MAX], read, at_once_max=STACKS_MAX, timeout_s=timeout_s)
+        return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])
 
     def _with_histories(
         self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float
@@ -324,15 +376,6 @@ class DiagnosisFacts(UseCases):
         )
 
 
-def _consumed(asked: Asked, instance: Instance) -> frozenset[str]:
-    return asked.there.consumers.get(instance.name, frozenset()) | {direct_queue(instance.name)}
-
-
-def _matters(asked: Asked, instance: Instance) -> bool:
-    """Tell whether an instance is to consume from a queue that is asked about."""
-    return asked.queues is None or not asked.queues.isdisjoint(_consumed(asked, instance))
-
-
 def _doubtful(
     asked: Asked,
     workers: Iterable[WorkerFacts],
@@ -351,13 +394,6 @@ def _doubtful(
 
 def _driver(broker: Broker) -> str:
     return "amqp" if broker.is_amqp else "redis"
-
-
-def _is_served(queue: QueueFacts, workers: Iterable[WorkerFacts]) -> bool:
-    """Tell whether tasks come by a queue for certain: its workers did some, and have no other."""
-    own = [each.queues for each in workers if queue.name in each.queues]
-    is_direct = queue.name.startswith(DIRECT_QUEUE_PREFIX)
-    return is_direct or (queue.done_lately > 0 and all(len(queues) == _ALONE for queues in own))
 
 
 def _with_done(

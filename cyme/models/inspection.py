@@ -58,6 +58,40 @@ class WorkerAnswer:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class StraySearch:
+    """Where to look for stray queues.
+
+    Attributes:
+        known: The queues of the cluster on this broker; they are no strays.
+        queues: Those of them that are looked for in other places on the server.
+        guesses: Other names to try on this broker, where it cannot list its queues.
+        virtual_hosts: The other virtual hosts of the server that are known.
+    """
+
+    known: frozenset[str] = frozenset()
+    queues: tuple[str, ...] = ()
+    guesses: tuple[str, ...] = ()
+    virtual_hosts: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class StrayQueue:
+    """A queue with messages, where the workers of the cluster do not look.
+
+    Attributes:
+        place: The virtual host, database or prefix in words; empty for the broker itself.
+        task: The name of its next task, where the broker shows it.
+        has_workers: Whether other workers seem to consume there.
+    """
+
+    name: str
+    depth: int
+    place: str = ""
+    task: str = ""
+    has_workers: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class DeliveredTask:
     """A task that the broker has given to a worker, and was not told to forget."""
 

@@ -35,6 +35,9 @@ REFUSALS: Final = frozenset(
     {"NotRegistered", "ContentDisallowed", "DecodeError", "InvalidTaskError", "UnknownMessage"}
 )
 
+#: The exception of a task that its worker discarded because its ``expires`` had passed.
+EXPIRED: Final = "TaskRevokedError('expired')"
+
 _QUEUED_URL = re.compile(r"""['"]url['"]: (['"])(.*?)\1""")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
@@ -74,6 +77,14 @@ STATES: Final[Mapping[TaskEventKind, str]] = {
 }
 
 
+class Follower(Struct, frozen=True, gc=False):
+    """A task that is sent once another has succeeded: later in its chain, or a chord's callback."""
+
+    uuid: str
+    name: str
+    is_callback: bool = False
+
+
 class TaskEvent(Struct, frozen=True, gc=False):
     """Something that became of a task.
 
@@ -101,6 +112,8 @@ class TaskEvent(Struct, frozen=True, gc=False):
     args: str = ""
     kwargs: str = ""  # its keyword arguments, likewise
     pid: int | None = None  # the process of the worker, where it tells
+    has_eta: bool = False  # of a task that was received: whether it has an ETA or a countdown
+    followers: tuple[Follower, ...] = ()  # of a failed task: those that will not be sent
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,9 @@ RATE_S: Final = 60.0
 #: Looks that are closer to each other, in seconds, say nothing of a rate.
 RATE_S_MIN: Final = 1.0
 
+#: Growth is judged between looks that are at least so far apart, in seconds.
+TREND_S: Final = 6.0
+
 #: An age is known well if it is known to so many seconds, or to such a part of itself.
 AGE_DOUBT_S: Final = 35.0
 AGE_DOUBT_PART: Final = 0.25
@@ -96,6 +99,17 @@ class QueueHistory:
         if seconds < RATE_S_MIN or not all(each.exact for each in ways):
             return None, None
         return (last.came - first.came) / seconds, (last.went - first.went) / seconds
+
+    def is_growing(self) -> bool:
+        """Tell whether the depth rose in each of the last two intervals of ``TREND_S`` or more."""
+        looks = self._looks[-1:]
+        for each in reversed(self._looks):
+            if each.at <= looks[-1].at - TREND_S:
+                looks.append(each)
+        match looks:
+            case [latest, earlier, earliest, *_]:
+                return latest.depth > earlier.depth > earliest.depth
+        return False
 
     def age_bounds(self, now: float) -> tuple[float, float | None]:
         """Return for how long the oldest message has waited, at least and at most, in seconds.

@@ -9,6 +9,8 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Final
 
+from gevent.event import Event as Signalled
+
 from cyme.brokers.interfaces import QueueProbe, QueueStatus
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -18,12 +20,13 @@ from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.queue_plan import BrokerQueues, Consumption
 from cyme.monitoring.vitals import QueueVitals
 
-#: Seconds between two looks while somebody wants to know, and otherwise.
+#: Seconds between two looks while somebody wants to know, while there is work, and otherwise.
 WANTED_PERIOD_S: Final = 5.0
+BUSY_PERIOD_S: Final = 10.0
 IDLE_PERIOD_S: Final = 30.0
 
-#: New queues are looked at so soon, in seconds: those that come one after the other together.
-GATHER_S: Final = 0.2
+#: A question gets a new look unless the last one is younger than this, in seconds.
+FRESH_S: Final = 1.0
 
 #: Somebody wants to know for so long after having asked, in seconds.
 WANTED_S: Final = 15.0
@@ -60,18 +63,24 @@ class BrokerQueuePoller(PeriodicTask):
         *,
         clock: Clock,
         consumption: Callable[[BrokerQueues], Mapping[str, Consumption]],
+        reserved: Callable[[BrokerQueues], Mapping[str, int]],
     ) -> None:
         super().__init__(
             self._poll_if_due,
             period_s=lambda: max(0.1, self._due_s()),
             what=f"looking at the queues of {broker.masked_url}",
             is_due=True,
-            gather_s=GATHER_S,
         )
         self.broker = broker
         self.probe = probe
         self._clock = clock
         self._consumption = consumption
+        self._reserved = reserved
+        self._is_busy = False
+        self._is_asked = False
+        #: Is set unless a question waits for its look.
+        self.looked = Signalled()
+        self.looked.set()
         self.queues = BrokerQueues(queues={}, consumers={})
         self._known: dict[str, _Watched] = {}
         self._wanted_at = -WANTED_S
@@ -83,10 +92,11 @@ class BrokerQueuePoller(PeriodicTask):
         super().stop(timeout_s)
         self.probe.close()
 
-    def plan(self, queues: BrokerQueues) -> None:
-        """Say which queues there are; new ones are looked at soon."""
-        if queues.queues.keys() - self.queues.queues.keys():
+    def plan(self, queues: BrokerQueues, *, is_busy: bool = False) -> None:
+        """Set the queues, and whether workers are at work; new queues are looked at soon."""
+        if queues.queues.keys() - self.queues.queues.keys() or is_busy > self._is_busy:
             self.wake()
+        self._is_busy = is_busy
         self.queues = queues
         for gone in self._known.keys() - queues.queues.keys():
             del self._known[gone]
@@ -94,12 +104,13 @@ class BrokerQueuePoller(PeriodicTask):
     # --- what is known --------------------------------------------------------------------------
 
     def want(self) -> None:
-        """Take note that somebody wants to know, so that it is looked at more often."""
-        now = self._clock.monotonic()
-        was_wanted = now - self._wanted_at < WANTED_S
-        self._wanted_at = now
-        if not was_wanted:
-            self.wake()
+        """Have the queues looked at now unless they just were, and more often for a while."""
+        now = self._wanted_at = self._clock.monotonic()
+        has_new = any(name not in self._known for name in self._watched_names())
+        if has_new or now - self._observed_at >= FRESH_S:
+            self._is_asked = True
+            self.looked.clear()
+        self.wake()
 
     def rows(self) -> Iterable[QueueVitals]:
         """Return what the last look told, a row for each app that knows a queue."""
@@ -110,16 +121,19 @@ class BrokerQueuePoller(PeriodicTask):
             row = known.row
             if row.depth and row.oldest_s is not None:  # it has waited on since then
                 row = replace(row, oldest_s=row.oldest_s + now - known.at)
+            age_s = now - known.at if name in self._known else None
             for app in apps:
-                yield replace(row, app=app)
+                yield replace(row, app=app, age_s=age_s)
 
     def _unseen(self, name: str, why: str) -> QueueVitals:
         return QueueVitals(app="", name=name, broker=self.broker.masked_url, error=why)
 
-    def ask(self, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
+    def ask(
+        self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
+    ) -> QueueVitals:
         statuses = self.probe.poll([queue], timeout_s=timeout_s)
-        self._note(statuses)
-        return replace(self._known[queue].row, app=app)
+        self._note(statuses, self._reserved(self.queues) if with_reserved else None)
+        return replace(self._known[queue].row, app=app, age_s=0.0)
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
         count = self.probe.purge(queue, count_max=count_max, timeout_s=timeout_s)
@@ -131,15 +145,22 @@ class BrokerQueuePoller(PeriodicTask):
 
     def _poll_if_due(self) -> None:
         """Look at all queues if it is time, and else at those that are new."""
-        if self._due_s() <= 0:
-            self.poll()
-        else:
-            self._look_at([name for name in self._watched_names() if name not in self._known])
+        is_asked, self._is_asked = self._is_asked, False
+        try:
+            if is_asked or self._due_s() <= 0:
+                self.poll()
+            else:
+                self._look_at([name for name in self._watched_names() if name not in self._known])
+        finally:
+            if not self._is_asked:
+                self.looked.set()
 
     def _due_s(self) -> float:
         now = self._clock.monotonic()
-        wanted = now - self._wanted_at < WANTED_S
-        return self._observed_at + (WANTED_PERIOD_S if wanted else IDLE_PERIOD_S) - now
+        period_s = BUSY_PERIOD_S if self._is_busy else IDLE_PERIOD_S
+        if now - self._wanted_at < WANTED_S:
+            period_s = WANTED_PERIOD_S
+        return self._observed_at + period_s - now
 
     def poll(self) -> None:
         """Look at all queues; what cannot be looked at says why."""
@@ -158,14 +179,21 @@ class BrokerQueuePoller(PeriodicTask):
             statuses = self.probe.poll(names, timeout_s=POLL_S)
         except CymeError as exc:
             error = exc.detail
-        self._note({name: statuses.get(name) or QueueStatus(error=error) for name in names})
+        self._note(
+            {name: statuses.get(name) or QueueStatus(error=error) for name in names},
+            self._reserved(self.queues) if statuses else None,
+        )
 
-    def _note(self, statuses: Mapping[str, QueueStatus]) -> None:
+    def _note(
+        self, statuses: Mapping[str, QueueStatus], reserved: Mapping[str, int] | None
+    ) -> None:
+        """Take in a look; without ``reserved`` the counts of the look before stay."""
         consumption = self._consumption(self.queues)
         now, wall = self._clock.monotonic(), self._clock.wall()
         for name, observed in statuses.items():
             row = self._unseen(name, observed.error)
             known = self._known.setdefault(name, _Watched(row))
+            held = known.row.reserved if reserved is None else reserved.get(name, 0)
             known.at, known.row = now, row
             if observed.depth is None:
                 continue
@@ -181,6 +209,8 @@ class BrokerQueuePoller(PeriodicTask):
             known.row = replace(
                 row,
                 depth=observed.depth,
+                reserved=held,
+                is_growing=known.history.is_growing(),
                 consumers=len(ours.nodes) if told is None else told,
                 oldest_s=known.history.age_s(now) if sent_at is None else max(0.0, wall - sent_at),
                 in_rate=in_rate,

@@ -9,7 +9,7 @@ from typing import Final
 
 import gevent
 
-from cyme.brokers.interfaces import ProbeOf
+from cyme.brokers.interfaces import Inspections, ProbeOf
 from cyme.brokers.keys import Access, broker_key
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
@@ -25,13 +25,20 @@ from cyme.monitoring.queue_plan import (
     queues_by_broker,
     with_all_consumers,
 )
-from cyme.monitoring.queue_poller import GATHER_S, BrokerQueuePoller
+from cyme.monitoring.queue_poller import BrokerQueuePoller
+from cyme.monitoring.reserved_counter import ReservedCounter
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
 
 #: Which brokers are this branch's to watch is judged again so often, in seconds.
 JUDGE_S: Final = 5.0
+
+#: New queues are judged so soon, in seconds: those that come one after the other together.
+GATHER_S: Final = 0.2
+
+#: A question waits so long for its fresh look, in seconds; then it gets older figures.
+LOOK_S: Final = 0.6
 
 #: Brokers that one branch watches.
 BROKERS_MAX: Final = 64
@@ -41,7 +48,7 @@ BROKERS_MAX: Final = 64
 BYTES_MAX: Final = 250_000
 
 #: Bytes of a row beside its texts.
-_ROW_BYTES: Final = 130
+_ROW_BYTES: Final = 175
 
 STOP_S: Final = 2.0
 
@@ -54,6 +61,7 @@ class QueueMonitor(PeriodicTask):
 
     Args:
         ledgers: What the events of workers came to, by the keys of their brokers.
+        inspections: Asks workers for their reserved tasks; without it their events count alone.
     """
 
     def __init__(
@@ -66,6 +74,7 @@ class QueueMonitor(PeriodicTask):
         default_broker: Broker,
         state_of: Callable[[Instance], InstanceState],
         ledgers: Callable[[], Mapping[str, TaskLedger]] = dict,
+        inspections: Inspections | None = None,
     ) -> None:
         super().__init__(
             self.judge,
@@ -81,6 +90,7 @@ class QueueMonitor(PeriodicTask):
         self._default_broker = default_broker
         self._state_of = state_of
         self._ledgers = ledgers
+        self._inspections = inspections
         self._watched: dict[Access, BrokerQueuePoller] = {}
 
     # --- life -----------------------------------------------------------------------------------
@@ -117,29 +127,40 @@ class QueueMonitor(PeriodicTask):
             if access not in self._watched:
                 self._watched[access] = self._new(access[0], brokers[access])
                 self._watched[access].start()
-            self._watched[access].plan(queues[access])
+            self._watched[access].plan(
+                queues[access], is_busy=self._ledger(access[0]).is_busy(self._clock.wall())
+            )
 
     def _new(self, key: str, broker: Broker) -> BrokerQueuePoller:
+        counter = ReservedCounter(broker, self._inspections, self._clock)
         return BrokerQueuePoller(
             broker,
             self._probe_of(broker),
             clock=self._clock,
             consumption=lambda queues: self._consumption(key, queues),
+            reserved=lambda queues: counter.count(self._by_node(queues), self._ledger(key)),
         )
+
+    def _ledger(self, key: str) -> TaskLedger:
+        return self._ledgers().get(key) or TaskLedger()
 
     # --- what others ask ------------------------------------------------------------------------
 
     def rows(self) -> tuple[QueueVitals, ...]:
-        """Return what is known of the queues on the brokers that this branch leads.
+        """Look at the queues on the brokers that this branch leads, and return how they are.
 
-        They are looked at more often for a while then.
+        A broker that is slow to answer keeps its earlier figures; ``age_s`` shows that.
         """
-        for watched in self._watched.values():
+        if self.is_running:
+            self.judge()
+        pollers = list(self._watched.values())
+        for watched in pollers:
             watched.want()
+        gevent.wait([each.looked for each in pollers], timeout=LOOK_S)
         return self.known()
 
     def known(self) -> tuple[QueueVitals, ...]:
-        """Return the same; nothing is looked at more often because of that."""
+        """Return the figures of the last look."""
         told: list[QueueVitals] = []
         size = 0
         for row in chain.from_iterable(each.rows() for each in self._watched.values()):
@@ -153,6 +174,11 @@ class QueueMonitor(PeriodicTask):
         """Return how a queue does at this moment; raise ``BrokerUnavailable`` if it cannot say."""
         with self._watched_or_visited(broker) as watched:
             return watched.ask(app, queue, timeout_s=timeout_s)
+
+    def look(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
+        """Return the same as ``ask``, but ask no worker for its reserved tasks."""
+        with self._watched_or_visited(broker) as watched:
+            return watched.ask(app, queue, with_reserved=False, timeout_s=timeout_s)
 
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
         """Remove what waits in a queue, and return how many messages that were.
@@ -197,16 +223,18 @@ class QueueMonitor(PeriodicTask):
 
     # --- who consumes ---------------------------------------------------------------------------
 
-    def _consumption(self, key: str, queues: BrokerQueues) -> Mapping[str, Consumption]:
-        """Return which workers consume from each queue, and what they took from it."""
+    def _by_node(self, queues: BrokerQueues) -> Mapping[str, frozenset[str]]:
+        """Return the queues of each worker that runs."""
         by_node: dict[str, frozenset[str]] = {}
         for name, consumed in queues.consumers.items():
             instance = self._records.instance(name)
             if instance is not None and self._state_of(instance) in _CONSUMING:
                 by_node[node_name(name, instance.owner)] = consumed
-        ledger = self._ledgers().get(key)
-        if ledger is None:
-            return consumption_of(queues.queues, by_node, (), {}, ())
+        return by_node
+
+    def _consumption(self, key: str, queues: BrokerQueues) -> Mapping[str, Consumption]:
+        """Return which workers consume from each queue, and what they took from it."""
+        by_node, ledger = self._by_node(queues), self._ledger(key)
         heard = {each.node for each in ledger.workers(self._clock.wall()) if each.is_heard}
         counts, unplaced = ledger.counts(), ledger.unplaced()
         return consumption_of(queues.queues, by_node, counts, unplaced, heard)

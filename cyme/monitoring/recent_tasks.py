@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final
 
-from cyme.models.task_events import CONCLUDED, STATES, TaskEvent, TaskEventKind
+from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind
 from cyme.monitoring.vitals import TaskSighting
 
 #: Tasks that are remembered, those that are not over and those that are; who was not heard of for
@@ -101,6 +101,8 @@ class SeenTask:
     active_on: str = ""
     pid: int | None = None
     uncounted: tuple[TaskEvent, ...] = ()
+    has_eta: bool = False
+    followers: tuple[Follower, ...] = ()
 
     @property
     def state(self) -> str:
@@ -128,6 +130,8 @@ class SeenTask:
         kind, retries = event.kind, event.retries or 0
         if kind is TaskEventKind.RECEIVED:
             self.deliveries = 1 if retries > self.retries else self.deliveries + 1
+            self.has_eta = event.has_eta
+        self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
         if kind is TaskEventKind.SENT:
             self.sent_at = event.at

@@ -26,6 +26,7 @@ from cyme.models.task_events import (
     exception_class,
 )
 from cyme.monitoring.lost_tasks import MARGIN_S
+from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import RecentTasks, SeenTask
 from cyme.monitoring.throughput import TaskSeries
 from cyme.monitoring.vitals import TaskTotals
@@ -150,6 +151,7 @@ class TaskLedger:
         self.interruptions = 0
         self.missed_at = float("-inf")
         self.recents = RecentTasks()
+        self.outcomes = Outcomes()
         self.runtimes: Durations = {}
         self.waits: Durations = {}
         self._series = TaskSeries()
@@ -187,6 +189,7 @@ class TaskLedger:
             elif len(task.uncounted) == 1:
                 self._unplaced.append((now, task))
             self._series.note(event.kind, now)
+            self.outcomes.take(task, event.kind, now)
             if event.kind in CONCLUDED:
                 self._record_inactive(task)
             elif event.kind is not TaskEventKind.SENT:

@@ -18,7 +18,7 @@ class Unwatched:
         raise Unavailable("Queues are watched by a running branch. Start it, and ask it.")
 
     known = rows
-    purge = waiting = ask
+    look = purge = waiting = ask
 
 
 UNWATCHED = Unwatched()

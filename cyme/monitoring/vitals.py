@@ -38,6 +38,10 @@ class QueueVitals:
 
     Attributes:
         broker: Where it is: the URL, its password masked.
+        depth: The messages in the queue itself.
+        reserved: The tasks of the queue that workers have taken and not begun.
+        age_s: How long ago these figures were read, in seconds.
+        is_growing: Whether the depth rose twice in a row lately; a single burst does not count.
         oldest_s: How long the message that waits longest has waited, in seconds.
         in_rate: Messages that came, per second, lately; ``out_rate`` has those that went.
         error: Why the rest is not known, in words; empty if it is.
@@ -52,6 +56,14 @@ class QueueVitals:
     in_rate: float | None = None
     out_rate: float | None = None
     error: str = ""
+    reserved: int | None = None
+    age_s: float | None = None
+    is_growing: bool = False
+
+    @property
+    def waiting(self) -> int | None:
+        """The tasks that wait, in the queue and at workers."""
+        return None if self.depth is None else self.depth + (self.reserved or 0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,6 +1,7 @@
 """Has a worker tell more of its tasks: their group, and in time.
 
 The events of Celery name no group, so that nobody could say how far one is that a web server sent.
+Nor do they name the rest of a chain or the callback of a chord, which a failure leaves unsent.
 
 Celery gathers the events of tasks and sends them from its event loop. A solo worker runs tasks in
 that loop, so the others would hear of a task only when it is over.
@@ -8,6 +9,9 @@ that loop, so the others would hear of a task only when it is over.
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 from celery import bootsteps
@@ -15,22 +19,48 @@ from celery.worker import request as worker_request
 
 _SOLO = "celery.concurrency.solo"
 
+FOLLOWERS_MAX = 50
+
 
 def tell_at_once(app: Any) -> None:
     app.steps["consumer"].add(PromptEvents)
 
 
 def tell_groups(_app: Any) -> None:
-    """Have the event that tells of a task's start name its group."""
+    """Have the event that tells of a task's start name its group, and a failure its followers."""
     request_class = worker_request.Request
     send_event = request_class.send_event
 
     def send_event_with_group(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
         if type == "task-started" and self.group:
             fields["group_id"] = self.group
+        elif type in {"task-failed", "task-revoked"}:
+            # A sender may put anything into a message.
+            with suppress(AttributeError, LookupError, RecursionError, TypeError, ValueError):
+                followers = list(islice(_followers(self._payload[2]), FOLLOWERS_MAX))
+                if followers:
+                    fields["cyme_followers"] = followers
         return send_event(self, type, **fields)
 
     request_class.send_event = send_event_with_group
+
+
+def _followers(embedded: Any) -> Iterator[tuple[str, str, bool]]:
+    """Yield the id and name of each task that is to follow, and whether it is a callback."""
+    for signature in reversed(embedded.get("chain") or ()):  # the next task is the last
+        yield from _tasks_in(signature, is_callback=False)
+    if embedded.get("chord"):
+        yield from _tasks_in(embedded["chord"], is_callback=True)
+
+
+def _tasks_in(signature: Any, *, is_callback: bool) -> Iterator[tuple[str, str, bool]]:
+    if not signature.get("subtask_type"):
+        yield str(signature["options"].get("task_id") or ""), str(signature["task"]), is_callback
+        return
+    for key in ("tasks", "header", "body"):
+        part = signature["kwargs"].get(key) or ()
+        for each in [part] if isinstance(part, dict) else part:
+            yield from _tasks_in(each, is_callback=is_callback)
 
 
 class PromptEvents(bootsteps.StartStopStep):  # type: ignore[misc]

@@ -109,6 +109,8 @@ class FakeWatching:
         depth = self.depths.get(queue, 0)
         return QueueVitals(app=app, name=queue, broker=broker.masked_url, depth=depth)
 
+    look = ask
+
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
         if self.failure is not None:
             raise self.failure

@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from cyme.errors import CymeError
-from cyme.models.inspection import Inspection, WorkerAnswer
+from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.stacks import StackFrame, Thread
 
@@ -18,7 +18,8 @@ class FakeInspections:
     Attributes:
         answers: What workers say, by node name; who is not here does not answer.
         failure: Why the broker does not answer; empty if it does.
-        places: Where else messages wait, by the names of queues.
+        stray_queues: The queues with messages where no worker of the cluster looks.
+        backend_faults: Why result backends cannot be used, by URL.
         stacks: The calls of tasks that run in greenlets, by id.
         asked: Whom each inspection asked, in order.
     """
@@ -26,7 +27,8 @@ class FakeInspections:
     def __init__(self) -> None:
         self.answers: dict[str, WorkerAnswer] = {}
         self.failure = ""
-        self.places: dict[str, Mapping[str, int]] = {}
+        self.stray_queues: list[StrayQueue] = []
+        self.backend_faults: dict[str, str] = {}
         self.stacks: dict[str, Sequence[StackFrame]] = {}
         self.asked: list[tuple[str, ...]] = []
 
@@ -43,8 +45,18 @@ class FakeInspections:
     ) -> Sequence[StackFrame]:
         return self.stacks.get(uuid, ())
 
-    def elsewhere(self, broker: Broker, queue: str, *, timeout_s: float) -> Mapping[str, int]:
-        return self.places.get(queue, {})
+    def reserved(
+        self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
+    ) -> Mapping[str, WorkerAnswer]:
+        return self.inspect(broker, nodes, timeout_s=timeout_s).workers
+
+    def strays(
+        self, broker: Broker, search: StraySearch, *, timeout_s: float
+    ) -> Sequence[StrayQueue]:
+        return [each for each in self.stray_queues if not each.place or each.name in search.queues]
+
+    def backend_fault(self, url: str, *, timeout_s: float) -> str:
+        return self.backend_faults.get(url, "")
 
 
 class FakeStacks:

@@ -110,10 +110,10 @@ def test_vitals_tell_of_branches_instances_queues_and_tasks(branch):
     told = branch.client.get("/cluster/vitals/").json
 
     assert told["instances"] == {"w1": worker | {"busy": None}}
-    rates = {"oldest_s": 9.877, "in_rate": 1.0, "out_rate": None}
+    rates = {"oldest_s": 9.877, "in_rate": 1.0, "out_rate": None, "reserved": None, "age_s": None}
     assert told["queues"] == [
-        queue | rates | {"error": ""},
-        queue | rates | {"name": "orders", "depth": None, "error": "it is away"},
+        queue | rates | {"error": "", "waiting": 3},
+        queue | rates | {"name": "orders", "depth": None, "waiting": None, "error": "it is away"},
     ]
     own = {"load": 1.5, "hub_lag_s": 0.25, "instances": 1, "memory_bytes": 90_000_000}
     assert told["branches"]["branch1"] == own

@@ -38,7 +38,14 @@ def test_the_cause_comes_with_its_evidence_and_what_mends_it(client, branch):
     assert {"text": "5 messages in orders", "age_s": 0.0} in finding["evidence"]
 
 
-def test_nothing_is_stuck_without_a_finding(client):
+def test_a_task_that_a_worker_has_taken_and_not_begun_waits_too(client):
+    (finding,) = client.get("/cluster/why/").json["findings"]
+    assert finding["reason"] == "The only slot is busy with mail for 60 s, and 1 more waits."
+    assert (finding["remedy"]["action"], finding["remedy"]["size"]) == ("scale", 2)
+
+
+def test_nothing_is_stuck_without_a_finding(client, branch):
+    branch.inspections.answers["w1@branch1"] = WorkerAnswer(queues=("orders",), slots=1)
     told = client.get("/cluster/why/").json
     assert (told["stuck"], told["summary"], told["findings"]) == (False, "Nothing is stuck.", [])
     assert client.get("/cluster/why/?subject=nobody").status_code == 404

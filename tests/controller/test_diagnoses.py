@@ -4,9 +4,9 @@ from uuid import uuid4
 
 import pytest
 
-from cyme.controller import diagnosis_facts
+from cyme.controller.diagnosis import queues
 from cyme.errors import NotFound
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.monitoring.diagnosis.findings import Cause
 from tests.controller.town import put
@@ -17,7 +17,7 @@ TASK = str(uuid4())
 @pytest.fixture
 def town(three, monkeypatch):
     """Three branches; the worker w1 of the second consumes from the queue orders."""
-    monkeypatch.setattr(diagnosis_facts, "BETWEEN_S", 0.01)
+    monkeypatch.setattr(queues, "BETWEEN_S", 0.01)
     three["b1"].declare("orders", "lonely")
     three.gossip()
     put(three, "w1", queues=("orders",))
@@ -96,6 +96,10 @@ def test_an_instance_and_an_app_are_as_stuck_as_their_queues(town):
     assert cause(diagnoses.why("shop")) is Cause.NO_CONSUMER
     stop(town)
     assert cause(diagnoses.why("w1")) is Cause.INSTANCE_NOT_RUNNING
+    town["b2"].operator.instances.put("shop", "w1", {"is_enabled": False})
+    town.gossip()
+    assert diagnoses.why("w1").summary.startswith("w1 is stopped.")
+    assert not diagnoses.why("w1").stuck
 
 
 def test_a_task_is_found_at_its_worker_though_no_event_told_of_it(town):
@@ -161,7 +165,9 @@ def test_a_broker_that_is_away_is_the_cause(town):
 def test_tasks_that_went_elsewhere_are_looked_for_only_where_a_queue_is_empty(town):
     runs(town)
     for house in town:
-        house.inspections.places = {name: {"database 3": 5} for name in ("orders", "lonely")}
+        house.inspections.stray_queues = [
+            StrayQueue(name=name, place="database 3", depth=5) for name in ("orders", "lonely")
+        ]
     diagnoses = town["b1"].service.diagnoses
     assert cause(diagnoses.why("orders")) is Cause.SENT_ELSEWHERE
     assert cause(diagnoses.why("lonely")) is Cause.NO_CONSUMER

@@ -62,8 +62,7 @@ class Watched(House):
 
 @pytest.fixture
 def house(monkeypatch):
-    for module in (queues, queue_poller):
-        monkeypatch.setattr(module, "GATHER_S", 0.01)
+    monkeypatch.setattr(queues, "GATHER_S", 0.01)
     house = Watched()
     yield house
     house.watch.stop(1.0)

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.diagnosis.diagnose import diagnose
-from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, WorkerFacts
+from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, UnrunTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, together
 
 NOW = 1_000_000.0
@@ -75,6 +75,11 @@ def troubled(**facts):
     return TroubledTask(**{"uuid": "t9", "name": "mail", "instance": "w1", **facts})
 
 
+def unrun(exception, name="mail", **facts):
+    known = {"uuid": "t9", "instance": "w1", "queue": "orders"} | facts
+    return UnrunTask(name=name, exception=exception, **known)
+
+
 STUCK = {
     "the broker is away": (
         facts(failure="Connection refused", failure_s=60.0),
@@ -116,29 +121,25 @@ STUCK = {
         facts(worker(queues=("order",))),
         Cause.NO_CONSUMER, "w1 consumes from order.", "cyme create consumer w1 orders",
     ),
-    "tasks went to a name with a slip": (
-        facts(worker(), depth=0, queue={"similar": {"order": 7}}),
-        Cause.NO_CONSUMER, "tasks wait in order,",
-        "cyme create queue order -a shop && cyme create consumer w1 order",
-    ),
     "a worker runs without the consumer that it is to have": (
         facts(worker(said={"queues": ("mails",)}), queue={"consumers": 0}),
         Cause.NO_CONSUMER, "w1 runs, and does not consume from orders", "cyme restart w1",
     ),
     "the only slot is busy": (
         facts(worker("w1", active(720.0), reserved()), usual_s={"mail": 500.0}),
-        Cause.SLOTS_BUSY, "The only slot is busy with mail for 12 min.",
+        Cause.SLOTS_BUSY, "The only slot is busy with mail for 12 min, and 6 more wait.",
         "cyme scale shop 4 --like w1",
     ),
     "all slots are busy, of workers that are silent while they work too": (
         facts(worker("w1", active(70.0)), worker("w2", active(90.0, "report"), answers=False)),
-        Cause.SLOTS_BUSY, "Both slots are busy with report and mail for 70 s.",
+        Cause.SLOTS_BUSY, "Both slots are busy with report and mail for 70 s, and 5 more",
         "cyme scale shop 4 --like w1",
     ),
     "it would be done in a minute, and its oldest message waits for longer": (
         facts(
             worker("w1", active(40.0)),
-            queue={"done_lately": 9, "per_minute": 9.0, "oldest_s": 600.0},
+            queue={"per_minute": 9.0, "oldest_s": 600.0, "in_rate": 0.1, "out_rate": 0.1},
+            usual_s={"mail": 35.0},
         ),
         Cause.SLOTS_BUSY, "busy with mail", "cyme scale shop 4 --like w1",
     ),
@@ -149,12 +150,12 @@ STUCK = {
     "more tasks come than go": (
         facts(
             worker("w1", active(0.1)), depth=9000,
-            queue={"in_rate": 50.0, "out_rate": 20.0, "done_lately": 1200, "oldest_s": 90.0},
+            queue={"in_rate": 50.0, "out_rate": 20.0, "per_minute": 1200.0, "is_growing": True},
         ),
-        Cause.SLOTS_BUSY, "more tasks come than go", "cyme scale shop 4 --like w1",
+        Cause.SLOTS_BUSY, "More tasks come than go", "cyme scale shop 4 --like w1",
     ),
     "a solo worker is silent while it works": (
-        facts(worker(answers=False, reason="it runs a task, and answers after that")),
+        facts(worker(answers=False, is_silent=True, reason="it runs a task")),
         Cause.SLOTS_BUSY, "w1 is busy, and does not answer meanwhile.", "cyme stack w1",
     ),
     "a task of a worker stops its other greenlets, and others do the rest": (
@@ -186,8 +187,8 @@ STUCK = {
         Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
     ),
     "no worker knows the task": (
-        facts(worker(), depth=0, tasks=(troubled(name="mial", is_unregistered=True),)),
-        Cause.TASK_NOT_REGISTERED, "not know the task mial, and throws it away; it knows mail.",
+        facts(worker(), depth=0, not_run=(unrun("NotRegistered('mial')", "mial"),)),
+        Cause.TASK_NOT_REGISTERED, "not know the task mial, and does not run it; it knows mail.",
         "cyme restart -a shop --all",
     ),
     "RabbitMQ ended a delivery, as the log tells": (
@@ -248,7 +249,7 @@ STUCK = {
         Cause.SENT_ELSEWHERE, "w1 on redis://other", "cyme describe app shop",
     ),
     "tasks wait in another database": (
-        facts(worker(), depth=0, queue={"elsewhere": {"database 3 of the same server": 2}}),
+        facts(worker(), depth=0, strays=(StrayQueue(name="orders", place="database 3", depth=2),)),
         Cause.SENT_ELSEWHERE, "Tasks wait in database 3", "cyme describe app shop",
     ),
     **{
@@ -283,10 +284,6 @@ STUCK = {
         facts(down(InstanceState.STOPPED), down(InstanceState.DISABLED, "w2")),
         Cause.INSTANCE_NOT_RUNNING, "w2 was given up", "cyme start w2",
     ),
-    "an instance that is asked about is stopped, and its queue is empty": (
-        facts(down(InstanceState.STOPPED), depth=0, instances=("w1",)),
-        Cause.INSTANCE_NOT_RUNNING, "w1 is stopped.", "cyme start w1",
-    ),
 }  # fmt: skip
 
 
@@ -311,14 +308,16 @@ WELL = {
     ),
     "it is paused, and nothing waits": facts(worker(), depth=0, queue={"is_paused": True}),
     "it is shorter than its workers do in a minute": facts(
-        worker("w1", active(12.0), reserved()), queue={"done_lately": 2, "per_minute": 8.0}
+        worker("w1", active(12.0), reserved()), queue={"done_lately": 2, "per_minute": 8.0},
+        usual_s={"mail": 12.0},
     ),
     "it drains": facts(
         worker("w1", active(12.0)), depth=900,
         queue={"done_lately": 60, "in_rate": 0.5, "out_rate": 1.0},
+        usual_s={"mail": 1.0}, longest_s={"mail": 11.0},
     ),
     "it was longer a moment ago": facts(
-        worker("w1", active(60.0)), queue={"depth_before": 9}
+        worker("w1", took_s=60.0), queue={"depth_before": 9}
     ),
     "somebody asked for its worker, which does other things": facts(
         worker(), depth=None, queue={"error": "it is not on the broker yet"}
@@ -337,7 +336,7 @@ WELL = {
         down(InstanceState.STOPPED), queue={"consumers": 1}
     ),
     "no events come, and it is done within a minute": facts(
-        worker("w1", active(60.0), is_heard=False), queue={"out_rate": 0.5, "in_rate": 0.5}
+        worker("w1", active(2.0), is_heard=False), queue={"out_rate": 0.5, "in_rate": 0.5}
     ),
     "a worker holds tasks for a moment": facts(
         worker("w1", active(1.0), reserved()), worker("w2"), depth=0
@@ -357,7 +356,7 @@ WELL = {
     ),
     "a task came back once": facts(worker(failures=1), tasks=(troubled(deliveries=2),), depth=0),
     "a task was not known an hour ago": facts(
-        worker(), tasks=(troubled(is_unregistered=True, at_s=HOUR_S),), depth=0
+        worker(), not_run=(unrun("NotRegistered('x')", "x", at_s=HOUR_S),), depth=0
     ),
 }  # fmt: skip
 

@@ -83,13 +83,6 @@ def test_a_task_that_was_given_back_as_its_process_was_killed_is_in_trouble_too(
     assert found.deliveries == 2
 
 
-def test_the_name_of_a_task_that_no_worker_knows_is_in_its_exception():
-    (found,) = troubled(
-        heard(("failed", "a", 990.0, {"exception": "NotRegistered('shop.mail')"})), NOW
-    )
-    assert (found.name, found.is_unregistered, found.at_s) == ("shop.mail", True, 10.0)
-
-
 def test_a_task_is_stranded_that_its_worker_left_behind_and_the_broker_has_not_given_back():
     tasks = heard(
         ("received", "left", 900.0),

@@ -141,3 +141,15 @@ def test_what_is_not_known_stays_so_when_looks_are_thinned_out():
 
 def test_looks_that_are_alike_are_kept_once():
     assert len(unconsumed(*((at, 0) for at in range(10_000)))._looks) == 2
+
+
+@pytest.mark.parametrize(
+    ("depths", "is_growing"),
+    [([], False), ([0, 50], False), ([0, 50, 90], True), ([0, 900, 850], False)],
+)
+def test_a_queue_grows_when_it_rose_twice_in_a_row(depths, is_growing):
+    history = QueueHistory()
+    for number, depth in enumerate(depths):
+        history.note(10.0 * number, depth, None)
+        history.note(10.0 * number + 0.7, depth + 1, None)
+    assert history.is_growing() is is_growing

@@ -38,7 +38,7 @@ def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
         tasks=(*active, *reserved, *scheduled)[:TASKS_MAX],
         reserved=len(reserved),
         scheduled=len(scheduled),
-        slots=_number(stats, "pool", "max-concurrency"),
+        slots=_number(stats, "autoscaler", "max") or _number(stats, "pool", "max-concurrency"),
         prefetch=_number(stats, "prefetch_count") or None,
         registered=tuple(known),
         rate_limits={name: limit for name, limit in known.items() if limit},

@@ -7,8 +7,9 @@ is silent, and whoever asks why something is stuck is not to wait for them.
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from itertools import count
 from typing import TypeVar
 from uuid import uuid4
 
@@ -17,10 +18,12 @@ from kombu import Connection
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave
 from cyme.brokers.control.answers import QUESTIONS, answer_of
-from cyme.brokers.control.elsewhere import elsewhere, unacknowledged
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.brokers.control.result_backends import backend_fault
+from cyme.brokers.control.strays import strays
+from cyme.brokers.control.unacknowledged import unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError
-from cyme.models.inspection import Inspection
+from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.stacks import FRAMES_MAX, StackFrame
 from cyme.tasks.stacks import COMMAND as STACK
@@ -33,22 +36,24 @@ class CeleryInspections:
 
     def __init__(self, branch_id: str) -> None:
         self._name = f"cyme-{branch_id}-why"
+        self._id = uuid4().hex
+        self._slots: set[int] = set()
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
-        asked = {
-            question: PendingCommand(question, arguments, frozenset(nodes))
-            for question, arguments in QUESTIONS.items()
-        }
+        asked = _commands(QUESTIONS, nodes)
         try:
-            delivered = self._ask(broker, list(asked.values()), unacknowledged, timeout_s)
+            delivered = self._ask(broker, asked, unacknowledged, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        told: dict[str, dict[str, object]] = {}
-        for question, pending in asked.items():
-            for node, answer in pending.answers.items():
-                told.setdefault(node, {})[question] = answer
-        workers = {node: answer_of(answers) for node, answers in told.items()}
-        return Inspection(workers=workers, unacknowledged=delivered)
+        return Inspection(workers=_answers(asked), unacknowledged=delivered)
+
+    def reserved(
+        self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
+    ) -> Mapping[str, WorkerAnswer]:
+        asked = _commands(("reserved", "registered") if with_rate_limits else ("reserved",), nodes)
+        with suppress(CymeError):
+            self._ask(broker, asked, lambda _: None, timeout_s)
+        return _answers(asked)
 
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float
@@ -73,7 +78,10 @@ class CeleryInspections:
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse
-        mailbox = Mailbox(connection, broker.options, str(uuid4()))
+        # On Redis a late answer stays in its list until the name of that list is used again.
+        slot = next(each for each in count() if each not in self._slots)
+        mailbox = Mailbox(connection, broker.options, f"{self._id}.{slot}")
+        self._slots.add(slot)
         deadline = time.monotonic() + timeout_s
         try:
             with answering(broker, timeout_s + HANG_S):
@@ -82,17 +90,36 @@ class CeleryInspections:
                 mailbox.ask(commands, left_s, left_s)
                 return then(connection)
         finally:
-            mailbox.close(LEAVE_S)
+            try:
+                mailbox.close(LEAVE_S)
+            finally:
+                self._slots.remove(slot)
 
-    def elsewhere(self, broker: Broker, queue: str, *, timeout_s: float) -> Mapping[str, int]:
+    def strays(
+        self, broker: Broker, search: StraySearch, *, timeout_s: float
+    ) -> Sequence[StrayQueue]:
         connection = connection_to(broker, self._name)
+        found: list[StrayQueue] = []
+        # The time may run out, or this user may not look everywhere.
         try:
-            with answering(broker, timeout_s):
-                return elsewhere(connection, broker, self._name, queue)
-        except CymeError:
-            return {}  # this user may not look there
+            with suppress(CymeError), answering(broker, timeout_s):
+                found.extend(strays(connection, broker, self._name, search))
         finally:
             leave(connection, LEAVE_S)
+        return found
+
+    def backend_fault(self, url: str, *, timeout_s: float) -> str:
+        return backend_fault(url, timeout_s)
+
+
+def _commands(questions: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:
+    return [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in questions]
+
+
+def _answers(asked: Sequence[PendingCommand]) -> dict[str, WorkerAnswer]:
+    """Return the answers of the workers that answered every question; a part would mislead."""
+    nodes = set.intersection(*(set(each.answers) for each in asked))
+    return {node: answer_of({each.command: each.answers[node] for each in asked}) for node in nodes}
 
 
 def _refuse(_reason: str) -> None:

@@ -22,11 +22,13 @@ from cyme.models.task_events import (
     ARGUMENTS_CHARS_MAX,
     CONCLUDED,
     EXCEPTION_CHARS_MAX,
+    EXPIRED,
     NAME_CHARS_MAX,
     NODE_CHARS_MAX,
     QUEUE_CHARS_MAX,
     QUEUED_URL_TASK,
     UUID_CHARS_MAX,
+    Follower,
     TaskEvent,
     TaskEventKind,
     WorkerEvent,
@@ -48,6 +50,7 @@ MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 RETRIES_MAX: Final = 1_000_000
 RELEASE_CHARS_MAX: Final = 200
+FOLLOWERS_MAX: Final = 50
 
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
@@ -78,6 +81,9 @@ class Told(msgspec.Struct, gc=False):
     freq: float | None = None
     pid: int | None = None
     release: str | None = None
+    eta: Any = None
+    expired: Any = None
+    cyme_followers: tuple[tuple[str, str, bool], ...] = ()
 
 
 class _Properties(msgspec.Struct):
@@ -180,8 +186,17 @@ def _event(
         traceback=frames_of(told.traceback) if told.traceback else "",
         group=(told.group_id or "")[:UUID_CHARS_MAX],
         pid=told.pid,
+        has_eta=bool(told.eta),
+        followers=_followers(told) if told.cyme_followers else (),
     )
     return event if told.name is None else _named(event, told, text, shows_arguments)
+
+
+def _followers(told: Told) -> tuple[Follower, ...]:
+    return tuple(
+        Follower(uuid[:UUID_CHARS_MAX], name[:NAME_CHARS_MAX], is_callback)
+        for uuid, name, is_callback in told.cyme_followers[:FOLLOWERS_MAX]
+    )
 
 
 def _exception(told: Told) -> str:
@@ -189,6 +204,8 @@ def _exception(told: Told) -> str:
 
     Where the process that ran it was killed, Celery names no more than what carries the exception.
     """
+    if told.expired:
+        return EXPIRED
     if told.exception != _CARRIER or not told.traceback:
         return told.exception or ""
     name, _, text = told.traceback.rstrip().rpartition("\n")[2].partition(": ")

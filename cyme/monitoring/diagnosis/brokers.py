@@ -5,8 +5,9 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from cyme.models.inspection import StrayQueue
 from cyme.monitoring.diagnosis.case import Case, Verdict
-from cyme.monitoring.diagnosis.facts import Facts
+from cyme.monitoring.diagnosis.facts import BackendFault, Facts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration, listed
@@ -82,20 +83,44 @@ def sent_elsewhere(case: Case) -> Verdict:
             remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
             advice=_SAME_BROKER,
         )
-    if queue.depth or not queue.elsewhere:
+    strays = [each for each in case.facts.strays if _is_meant_for(case, each)]
+    if not strays:
         return None
     return Finding(
         cause=Cause.SENT_ELSEWHERE,
-        reason=f"Tasks wait in {listed(list(queue.elsewhere))}, where the workers of {queue.name} "
-        "do not look.",
+        reason=f"Tasks wait in {listed([each.place for each in strays])}, where the workers of "
+        f"{queue.name} do not look.",
         evidence=(
             *(
-                Evidence(f"{counted(count, 'message')} in {queue.name}, {place}")
-                for place, count in queue.elsewhere.items()
+                Evidence(f"{counted(each.depth, 'message')} in {queue.name}, {each.place}")
+                for each in strays
             ),
-            Evidence(f"{queue.name} is empty on {case.facts.broker}"),
+            Evidence(f"the workers consume from {case.facts.broker}"),
         ),
         remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
         advice=_SAME_BROKER,
         is_certain=False,
+    )
+
+
+def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
+    """Tell whether a queue in another place has this queue's tasks, and no workers of its own."""
+    if stray.name != case.queue.name or not stray.place or stray.has_workers:
+        return False
+    if stray.task:
+        return stray.task in case.facts.known_tasks
+    return not (case.queue.done_lately or case.waiting or any(e.active for e in case.workers))
+
+
+def backend_down(backend: BackendFault) -> Finding:
+    return Finding(
+        cause=Cause.RESULT_BACKEND_DOWN,
+        app=backend.app,
+        reason=f"The result backend of {backend.app}, {backend.url}, cannot be used: "
+        f"{backend.fault}.",
+        evidence=(Evidence(f"it is the result backend of {listed(backend.instances)}"),),
+        remedy=Remedy(Action.DESCRIBE_APP, app=backend.app),
+        advice="Start it, or correct result_backend. Until then tasks are slow or fail as they "
+        "store their results, and chords do not finish.",
+        instances=backend.instances,
     )

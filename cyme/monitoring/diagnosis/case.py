@@ -11,6 +11,7 @@ from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, Wor
 from cyme.monitoring.diagnosis.findings import Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration
+from cyme.monitoring.reserved import reserved_by_queue
 
 #: A worker that took no task for so long while messages wait is not about to take one, in seconds.
 PATIENCE_S: Final = 5.0
@@ -20,7 +21,7 @@ BUSY_S: Final = 10.0
 
 #: A message that waits longer than this is not done within a minute, whatever else is, in seconds.
 _WAITS_S: Final = 120.0
-_MINUTE_S: Final = 60.0
+MINUTE_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +59,46 @@ class Case:
         )
 
     @property
+    def unmanaged(self) -> tuple[str, ...]:
+        """The node names of the unmanaged workers that consume from the queue."""
+        return tuple(each.node for each in self.facts.unmanaged if self.queue.name in each.queues)
+
+    @property
+    def reserved(self) -> int:
+        """The tasks of the queue that workers have taken and not begun."""
+        return sum(
+            reserved_by_queue(each.queues | {self.queue.name}, each.answer, each.seen)[
+                self.queue.name
+            ]
+            for each in self.running
+        )
+
+    @property
+    def waiting(self) -> int:
+        """The tasks that wait, in the queue and at workers."""
+        return (self.queue.depth or 0) + self.reserved
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether more than a minute's work waits, and grows or has stood for minutes.
+
+        Two looks a second apart decide nothing here, so that two questions get the same answer.
+        """
+        queue = self.queue
+        if (queue.oldest_s or 0.0) >= _WAITS_S and (queue.out_rate or 0.0) <= (
+            queue.in_rate or 0.0
+        ):
+            return queue.out_rate is not None or queue.is_growing
+        return queue.is_growing and self.waiting > self._per_minute
+
+    @property
+    def _per_minute(self) -> float:
+        if any(each.is_heard for each in self.workers):
+            # What left the queue may still wait at a worker, so what counts is what was done.
+            return self.queue.per_minute
+        return (self.queue.out_rate or 0.0) * MINUTE_S
+
+    @property
     def waits(self) -> bool:
         """Whether messages wait, and are not done soon."""
         queue = self.queue
@@ -65,12 +106,8 @@ class Case:
             return False
         if queue.depth_before is not None and queue.depth < queue.depth_before:
             return False
-        if any(each.is_heard for each in self.workers):
-            # What left the queue may still wait at a worker, so what counts is what was done.
-            done, drains = queue.per_minute, queue.done_lately > 0
-        else:
-            done, drains = (queue.out_rate or 0.0) * _MINUTE_S, True
-        if queue.depth <= done and (queue.oldest_s or 0.0) < _WAITS_S:
+        drains = queue.done_lately > 0 or not any(each.is_heard for each in self.workers)
+        if queue.depth <= self._per_minute and (queue.oldest_s or 0.0) < _WAITS_S:
             return False
         return not (drains and (queue.out_rate or 0.0) > (queue.in_rate or 0.0))
 
@@ -90,7 +127,9 @@ class Case:
             oldest_s = self.queue.oldest_s
             since = f", the oldest for {duration(oldest_s)}" if oldest_s else ""
             waiting = f"{counted(self.queue.depth, 'message')} in {self.queue.name}{since}"
-            told.append(Evidence(waiting))
+            told.append(Evidence(waiting, self.queue.age_s))
+        if self.reserved:
+            told.append(Evidence(f"{counted(self.reserved, 'task')} taken by workers, not begun"))
         return tuple(told)
 
 

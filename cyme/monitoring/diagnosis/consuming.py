@@ -35,6 +35,9 @@ _DOWN: Final = {
     InstanceState.PENDING: ("waits to be started", Action.DESCRIBE_INSTANCE),
 }
 
+#: An instance in one of these states will consume in a moment.
+_COMING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
+
 #: How instances are that should run and do not, of which somebody asks who asks about their queues.
 FAILING: Final = frozenset(
     {
@@ -102,7 +105,9 @@ def not_running(case: Case) -> Verdict:
         return None
     if case.running:
         return does(names(case.running), "run")
-    if not case.queue.depth or case.queue.consumers:
+    if not case.queue.depth or case.queue.consumers or case.unmanaged:
+        return None
+    if any(each.state in _COMING and each.state_s < SETTLED_S for each in case.workers):
         return None
     worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
     found = instance_down(worst)
@@ -116,10 +121,8 @@ def not_running(case: Case) -> Verdict:
 
 
 def no_consumer(case: Case) -> Verdict:
-    """Nobody consumes from the queue, or tasks went to one whose name is nearly the same."""
+    """Nobody consumes from the queue."""
     queue = case.queue
-    if not queue.depth and queue.similar:
-        return _slip_of_sender(case)
     if consumers := _consumers(case):
         return consumers
     is_told_elsewhere = queue.consumed_at or (case.workers and not case.running)
@@ -134,6 +137,8 @@ def _consumers(case: Case) -> str:
     queue = case.queue
     if case.consuming:
         return f"{does(names(case.consuming), 'consume')} from {queue.name}"
+    if case.unmanaged:
+        return f"{does(case.unmanaged, 'consume')} from {queue.name}, unmanaged by Cyme"
     if queue.consumers:
         count = counted(queue.consumers, "consumer")
         return f"{queue.name} has {count}, which Cyme does not manage"
@@ -157,6 +162,7 @@ def _nobody(case: Case) -> Finding:
         reason=f"No {_worker(case)} consumes from {queue.name}{slip}.",
         evidence=case.evidence(),
         remedy=_consume(queue.name, app, names(able), is_declared=bool(queue.app)),
+        advice="" if queue.app else "Or send the tasks to another queue: queue=, task_routes.",
         instances=names(others),
         is_certain=queue.consumers == 0,
     )
@@ -181,26 +187,10 @@ def _left_out(case: Case) -> Finding:
     )
 
 
-def _slip_of_sender(case: Case) -> Finding:
-    """Return the finding that tasks went to a queue of nearly the same name."""
-    queue = case.queue
-    other, depth = next(iter(queue.similar.items()))
-    workers = names(case.consuming)
-    return Finding(
-        cause=Cause.NO_CONSUMER,
-        reason=f"{queue.name} is empty, and tasks wait in {other}, from which no {_worker(case)} "
-        "consumes.",
-        evidence=(Evidence(f"{counted(depth, 'message')} in {other}"),),
-        remedy=_consume(other, queue.app, workers, is_declared=False),
-        advice=f"Send tasks to {queue.name}: by queue= or by task_routes.",
-        instances=workers,
-    )
-
-
 def unknown(case: Case) -> Iterator[str]:
     """Yield what cannot be found out of the queue, and why."""
     queue = case.queue
-    if queue.depth and queue.consumers is None and not (queue.is_paused or case.consuming):
+    if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
         yield (
             f"whether workers that Cyme does not manage consume from {queue.name}: this broker "
             "counts no consumers"

@@ -4,16 +4,18 @@ Laws:
 
 * what is told as a cause was seen; what was only concluded says so, and comes after it;
 * a queue that drains, or is shorter than its workers do in a minute, is not stuck;
-* where the broker does not answer nothing else is looked for: all follows from that.
+* where the broker does not answer nothing else is looked for: all follows from that;
+* a question about a part finds nothing that the question about everything would not.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
-from cyme.monitoring.diagnosis.brokers import broker_trouble, sent_elsewhere
+from cyme.monitoring.diagnosis.brokers import backend_down, broker_trouble, sent_elsewhere
 from cyme.monitoring.diagnosis.case import Case, Rule
 from cyme.monitoring.diagnosis.consuming import (
     FAILING,
@@ -25,23 +27,18 @@ from cyme.monitoring.diagnosis.consuming import (
     unread,
 )
 from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
-from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Evidence, Finding, together
-from cyme.monitoring.diagnosis.holding import (
-    consumer_stalled,
-    hangs,
-    prefetch_full,
-    runs_text,
-    slots_busy,
-    tasks_held,
-)
+from cyme.monitoring.diagnosis.failure_rates import tasks_failing
+from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding, together
+from cyme.monitoring.diagnosis.holding import consumer_stalled, prefetch_full, runs_text, tasks_held
+from cyme.monitoring.diagnosis.not_run import not_run, why_not_sent
 from cyme.monitoring.diagnosis.redelivery import (
     consumer_timeout,
-    not_registered,
     task_ends_workers,
     tasks_stranded,
     visibility_timeout,
 )
-from cyme.monitoring.diagnosis.remedies import Action
+from cyme.monitoring.diagnosis.slots import hangs, slots_busy, slots_unused, task_hangs
+from cyme.monitoring.diagnosis.unmanaged import unmanaged_worker
 from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.vitals import TaskSighting
 
@@ -55,11 +52,14 @@ RULES: Final[tuple[Rule, ...]] = (
     tasks_stranded,
     prefetch_full,
     consumer_stalled,
+    slots_unused,
     tasks_held,
     slots_busy,
-    not_registered,
     sent_elsewhere,
 )
+
+#: A finding of these causes names the tasks that hang on its workers.
+_OF_SLOTS: Final = frozenset({Cause.SLOTS_BUSY, Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS})
 
 _OVER: Final = {
     "SUCCESS": "has succeeded",
@@ -80,15 +80,35 @@ def diagnose(facts: Facts) -> Diagnosis:
     down = [
         instance_down(each)
         for each in facts.workers
-        if not (each.runs or each.instance in told)
-        and (
-            each.instance in facts.instances
-            or (each.state in FAILING and not each.queues.isdisjoint(names))
-        )
+        if each.state in FAILING
+        and not (each.runs or each.instance in told)
+        and (each.instance in facts.instances or not each.queues.isdisjoint(names))
     ]
+    found = (*down, *_of_workers(facts, queues.findings), *_of_names(facts))
     gaps = (*facts.gaps, *unread(facts.queues))
-    whole = together([Diagnosis(findings=tuple(down), unknown=gaps), queues])
+    idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
+    state = " ".join(f"{each.instance} is {each.state}." for each in idle)
+    whole = together([Diagnosis(findings=found, unknown=gaps, state=state), queues])
     return _of_task(facts, whole) if facts.task else whole
+
+
+def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
+    yield from map(backend_down, facts.backends)
+    for each in facts.unmanaged:
+        if found := unmanaged_worker(facts, each):
+            yield found
+    named = {name for found in of_queues if found.cause in _OF_SLOTS for name in found.instances}
+    for worker in facts.workers:
+        if worker.instance not in named and (worker.answer is not None or worker.is_silent):
+            hanging = (task for task in worker.active if hangs(facts, task))
+            yield from (task_hangs(facts, worker, task) for task in hanging)
+
+
+def _of_names(facts: Facts) -> Iterator[Finding]:
+    yield from not_run(facts)
+    for each in facts.failing:
+        if found := tasks_failing(each, facts.now):
+            yield found
 
 
 def _of_queue(case: Case) -> Diagnosis:
@@ -111,12 +131,19 @@ def _state(case: Case) -> str:
     queue = case.queue
     if queue.depth is None:
         return ""
-    waits = f"{counted(queue.depth, 'message')} in {queue.name}"
-    state = waits if queue.depth else f"{queue.name} is empty"
+    state = f"{counted(queue.depth, 'message')} in {queue.name}"
+    if case.reserved:
+        wait = "waits" if case.waiting == 1 else "wait"
+        state = (
+            f"{counted(case.waiting, 'task')} of {queue.name} {wait}: {queue.depth} in the queue, "
+            f"{case.reserved} taken by workers"
+        )
+    elif not queue.depth:
+        state = f"{queue.name} is empty"
     if queue.done_lately:
         state += f", {counted(queue.done_lately, 'task')} done in the last minute"
-    if 0 < queue.done_lately < queue.depth:
-        state += f": work for {duration(60 * queue.depth / queue.done_lately)}"
+    if 0 < queue.done_lately < case.waiting:
+        state += f": work for {duration(60 * case.waiting / queue.done_lately)}"
     return f"{state}."
 
 
@@ -134,6 +161,11 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
         for task in worker.tasks:
             if task.uuid == facts.task:
                 return _held(facts, queues, worker, task)
+    for failed in facts.not_run:
+        if any(each.uuid == facts.task for each in failed.followers):
+            about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
+            state = f"It was never sent. {why_not_sent(failed)} The task was {failed.uuid}."
+            return replace(queues, findings=about, state=state)
     return replace(queues, state="No worker has it: it waits in its queue, or was sent elsewhere.")
 
 
@@ -145,25 +177,11 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
         soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
         state = f"{worker.instance} has it, and waits {soon} more for its ETA."
         return replace(queues, findings=about, state=state)
-    runs = runs_text(facts, worker, task)
-    if not hangs(facts, task):
-        return replace(queues, findings=(), state=f"{runs}.")
-    return replace(queues, findings=(_hanging(worker, task, runs),))
-
-
-def _hanging(worker: WorkerFacts, task: HeldTask, runs: str) -> Finding:
-    return Finding(
-        cause=Cause.TASK_HANGS,
-        queue=task.queue,
-        app=worker.app,
-        reason=f"{task.name} runs much longer than usual on {worker.instance}.",
-        evidence=(Evidence(runs),),
-        remedy=worker.remedy(Action.STACK, task.uuid),
-        advice=f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; a "
-        "time limit does so by itself (task_time_limit).",
-        instances=(worker.instance,),
-        tasks=(task.uuid,),
-    )
+    if hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
+        about = (task_hangs(facts, worker, task),)
+    own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
+    backends = tuple(map(backend_down, facts.backends))
+    return replace(queues, findings=backends + own, state=f"{runs_text(facts, worker, task)}.")
 
 
 def over(task: TaskSighting, now: float) -> str:

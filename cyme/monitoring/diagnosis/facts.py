@@ -8,9 +8,12 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
+from cyme.models.task_events import Follower
+from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
+from cyme.monitoring.outcomes import NameOutcomes
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -23,9 +26,8 @@ class QueueFacts:
         done_lately: Tasks of it that its workers ended within the last minute.
         per_minute: How many they do in a minute, as these show.
         error: Why the broker does not tell of it, in words; empty if it does.
-        similar: Other queues whose names are alike, with how many messages wait there for which
-            nobody is known to consume.
-        elsewhere: Where else messages wait in a queue of that name, with how many.
+        age_s: How long ago the broker reported these figures, in seconds.
+        is_growing: Whether more messages have come than gone for a while.
         consumed_at: Where else workers consume from a queue of that name: ``w1 on URL``.
     """
 
@@ -41,8 +43,8 @@ class QueueFacts:
     per_minute: float = 0.0
     error: str = ""
     is_paused: bool = False
-    similar: Mapping[str, int] = field(default_factory=dict)
-    elsewhere: Mapping[str, int] = field(default_factory=dict)
+    age_s: float = 0.0
+    is_growing: bool = False
     consumed_at: tuple[str, ...] = ()
 
 
@@ -106,25 +108,38 @@ class WorkerFacts:
         return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
 
     @property
+    def reserved(self) -> int:
+        """How many tasks it has taken that wait for a slot."""
+        if self.answer is not None:
+            return self.answer.reserved
+        return sum(each.holding is Holding.RESERVED for each in self.seen)
+
+    @property
+    def registered(self) -> tuple[str, ...]:
+        return () if self.answer is None else self.answer.registered
+
+    @property
+    def slots_max(self) -> int | None:
+        """How many tasks it can run at a time, by its own word if it gave it."""
+        return (self.answer.slots if self.answer else None) or self.slots
+
+    @property
     def has_free_slot(self) -> bool:
-        """Whether it said that it could run more."""
-        slots = None if self.answer is None else self.answer.slots or self.slots
-        return slots is not None and len(self.active) < slots
+        """Whether it answered, and could run more."""
+        return self.answer is not None and len(self.active) < (self.slots_max or 0)
 
     @property
     def is_busy(self) -> bool:
         """Whether it runs as many tasks as it can."""
-        slots = self.slots if self.answer is None else self.answer.slots or self.slots
-        return bool(self.active) and len(self.active) >= (slots or 1)
+        return len(self.active) >= (self.slots_max or 1)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TroubledTask:
-    """A task that came to a worker more than once, or that no worker knows.
+    """A task that came to a worker more than once.
 
     Attributes:
         deliveries: How often workers received it, without tries that it asked for itself.
-        is_unregistered: Whether its worker does not know its name.
     """
 
     uuid: str
@@ -132,8 +147,80 @@ class TroubledTask:
     instance: str
     queue: str = ""
     deliveries: int = 1
-    is_unregistered: bool = False
     at_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnrunTask:
+    """A task that a worker refused or found expired, or whose failure left others unsent.
+
+    Attributes:
+        at_s: How long ago that was, in seconds.
+        succeeded_since: How many tasks of its name have succeeded since.
+        is_usual: Whether tasks of its name fail now and then anyway.
+    """
+
+    uuid: str
+    name: str
+    instance: str
+    queue: str = ""
+    exception: str = ""
+    at_s: float = 0.0
+    followers: tuple[Follower, ...] = ()
+    is_revoked: bool = False
+    succeeded_since: int = 0
+    is_usual: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """How many tasks succeeded, and how many failed."""
+
+    succeeded: int = 0
+    failed: int = 0
+
+    @property
+    def ended(self) -> int:
+        return self.succeeded + self.failed
+
+    @property
+    def rate(self) -> float:
+        return self.failed / self.ended if self.ended else 0.0
+
+    def __add__(self, other: Tally) -> Tally:
+        return Tally(self.succeeded + other.succeeded, self.failed + other.failed)
+
+    def __sub__(self, other: Tally) -> Tally:
+        return Tally(self.succeeded - other.succeeded, self.failed - other.failed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailingName:
+    """A name of tasks that failed lately; ``uuid`` and the fields after it are of the last one.
+
+    Attributes:
+        earlier: Its tasks in the hours before ``outcomes`` begin, from the history.
+        app: Empty where the last one failed on a worker that Cyme does not manage.
+    """
+
+    name: str
+    outcomes: NameOutcomes
+    earlier: Tally = Tally()
+    uuid: str = ""
+    exception: str = ""
+    instance: str = ""
+    app: str = ""
+    queue: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackendFault:
+    """A result backend that cannot be used; ``url`` is masked."""
+
+    url: str
+    fault: str
+    app: str
+    instances: tuple[str, ...]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -149,6 +236,12 @@ class Facts:
         stranded: Tasks that a worker had when it ended, and that Redis still holds to be its.
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
+        longest_s: How long the longest of them ran lately, in seconds, by name.
+        parents: The ids of tasks that have sent a task which has not begun.
+        awaiting: The ids of running tasks whose stacks show that they wait for a result.
+        strays: Queues with messages where the workers do not look.
+        known_tasks: The names of the tasks of the apps on this broker.
+        beats: The node names of the unmanaged workers that run a beat.
         gaps: What could not be asked, in words.
     """
 
@@ -165,7 +258,21 @@ class Facts:
     stranded: tuple[TroubledTask, ...] = ()
     sizes: Mapping[str, int] = field(default_factory=dict)
     usual_s: Mapping[str, float] = field(default_factory=dict)
+    longest_s: Mapping[str, float] = field(default_factory=dict)
+    parents: frozenset[str] = frozenset()
+    awaiting: frozenset[str] = frozenset()
+    not_run: tuple[UnrunTask, ...] = ()
+    failing: tuple[FailingName, ...] = ()
+    backends: tuple[BackendFault, ...] = ()
+    strays: tuple[StrayQueue, ...] = ()
+    known_tasks: frozenset[str] = frozenset()
+    unmanaged: tuple[UnmanagedWorker, ...] = ()
+    beats: frozenset[str] = frozenset()
     gaps: tuple[str, ...] = ()
+
+    def longest(self, name: str) -> float:
+        """Return the longest run of a name that is known, in seconds."""
+        return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))
 
     def age(self, moment: float | None) -> float:
         """Return how long ago something was, in seconds; clocks of machines differ a little."""

@@ -6,16 +6,11 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
-from cyme.models.status import InstanceState
-from cyme.monitoring.diagnosis.case import BUSY_S, PATIENCE_S, Case, Verdict, names
+from cyme.monitoring.diagnosis.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
 from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
-
-#: A task that runs so many times longer than usual, and so long at least, may hang.
-LONGER: Final = 5.0
-LONG_S: Final = 60.0
 
 #: Tasks that are told of one by one.
 _TOLD_MAX: Final = 5
@@ -28,93 +23,6 @@ def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
     return f"{worker.instance} runs {task.name} for {duration(facts.age(task.began_at))}{usually}"
 
 
-def slots_busy(case: Case) -> Verdict:
-    """All slots are busy with tasks that go on."""
-    blocked = next((each for each in case.consuming if _is_blocked(case.facts, each)), None)
-    if blocked is not None:
-        return _blocks(case, blocked)
-    free = [each for each in case.consuming if each.has_free_slot]
-    if free:
-        return f"{does(names(free), 'have')} a free slot"
-    if not case.consuming or not case.waits:
-        return None
-    silent = next((each for each in case.consuming if not each.is_busy), None)
-    if silent is not None:
-        takes_turns = silent.is_silent and (silent.slots or 1) > 1
-        return _blocks(case, silent) if takes_turns else _silent(case, silent)
-    running = [(worker, task) for worker in case.consuming for task in worker.active]
-    running.sort(key=lambda each: -case.facts.age(each[1].began_at))
-    same_s = case.facts.age(running[-1][1].began_at)
-    queue = case.queue
-    if same_s < BUSY_S and (queue.oldest_s or 0.0) < BUSY_S:
-        return None
-    slots = len(running)
-    task_names = list(dict.fromkeys(task.name for _, task in running))
-    which = {1: "The only slot is", 2: "Both slots are"}.get(slots, f"All {slots} slots are")
-    reason = f"{which} busy with {listed(task_names)}"
-    reason += f" for {duration(same_s)}." if same_s >= BUSY_S else ", and more tasks come than go."
-    hanging = next((task for _, task in running if hangs(case.facts, task)), None)
-    return Finding(
-        cause=Cause.SLOTS_BUSY,
-        reason=reason,
-        evidence=case.evidence(
-            *(f"{runs_text(case.facts, *each)} ({each[1].uuid})" for each in running[:_TOLD_MAX])
-        ),
-        remedy=Remedy(Action.STACK, task=hanging.uuid)
-        if hanging
-        else case.one_more(case.consuming[0]),
-        advice="" if hanging is None else "It runs much longer than usual: see where it hangs.",
-        instances=names(case.consuming),
-        tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
-    )
-
-
-def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
-    """Tell whether one task keeps a worker from all others, as greenlets do that wait in C code."""
-    if worker.answer is not None or not worker.is_silent or (worker.slots or 1) == 1:
-        return False
-    is_sure = worker.state is InstanceState.UNRESPONSIVE
-    return is_sure or any(facts.age(task.began_at) >= LONG_S for task in worker.active)
-
-
-def _blocks(case: Case, worker: WorkerFacts) -> Finding:
-    running = sorted(worker.active, key=lambda task: -case.facts.age(task.began_at))[:_TOLD_MAX]
-    name = worker.instance
-    return Finding(
-        cause=Cause.TASK_HANGS,
-        reason=f"{name} hangs: one of its tasks keeps all others from going on.",
-        evidence=case.evidence(
-            *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
-            f"{name} does not answer meanwhile",
-        ),
-        remedy=worker.remedy(Action.RESTART_NOW),
-        advice="That drops the tasks that it runs. Code in C that waits stops all greenlets of a "
-        f"worker, the pool prefork does not mind. 'cyme stack {name}' shows where it hangs.",
-        instances=(name,),
-        tasks=tuple(task.uuid for task in running),
-    )
-
-
-def _silent(case: Case, worker: WorkerFacts) -> Finding:
-    """Return the finding that a worker does what it cannot tell of, as solo ones do."""
-    return Finding(
-        cause=Cause.SLOTS_BUSY,
-        reason=f"{worker.instance} is busy, and does not answer meanwhile.",
-        evidence=(Evidence(worker.reason, age_s=worker.heard_s), *case.evidence()),
-        remedy=worker.remedy(Action.STACK),
-        advice="A solo worker answers between two tasks only. The stack shows what it does; the "
-        "pool prefork or threads lets it answer.",
-        instances=(worker.instance,),
-        is_certain=False,
-    )
-
-
-def hangs(facts: Facts, task: HeldTask) -> bool:
-    """Tell whether a task runs much longer than others of its name."""
-    usual_s = facts.usual_s.get(task.name)
-    return usual_s is not None and facts.age(task.began_at) > max(LONG_S, LONGER * usual_s)
-
-
 def tasks_held(case: Case) -> Verdict:
     """One worker holds tasks that others could do."""
     idle = [
@@ -125,7 +33,7 @@ def tasks_held(case: Case) -> Verdict:
             task for task in worker.tasks if task.holding is Holding.RESERVED and case.came_by(task)
         ]
         for worker in case.consuming
-        if worker.is_busy and min(case.facts.age(task.began_at) for task in worker.active) >= BUSY_S
+        if worker.is_busy and _holds_for_long(case.facts, worker)
     }
     holder = max(waiting, key=lambda name: len(waiting[name]), default="")
     if not holder or not waiting[holder]:
@@ -152,11 +60,24 @@ def tasks_held(case: Case) -> Verdict:
     )
 
 
+def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
+    """Tell whether no slot of a busy worker is about to come free, as far as is known."""
+    for task in worker.active:
+        runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
+        if runs_s < BUSY_S or (usual_s < MINUTE_S and runs_s <= facts.longest(task.name)):
+            return False
+    return True
+
+
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
     """Return the tasks that wait for their rate limit: workers list them nowhere, events do."""
     told = {each.uuid for each in answer.tasks}
     return [
-        each for each in worker.seen if each.uuid not in told and each.name in answer.rate_limits
+        each
+        for each in worker.seen
+        if each.holding is Holding.RESERVED
+        and each.uuid not in told
+        and each.name in answer.rate_limits
     ]
 
 

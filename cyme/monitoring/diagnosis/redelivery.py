@@ -1,4 +1,4 @@
-"""Rules: does the broker deliver tasks again and again, or do workers throw them away?"""
+"""Rules: does the broker deliver tasks again and again?"""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.diagnosis.case import Case, Verdict, names
-from cyme.monitoring.diagnosis.consuming import near
 from cyme.monitoring.diagnosis.facts import TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
-from cyme.monitoring.diagnosis.words import counted, duration, listed
+from cyme.monitoring.diagnosis.words import counted, duration
 
 #: RabbitMQ's ``consumer_timeout``, unless its configuration says otherwise, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
@@ -24,9 +23,6 @@ DELIVERIES_MIN: Final = 3
 
 #: Tasks that are told of one by one.
 _TOLD_MAX: Final = 5
-
-#: Tasks that no worker knew are told of for so long, in seconds.
-UNREGISTERED_S: Final = 600.0
 
 
 def consumer_timeout(case: Case) -> Verdict:
@@ -179,39 +175,4 @@ def tasks_stranded(case: Case) -> Verdict:
         "longest task and countdown. Find out what ended the worker.",
         instances=(instance,),
         tasks=tuple(each.uuid for each in tasks),
-    )
-
-
-def not_registered(case: Case) -> Verdict:
-    """No worker of the queue knows a task that was sent to it."""
-    workers = {each.instance: each for each in case.workers}
-    lately = [
-        each
-        for each in case.facts.tasks
-        if each.is_unregistered
-        and each.instance in workers
-        and each.at_s < UNREGISTERED_S
-        and case.came_by(each)
-    ]
-    if not lately:
-        return None
-    task = lately[0]
-    worker = workers[task.instance]
-    alike = near(task.name, worker.answer.registered if worker.answer else ())
-    known = f"; it knows {listed(alike)}" if alike else ""
-    return Finding(
-        cause=Cause.TASK_NOT_REGISTERED,
-        reason=f"{worker.instance} does not know the task {task.name}, and throws it away{known}.",
-        evidence=(
-            Evidence(
-                f"{counted(len(lately), 'task')} failed as not registered, the last is {task.uuid}",
-                age_s=task.at_s,
-            ),
-        ),
-        name=task.name,
-        remedy=Remedy(Action.RESTART_APP, app=worker.app),
-        advice="Workers know the tasks of the code that they were started with. If the restart "
-        "does not help, import the task's module in the application (include, autodiscover_tasks).",
-        instances=(worker.instance,),
-        tasks=tuple(each.uuid for each in lately),
     )

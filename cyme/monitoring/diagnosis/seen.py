@@ -10,14 +10,19 @@ from statistics import median
 from typing import Final
 
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding
-from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.diagnosis.facts import TroubledTask
+from cyme.models.stacks import Thread
+from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class
+from cyme.monitoring.diagnosis.facts import TroubledTask, UnrunTask
+from cyme.monitoring.outcomes import STEP_S, Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 
 _LATELY_S: Final = 60.0
 
 #: How an event tells that a worker does not know a task: ``NotRegistered('shop.mail')``.
 _NOT_REGISTERED: Final = "NotRegistered("
+
+#: The file of Celery in which a task waits for a result.
+_RESULTS: Final = "celery/result.py"
 
 #: RabbitMQ ended the channel, as a delivery was not acknowledged in time.
 _TIMEOUT: Final = re.compile(r"delivery acknowledgement on channel \d+ timed out")
@@ -61,7 +66,7 @@ def workers_seen(tasks: Iterable[SeenTask], now: float) -> Mapping[str, WorkerSe
                 HeldTask(
                     uuid=task.uuid,
                     name=task.name,
-                    holding=_HELD[task.kind],
+                    holding=_holding(task),
                     began_at=task.started_at,
                     queue=task.queue,
                 )
@@ -72,8 +77,13 @@ def workers_seen(tasks: Iterable[SeenTask], now: float) -> Mapping[str, WorkerSe
     return found
 
 
+def _holding(task: SeenTask) -> Holding:
+    holding = _HELD[task.kind]
+    return Holding.SCHEDULED if holding is Holding.RESERVED and task.has_eta else holding
+
+
 def _was_done(task: SeenTask) -> bool:
-    return task.ended_at is not None and not task.exception.startswith(_NOT_REGISTERED)
+    return task.ended_at is not None and exception_class(task.exception) not in REFUSALS
 
 
 def per_minute(began: Sequence[float], now: float) -> float:
@@ -82,20 +92,18 @@ def per_minute(began: Sequence[float], now: float) -> float:
 
 
 def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
-    """Return the tasks that came to workers more than once, or that no worker knew."""
+    """Return the tasks that came to workers more than once, and have not ended."""
     return [
         TroubledTask(
             uuid=task.uuid,
-            name=task.name or _name_in(task.exception),
+            name=task.name,
             instance=task.worker.partition("@")[0],
             queue=task.queue,
             deliveries=task.deliveries,
-            is_unregistered=task.exception.startswith(_NOT_REGISTERED),
             at_s=max(0.0, now - task.at),
         )
         for task in tasks
-        if task.exception.startswith(_NOT_REGISTERED)
-        or (task.deliveries > 1 and (task.ended_at is None or task.kind is TaskEventKind.REJECTED))
+        if task.deliveries > 1 and (task.ended_at is None or task.kind is TaskEventKind.REJECTED)
     ]
 
 
@@ -124,6 +132,52 @@ def usual_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
         if task.runtime_s is not None:
             runtimes[task.name].append(task.runtime_s)
     return {name: median(each) for name, each in runtimes.items()}
+
+
+def longest_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
+    """Return the longest run of each name, in seconds."""
+    longest: dict[str, float] = {}
+    for task in tasks:
+        if task.runtime_s is not None:
+            longest[task.name] = max(task.runtime_s, longest.get(task.name, 0.0))
+    return longest
+
+
+def parents(tasks: Iterable[SeenTask]) -> frozenset[str]:
+    """Return the ids of the tasks that have sent a task which has not begun."""
+    waiting = {TaskEventKind.SENT, TaskEventKind.RECEIVED}
+    return frozenset(task.parent for task in tasks if task.parent and task.kind in waiting)
+
+
+def awaits_result(threads: Iterable[Thread]) -> bool:
+    """Tell whether all tasks of a process wait for results, as its stacks show."""
+    running = [each for each in threads if each.runs_a_task]
+    return bool(running) and all(
+        any(frame.file.endswith(_RESULTS) for frame in each.frames) for each in running
+    )
+
+
+def unrun(outcomes: Outcomes, now: float) -> list[UnrunTask]:
+    """Return the tasks that were not run or whose followers were not, the newest first."""
+    found = []
+    for task in reversed(outcomes.not_run.values()):
+        its = outcomes.by_name.get(task.name)
+        since = (step for step in its.steps if step.at > task.at - STEP_S) if its else ()
+        is_unknown = task.exception.startswith(_NOT_REGISTERED)
+        found.append(
+            UnrunTask(
+                uuid=task.uuid,
+                name=task.name or (_name_in(task.exception) if is_unknown else ""),
+                instance=task.worker.partition("@")[0],
+                queue=task.queue,
+                exception=task.exception,
+                at_s=max(0.0, now - task.at),
+                followers=task.followers,
+                is_revoked=task.kind is TaskEventKind.REVOKED,
+                succeeded_since=sum(step.succeeded for step in since),
+            )
+        )
+    return found
 
 
 def _name_in(exception: str) -> str:

@@ -9,10 +9,11 @@ from celery import Celery
 
 from cyme.brokers.control.answers import answer_of
 from cyme.brokers.control.inspection import CeleryInspections
-from cyme.models.inspection import Holding, WorkerAnswer
+from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from tests.launches import launch, unique
+from tests.own_servers import free_port
 from tests.waiting import eventually
 
 #: No id of a task and no moment looks like it.
@@ -89,17 +90,28 @@ def test_a_broker_that_is_away_says_why():
     assert "secret" not in told.failure
 
 
+def strays(url, name, **search):
+    found = CeleryInspections("test").strays(Broker(url), StraySearch(**search), timeout_s=5.0)
+    return [(each.place, each.depth, each.task) for each in found if each.name == name]
+
+
 @pytest.mark.redis
-def test_tasks_are_found_in_other_databases_and_behind_other_prefixes(redis_url):
+def test_tasks_are_found_in_other_databases_behind_other_prefixes_and_names(redis_url):
     queue, own = unique("q"), int(redis_url.rpartition("/")[2])
+    message = '{"headers": {"task": "mail"}, "properties": {}}'
     client = kombu.Connection(redis_url).default_channel.client
-    client.lpush(f"theirs_{queue}", "a", "b")
-    client.lpush(f"x{queue}", "a")  # another queue whose name ends alike
-    places = CeleryInspections("test").elsewhere(Broker(redis_url), queue, timeout_s=5.0)
-    assert places == {"keys with the prefix 'theirs_'": 2}
-    other = Broker(f"{redis_url.rpartition('/')[0]}/{(own + 1) % 16}")
-    places = CeleryInspections("test").elsewhere(other, f"theirs_{queue}", timeout_s=5.0)
-    assert places == {f"database {own} of the same server": 2}
+    client.lpush(f"theirs_{queue}", message, message)
+    client.lpush(f"x{queue}", "a")  # a list of another program
+    assert strays(redis_url, queue, queues=(queue,)) == [
+        ("keys with the prefix 'theirs_'", 2, "mail")
+    ]
+    name = f"theirs_{queue}"
+    assert strays(redis_url, name) == [("", 2, "mail")]
+    assert strays(redis_url, name, known=frozenset({name})) == strays(redis_url, f"x{queue}") == []
+    other = f"{redis_url.rpartition('/')[0]}/{(own + 1) % 16}"
+    assert strays(other, name, queues=(name,)) == [
+        (f"database {own} of the same server", 2, "mail")
+    ]
 
 
 @pytest.mark.rabbitmq
@@ -109,9 +121,21 @@ def test_tasks_are_found_in_the_default_virtual_host(rabbitmq_url):
     with kombu.Connection(default) as connection:
         with connection.SimpleQueue(queue) as simple:
             simple.put("a")
-        places = CeleryInspections("test").elsewhere(Broker(rabbitmq_url), queue, timeout_s=5.0)
+        elsewhere = strays(rabbitmq_url, queue, queues=(unique("q"), queue))
+        guessed = strays(default, queue, guesses=(unique("q"), queue))
         connection.default_channel.queue_delete(queue)
-    assert places == {"the virtual host / of the same server": 1}
+    assert elsewhere == [("the virtual host / of the same server", 1, "")]
+    assert guessed == [("", 1, "")]
+
+
+@pytest.mark.redis
+def test_a_result_backend_is_checked_where_its_url_names_one_server(redis_url):
+    fault, port = CeleryInspections("test").backend_fault, free_port()
+    assert fault(redis_url, timeout_s=5.0) == ""
+    for scheme in ("redis", "db+postgresql+psycopg", "cache+memcached"):
+        assert fault(f"{scheme}://127.0.0.1:{port}/0", timeout_s=5.0) == "Connection refused"
+    for url in ("django-db", "rpc://", "db+sqlite:///results.db", "redis://127.0.0.1:x/0"):
+        assert fault(url, timeout_s=5.0) == ""
 
 
 def test_what_is_strange_is_not_known():

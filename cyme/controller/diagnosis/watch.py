@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cyme.controller.diagnoses import TIMEOUT_S
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.monitoring.alerts.rules import Condition
 from cyme.monitoring.diagnosis.alerting import conditions_of
@@ -27,7 +26,7 @@ class DiagnosisWatch(PeriodicTask):
         super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
         self._controller = controller
         self._conditions: list[Condition] | None = None
-        self._looked_at = 0.0
+        self._thorough_at = 0.0
 
     def conditions(self) -> list[Condition] | None:
         """Return the conditions that hold; None before the first diagnosis."""
@@ -36,10 +35,12 @@ class DiagnosisWatch(PeriodicTask):
     def look(self) -> None:
         """Diagnose the brokers if it is time."""
         now = self._controller.parts.clock.monotonic()
-        if self._conditions == [] and now - self._looked_at < IDLE_PERIOD_S and self._is_idle():
+        is_thorough = self._conditions is None or now - self._thorough_at >= IDLE_PERIOD_S
+        if is_thorough:
+            self._thorough_at = now
+        elif not self._conditions and self._is_idle():
             return
-        self._looked_at = now
-        found = self._controller.diagnoses.of_brokers_led(TIMEOUT_S)
+        found = self._controller.diagnoses.of_brokers_led(is_thorough=is_thorough)
         # An incomplete diagnosis resolves no alert.
         before = [] if found.is_whole else self._conditions or []
         latest = {each.key: each for each in (*before, *conditions_of(found.findings))}
@@ -50,6 +51,6 @@ class DiagnosisWatch(PeriodicTask):
         now = parts.clock.wall()
         ledgers = self._controller.telemetry.collecting.ledgers().values()
         return not (
-            any(row.depth for row in parts.watching.known())
+            any(row.waiting for row in parts.watching.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
         )

@@ -1,0 +1,68 @@
+"""Checks whether a result backend can be reached. Nothing is written to it."""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from typing import Any, Final
+from urllib.parse import urlsplit
+
+import gevent
+import redis
+
+#: The usual ports of the backends that are servers, by the scheme without its driver.
+_PORTS: Final = {
+    "redis": 6379,
+    "rediss": 6379,
+    "postgresql": 5432,
+    "mysql": 3306,
+    "mariadb": 3306,
+    "mongodb": 27017,
+    "memcached": 11211,
+    "elasticsearch": 9200,
+}
+
+
+def backend_fault(url: str, timeout_s: float) -> str:
+    """Return why a backend cannot be used; empty if it can, or if its URL names no one server."""
+    try:
+        parts = urlsplit(url.removeprefix("db+").removeprefix("cache+"))
+        scheme = parts.scheme.partition("+")[0]
+        host, port = parts.hostname, parts.port or _PORTS.get(scheme)
+    except ValueError:
+        return ""
+    is_one_server = not (parts.scheme.endswith(("+socket", "+srv")) or {",", ";"} & set(url))
+    if scheme not in _PORTS or not host or port is None or not is_one_server:
+        return ""
+    with gevent.Timeout(timeout_s, False):
+        try:
+            socket.create_connection((host, port)).close()
+        except OSError as exc:
+            return exc.strerror or type(exc).__name__
+        return _fault_of_redis(url.partition("?")[0]) if scheme == "redis" else ""
+    return f"it does not answer within {timeout_s:.1f} s"
+
+
+def _fault_of_redis(url: str) -> str:
+    client: Any = redis.Redis.from_url(url, retry=None)
+    try:
+        client.ping()
+        with suppress(redis.ResponseError):  # this user may not ask
+            return _fault_in(client.info())
+    except redis.AuthenticationError:
+        # Without a password in the URL, the application may have one in its settings.
+        return "it refuses the login" if urlsplit(url).password else ""
+    except redis.RedisError as exc:
+        return str(exc).rstrip(".")
+    finally:
+        client.close()
+    return ""
+
+
+def _fault_in(info: dict[str, Any]) -> str:
+    if info.get("role") == "slave" and info.get("slave_read_only"):
+        return "it is a read-only replica"
+    is_full = 0 < info.get("maxmemory", 0) <= info.get("used_memory", 0)
+    if is_full and info.get("maxmemory_policy") == "noeviction":
+        return "it has reached its maxmemory, and may evict nothing"
+    return ""

@@ -1,0 +1,164 @@
+"""Finds stray queues: messages that wait on the server where the cluster's workers do not look.
+
+A sender and its workers may differ in the queue's name, the virtual host, the database or the
+prefix of keys. Looking changes nothing and takes no message.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from typing import Any, Final
+
+import redis
+from amqp.exceptions import AMQPError, ChannelError
+from kombu import Connection
+from kombu.exceptions import OperationalError
+
+from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.records import Broker
+
+#: So many databases of Redis are searched, so many keys of its own, and so many lists are read.
+_DATABASES_MAX: Final = 16
+_SCANS_MAX: Final = 10
+_KEYS_AT_ONCE: Final = 1_000
+_LISTS_MAX: Final = 100
+_BYTES_MAX: Final = 256 * 1024
+
+_DEFAULT_HOST: Final = "/"
+
+
+def strays(
+    connection: Connection, broker: Broker, name: str, search: StraySearch
+) -> Iterator[StrayQueue]:
+    """Yield the stray queues that contain messages; ``name`` names further connections."""
+    if connection.transport.driver_type == "redis":
+        found = _on_redis(connection.default_channel, broker, search)
+    else:
+        found = _on_amqp(broker, name, search)
+    return (each for each in found if each.depth)
+
+
+def _on_amqp(broker: Broker, name: str, search: StraySearch) -> Iterator[StrayQueue]:
+    """Ask for queues by name: AMQP lists neither queues nor virtual hosts."""
+    yield from _in_virtual_host(broker, name, broker.virtual_host, search.guesses)
+    for host in sorted({_DEFAULT_HOST, *search.virtual_hosts} - {broker.virtual_host}):
+        yield from _in_virtual_host(broker, name, host, search.queues)
+
+
+def _in_virtual_host(
+    broker: Broker, name: str, host: str, queues: Collection[str]
+) -> Iterator[StrayQueue]:
+    if not queues:
+        return
+    place = "" if host == broker.virtual_host else f"the virtual host {host} of the same server"
+    connection = connection_to(broker, name)
+    connection.virtual_host = host
+    try:
+        connect(connection)
+        channel = connection.channel()
+        for queue in queues:
+            with suppress(ChannelError):  # there is no such queue
+                found = channel.queue_declare(queue=queue, passive=True)
+                yield StrayQueue(
+                    name=queue,
+                    place=place,
+                    depth=found.message_count,
+                    has_workers=found.consumer_count > 0,
+                )
+    except (AMQPError, OperationalError):
+        return  # this user may not look there
+    finally:
+        leave(connection, LEAVE_S)
+
+
+def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[StrayQueue]:
+    client: Any = redis.Redis(connection_pool=channel.pool)
+    prefix = channel.global_keyprefix or ""
+    # Each worker binds a queue to the exchange of remote control.
+    binding = f"_kombu.binding.{broker.options.control_exchange}.pidbox"
+    for key in _lists(client):
+        name = key.partition(channel.sep)[0]  # the rest is a priority
+        if name.startswith(prefix) and name.removeprefix(prefix) in search.known:
+            continue
+        queue = next((each for each in search.queues if _is_prefixed(name, each)), None)
+        if queue is not None:
+            other = name.removesuffix(queue)
+            has_workers = bool(client.exists(f"{other}{binding}"))
+            yield _read(client, key, queue, f"keys with the prefix {other!r}", has_workers)
+        elif name.startswith(prefix):
+            found = _read(client, key, name.removeprefix(prefix), "", has_workers=False)
+            if found.task:  # or it is a list of another program
+                yield found
+    if search.queues:
+        yield from _in_databases(channel, client, search.queues, f"{prefix}{binding}")
+
+
+def _in_databases(
+    channel: Any, client: Any, queues: Collection[str], binding: str
+) -> Iterator[StrayQueue]:
+    options: dict[str, Any] = channel.pool.connection_kwargs
+    numbers = [int(name.removeprefix("db")) for name in client.info("keyspace")]
+    for number in numbers[:_DATABASES_MAX]:
+        if number == int(options.get("db", 0)):
+            continue
+        pool = redis.ConnectionPool(
+            connection_class=channel.pool.connection_class, **{**options, "db": number}
+        )
+        other: Any = redis.Redis(connection_pool=pool)
+        try:
+            for queue in queues:
+                key = f"{channel.global_keyprefix or ''}{queue}"
+                if other.type(key) == b"list":
+                    has_workers = bool(other.exists(binding)) and _is_listened(client, number)
+                    place = f"database {number} of the same server"
+                    yield _read(other, key, queue, place, has_workers)
+        finally:
+            pool.disconnect()
+
+
+def _is_listened(client: Any, database: int) -> bool:
+    """Tell whether a worker may listen in a database; a killed one leaves its binding behind."""
+    try:
+        subscribers = client.client_list(_type="pubsub")
+    except redis.ResponseError:  # this user may not ask
+        return True
+    return any(int(each["db"]) == database for each in subscribers)
+
+
+def _read(client: Any, key: str, queue: str, place: str, has_workers: bool) -> StrayQueue:
+    return StrayQueue(
+        name=queue,
+        place=place,
+        depth=int(client.llen(key)),
+        task=_task_in(client.lindex(key, -1)),
+        has_workers=has_workers,
+    )
+
+
+def _task_in(message: bytes | None) -> str:
+    """Return the name of the task in a message; empty if it is none, or too large to be read."""
+    if message and len(message) <= _BYTES_MAX:
+        with suppress(ValueError, RecursionError):
+            match json.loads(message):
+                case {"headers": {"task": str(name)}}:
+                    return name
+    return ""
+
+
+def _lists(client: Any) -> list[str]:
+    """Return the keys of lists, as far as they are found soon."""
+    cursor, found = 0, list[bytes]()
+    for _ in range(_SCANS_MAX):
+        cursor, keys = client.scan(cursor, count=_KEYS_AT_ONCE, _type="list")
+        found += (key for key in keys if not key.endswith(b".pidbox"))
+        if not cursor:
+            break
+    return [key.decode(errors="replace") for key in found[:_LISTS_MAX]]
+
+
+def _is_prefixed(key: str, queue: str) -> bool:
+    """Tell whether a key is a queue's name, alone or behind a text that ends as prefixes do."""
+    return key.endswith(queue) and not key.removesuffix(queue)[-1:].isalnum()

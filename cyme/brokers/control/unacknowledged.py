@@ -1,0 +1,56 @@
+"""Reads the tasks that Redis has given to workers and that they have not acknowledged.
+
+Kombu writes them into a hash, and the moments of their delivery into a sorted set. The tasks of a
+killed worker stay there until ``visibility_timeout`` is over. Reading changes nothing.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from typing import Any, Final
+
+import redis
+from kombu import Connection
+
+from cyme.models.inspection import DeliveredTask
+
+#: Tasks that are looked at, those that were delivered first, and how large their messages may be.
+_TASKS_MAX: Final = 100
+_BYTES_MAX: Final = 64 * 1024
+
+
+def unacknowledged(connection: Connection) -> tuple[DeliveredTask, ...]:
+    """Return tasks that workers have taken and not acknowledged, if Redis tells of them."""
+    if connection.transport.driver_type != "redis":
+        return ()
+    try:
+        return _read(connection)
+    except redis.ResponseError:  # this user may not look there
+        return ()
+
+
+def _read(connection: Connection) -> tuple[DeliveredTask, ...]:
+    channel = connection.default_channel
+    prefix = getattr(channel, "global_keyprefix", "")
+    kept, index = f"{prefix}{channel.unacked_key}", f"{prefix}{channel.unacked_index_key}"
+    client: Any = redis.Redis(connection_pool=channel.pool)
+    delivered = client.zrange(index, 0, _TASKS_MAX - 1, withscores=True)
+    with client.pipeline(transaction=False) as asking:
+        for tag, _ in delivered:
+            asking.hstrlen(kept, tag)
+        sizes = asking.execute()
+        small = [
+            each for each, size in zip(delivered, sizes, strict=True) if 0 < size <= _BYTES_MAX
+        ]
+        for tag, _ in small:
+            asking.hget(kept, tag)
+        messages = asking.execute()
+    return tuple(_tasks((at for _, at in small), messages))
+
+
+def _tasks(moments: Iterator[float], messages: list[object]) -> Iterator[DeliveredTask]:
+    for at, told in zip(moments, messages, strict=True):
+        match json.loads(told) if isinstance(told, str | bytes) else None:
+            case [{"headers": {"id": str(uuid), "task": str(name)}}, _, queue]:
+                yield DeliveredTask(uuid=uuid, name=name, queue=str(queue), delivered_at=float(at))

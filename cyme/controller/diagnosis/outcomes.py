@@ -1,0 +1,121 @@
+"""Gathers the facts about tasks that failed or were not run."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from cyme.controller.diagnosis.question import Asked
+from cyme.controller.use_cases import UseCases
+from cyme.masking import masked_text, secrets_of
+from cyme.monitoring.diagnosis.facts import FailingName, Tally, UnrunTask
+from cyme.monitoring.diagnosis.failure_rates import fails_now_and_then, may_be_failing, tally_of
+from cyme.monitoring.diagnosis.seen import unrun
+from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.task_charts import ChartFilter
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: The usual rates are those of so many hours.
+USUAL_HOURS: Final = 6
+
+#: The branches have so long to report them, and they are kept for so long, in seconds.
+USUAL_S: Final = 0.7
+KEPT_S: Final = 60.0
+
+
+class OutcomeFactFinder(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._earlier: dict[str, tuple[float, Mapping[str, Tally]]] = {}
+
+    def gather(
+        self, asked: Asked, outcomes: Outcomes
+    ) -> tuple[tuple[FailingName, ...], tuple[UnrunTask, ...]]:
+        """Return the names that failed lately, and the tasks that were not run."""
+        now = self._clock.wall()
+        concerns = _filter(asked)
+        not_run = [each for each in unrun(outcomes, now) if concerns(each.instance, each.queue)]
+        failing = [
+            (name, its, last)
+            for name, its in outcomes.by_name.items()
+            if (last := its.last) is not None
+            and may_be_failing(its, now)
+            and concerns(last.worker.partition("@")[0], last.queue)
+        ]
+        is_needed = failing or any(each.followers for each in not_run)
+        earlier = self._before(asked.key, outcomes) if is_needed else {}
+        names = []
+        for name, its, last in failing:
+            place = self._telemetry.place_of(last.worker)
+            names.append(
+                FailingName(
+                    name=name,
+                    outcomes=its,
+                    earlier=earlier.get(name, Tally()),
+                    uuid=last.uuid,
+                    exception=self._masked(its.exception, place.instance or ""),
+                    instance=place.instance or last.worker,
+                    app=place.app or "",
+                    queue=last.queue,
+                )
+            )
+        usual = {
+            name
+            for name in {each.name for each in not_run if each.followers} & outcomes.by_name.keys()
+            if fails_now_and_then(outcomes.by_name[name], earlier.get(name, Tally()), now)
+        }
+        return tuple(names), tuple(
+            replace(
+                each,
+                is_usual=each.name in usual,
+                exception=self._masked(each.exception, each.instance),
+            )
+            for each in not_run
+        )
+
+    def _before(self, key: str, outcomes: Outcomes) -> Mapping[str, Tally]:
+        """Return how the tasks of each name ended in the hours before ``outcomes`` begin."""
+        now = self._clock.monotonic()
+        self._earlier = {each: its for each, its in self._earlier.items() if now - its[0] < KEPT_S}
+        if key in self._earlier:
+            return self._earlier[key][1]
+        parts = self._owners.gather(
+            [self._records.branch_id, *self._owners.others()],
+            self._controller.task_reports.task_names_here,
+            timeout_s=USUAL_S,
+            wanted=ChartFilter(hours=USUAL_HOURS),
+        )
+        totals: dict[str, Tally] = {}
+        for row in (row for part in parts.values() for row in part):
+            totals[row.name] = totals.get(row.name, Tally()) + Tally(
+                row.ended - row.failed, row.failed
+            )
+        earlier = {}
+        for name in totals.keys() & outcomes.by_name.keys():
+            rest = totals[name] - tally_of(outcomes.by_name[name])
+            # The history is written a little later than tasks end.
+            earlier[name] = Tally(max(0, rest.succeeded), max(0, rest.failed))
+        self._earlier[key] = now, totals | earlier
+        return self._earlier[key][1]
+
+    def _masked(self, text: str, instance: str) -> str:
+        record = self._records.instance(instance)
+        if record is None:
+            return masked_text(text, ())
+        spec = self._find.effective(record)
+        urls = (spec.broker.url if spec.broker else None, spec.result_backend)
+        return masked_text(text, secrets_of(dict(spec.env or ()), urls))
+
+
+def _filter(asked: Asked) -> Callable[[str, str], bool]:
+    """Return a test of whether a task concerns the question, by its instance and its queue."""
+
+    def concerns(instance: str, queue: str) -> bool:
+        if asked.queues is None:
+            return True
+        return queue in asked.queues if queue else asked.concerns(instance)
+
+    return concerns

@@ -1,0 +1,60 @@
+"""A question about one broker, or about some of its queues."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from cyme.models.names import direct_queue
+from cyme.models.records import Broker
+from cyme.monitoring.queue_plan import BrokerQueues
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Asked:
+    """A question about one broker.
+
+    Attributes:
+        there: The queues on the broker, and the instances that consume from them.
+        queues: The queues that the question is about; None for all.
+        instances: The instances that it names.
+        consumed_at: The workers that consume from queues of those names on other brokers.
+        is_thorough: Whether names of queues and other virtual hosts are tried anew. RabbitMQ logs
+            each miss, so the background diagnosis seldom does.
+    """
+
+    key: str
+    broker: Broker
+    there: BrokerQueues
+    queues: frozenset[str] | None = None
+    instances: tuple[str, ...] = ()
+    consumed_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    is_thorough: bool = True
+
+    def consumed_by(self, instance: str) -> frozenset[str]:
+        """Return the queues of an instance, its direct queue included."""
+        return self.there.consumers.get(instance, frozenset()) | {direct_queue(instance)}
+
+    def concerns(self, instance: str) -> bool:
+        """Tell whether an instance is to consume from a queue that the question is about."""
+        return self.queues is None or not self.queues.isdisjoint(self.consumed_by(instance))
+
+
+def joined(parts: Sequence[Asked]) -> Asked:
+    """Return one question for apps that reach the same queues with different options."""
+    apps: dict[str, set[str]] = {}
+    for each in parts:
+        for queue, names in each.there.queues.items():
+            apps.setdefault(queue, set()).update(names)
+    consumers = {name: its for each in parts for name, its in each.there.consumers.items()}
+    asked = [each.queues for each in parts if each.queues is not None]
+    return replace(
+        parts[0],
+        there=BrokerQueues(
+            queues={queue: tuple(sorted(names)) for queue, names in apps.items()},
+            consumers=consumers,
+        ),
+        queues=frozenset().union(*asked) if asked else None,
+        instances=tuple(name for each in parts for name in each.instances),
+        consumed_at={queue: at for each in parts for queue, at in each.consumed_at.items()},
+    )

@@ -1,0 +1,206 @@
+"""Gathers the facts about the queues of a broker, and about stray queues on its server."""
+
+from __future__ import annotations
+
+import time
+from collections import OrderedDict
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+import gevent
+
+from cyme.brokers.keys import broker_key
+from cyme.controller.diagnosis.question import Asked
+from cyme.controller.use_cases import UseCases
+from cyme.errors import BrokerUnavailable, CymeError
+from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
+from cyme.models.records import Broker
+from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.diagnosis.consuming import slips
+from cyme.monitoring.diagnosis.facts import QueueFacts
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.vitals import QueueVitals
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: Queues that are looked at anew, and other names that are tried.
+QUEUES_MAX: Final = 20
+GUESSES_MAX: Final = 60
+
+#: The broker has so long to report one queue, and the search for strays may take so long, in
+#: seconds.
+LOOK_S: Final = 1.0
+STRAYS_S: Final = 1.0
+
+#: Two looks at a queue that are so far apart show whether it moves, in seconds.
+BETWEEN_S: Final = 0.7
+
+#: Stray queues that are remembered.
+REMEMBERED_MAX: Final = 200
+
+
+class QueueFactFinder(UseCases):
+    """Remembers each stray queue until it is empty.
+
+    AMQP cannot list queues. A stray that one question has found is therefore checked by all later
+    ones, so that the status reports it too.
+    """
+
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._remembered: OrderedDict[tuple[str, str], None] = OrderedDict()
+
+    def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
+        """Return how the queues are; the direct queues of ``stopped`` instances are among all.
+
+        Raises:
+            BrokerUnavailable: The broker does not answer.
+        """
+        key_of = cache(lambda url: broker_key(Broker(url)))
+        rows = self._parts.watching.rows() if asked.queues is None else ()
+        known = {
+            row.name: row
+            for row in rows
+            if row.name in asked.there.queues and key_of(row.broker) == asked.key
+        }
+        if known:
+            filled = sorted(known.values(), key=lambda row: -(row.depth or 0))
+            fresh = {row.name for row in filled[:QUEUES_MAX] if _is_doubtful(row)}
+        else:
+            wanted = asked.there.queues if asked.queues is None else asked.queues
+            fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
+        if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
+            fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
+        found = [
+            self._facts(asked, self._look(asked, name) if name in fresh else known[name])
+            for name in sorted(fresh | known.keys())
+        ]
+        for each in found:
+            if each.depth and each.name not in asked.there.queues:
+                self._remember(asked, each.name)
+        # Direct queues are seldom used; an empty one says nothing that the others do not.
+        used = [each for each in found if each.depth or not _direct_last(each.name)[0]]
+        return used or ([] if asked.queues is None else found)
+
+    def second_look(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
+        """Return the filled queues as they are a moment later, which shows whether they move."""
+        filled = sorted(
+            (each for each in queues if each.depth), key=lambda each: -(each.depth or 0)
+        )
+        if not filled:
+            return queues
+        gevent.sleep(max(0.0, began + BETWEEN_S - time.monotonic()))
+        later = {
+            each.name: replace(
+                self._facts(asked, self._look(asked, each.name)), depth_before=each.depth
+            )
+            for each in filled[:QUEUES_MAX]
+        }
+        return [later.get(each.name, each) for each in queues]
+
+    def strays(self, asked: Asked, tasks: Iterable[SeenTask]) -> Sequence[StrayQueue]:
+        """Search for stray queues; ``tasks`` may name queues that they were sent to."""
+        assert self._parts.inspections is not None
+        known = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
+        remembered = [name for key, name in self._remembered if key == asked.key]
+        wanted = asked.there.queues if asked.queues is None else asked.queues
+        queues = sorted(wanted, key=lambda name: (name not in remembered, _direct_last(name)))
+        queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
+        if asked.broker.is_amqp and not asked.is_thorough:
+            queues = [name for name in queues if name in remembered]
+        sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
+        guesses = (*remembered, *sorted(sent), *(each for name in queues for each in slips(name)))
+        search = StraySearch(
+            known=known,
+            queues=tuple(queues),
+            guesses=tuple(name for name in dict.fromkeys(guesses) if name not in known)[
+                :GUESSES_MAX
+            ],
+            virtual_hosts=self._virtual_hosts(asked.broker),
+        )
+        found = self._parts.inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
+        if asked.queues is None:
+            for name in remembered:
+                self._remembered.pop((asked.key, name), None)
+        for each in found:
+            if each.place or asked.broker.is_amqp or each.name in remembered:
+                self._remember(asked, each.name)
+        return found
+
+    def with_strays(
+        self,
+        asked: Asked,
+        queues: Sequence[QueueFacts],
+        strays: Iterable[StrayQueue],
+        known_tasks: Collection[str],
+    ) -> list[QueueFacts]:
+        """Return the queues with the strays on the broker itself that concern the question."""
+        is_about_all = asked.queues is None or asked.queues >= asked.there.queues.keys()
+        alike = {name for each in queues if not each.depth for name in slips(each.name)}
+        names = {each.name for each in queues}
+        depths: dict[str, int] = {}
+        for each in strays:
+            is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
+            is_wanted = each.name in alike or (is_about_all and is_ours)
+            if is_wanted and not (each.place or each.has_workers or each.name in names):
+                depths[each.name] = depths.get(each.name, 0) + each.depth
+                self._remember(asked, each.name)
+        consumers = 0 if asked.broker.is_amqp else None
+        return [
+            *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
+            *(QueueFacts(name=name, depth=n, consumers=consumers) for name, n in depths.items()),
+        ]
+
+    def _remember(self, asked: Asked, name: str) -> None:
+        self._remembered[asked.key, name] = None
+        if len(self._remembered) > REMEMBERED_MAX:
+            self._remembered.popitem(last=False)
+
+    def _virtual_hosts(self, broker: Broker) -> tuple[str, ...]:
+        """Return the virtual hosts of a server that the cluster or an application names."""
+        named = [self._default_broker]
+        for app in self._records.apps() if broker.is_amqp else ():
+            its = self._records.said(app.spec)
+            named += filter(None, (self._find.broker_of(app), its.broker if its else None))
+        server = broker.hostname, broker.port
+        hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
+        return tuple(sorted(hosts)[:QUEUES_MAX])
+
+    def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
+        app = self._records.app(row.app)
+        return QueueFacts(
+            name=row.name,
+            app=row.app,
+            depth=row.depth,
+            # Redis counts no consumers; what stands there is what Cyme knows itself.
+            consumers=row.consumers if asked.broker.is_amqp else None,
+            oldest_s=row.oldest_s,
+            in_rate=row.in_rate,
+            out_rate=row.out_rate,
+            error=row.error,
+            is_paused=app is not None and row.name in app.paused_queues,
+            age_s=row.age_s or 0.0,
+            is_growing=row.is_growing,
+        )
+
+    def _look(self, asked: Asked, name: str) -> QueueVitals:
+        app = next(iter(asked.there.queues.get(name, ())), "")
+        try:
+            return self._parts.watching.look(asked.broker, app, name, timeout_s=LOOK_S)
+        except BrokerUnavailable:
+            raise
+        except CymeError as exc:
+            return QueueVitals(app=app, name=name, broker="", error=exc.detail)
+
+
+def _is_doubtful(row: QueueVitals) -> bool:
+    """Tell whether the watched figures of a queue are missing, or older than this question."""
+    return row.depth is None or row.age_s is None or row.age_s > LOOK_S
+
+
+def _direct_last(name: str) -> tuple[bool, str]:
+    return name.startswith(DIRECT_QUEUE_PREFIX), name

@@ -1,0 +1,126 @@
+"""Rule: do the tasks of a name fail more often than they usually do?
+
+Laws:
+
+* a name is compared with its own earlier tasks, never with a fixed rate;
+* chance raises no alarm: the difference must pass a G-test at about one in two million;
+* a name that only fails is a finding however long it has done so;
+* the finding ends as soon as enough tasks in a row have succeeded.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from math import log
+from typing import Final
+
+from cyme.monitoring.diagnosis.facts import FailingName, Tally
+from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.remedies import Action, Remedy
+from cyme.monitoring.diagnosis.words import counted, duration
+from cyme.monitoring.outcomes import STEP_S, NameOutcomes
+
+#: The tasks of each of these last periods are compared with all before them, in seconds.
+WINDOWS_S: Final = (600.0, 120.0, 30.0)
+
+#: It takes so many failures, or fewer where no task has succeeded.
+FAILURES_MIN: Final = 5
+ONLY_FAILURES_MIN: Final = 3
+
+#: The rate must be so many times the usual one, and so much above it.
+FACTOR_MIN: Final = 2.0
+RISE_MIN: Final = 0.1
+
+#: The value of the G-test from which a difference is no chance.
+G_MIN: Final = 25.0
+
+#: Failures in a row are chance where the usual rate gives them at least this probability.
+CHANCE_MIN: Final = 0.01
+
+#: Retries are a finding when no task has succeeded for so long, in seconds.
+RETRYING_S: Final = 30.0
+
+
+def may_be_failing(outcomes: NameOutcomes, now: float) -> bool:
+    """Tell whether a name has had enough trouble lately to be compared with its history."""
+    failed = sum(step.failed for step in outcomes.steps) + outcomes.retries
+    return now - outcomes.failed_at < WINDOWS_S[0] and failed >= ONLY_FAILURES_MIN
+
+
+def fails_now_and_then(its: NameOutcomes, earlier: Tally, now: float) -> bool:
+    """Tell whether a name had both failures and successes before the last minutes."""
+    before = earlier + tally_of(its) - tally_of(its, since=now - WINDOWS_S[0])
+    return before.failed >= ONLY_FAILURES_MIN and before.succeeded > 0
+
+
+def tasks_failing(failing: FailingName, now: float) -> Finding | None:
+    its = failing.outcomes
+    whole = tally_of(its)
+    for recent, period in _recent(its, now):
+        usual = failing.earlier + whole - recent
+        if _is_unusual(recent, usual) and its.successes * recent.rate < FAILURES_MIN:
+            return _finding(failing, recent, period, usual, now)
+    by_chance = failing.earlier.succeeded and failing.earlier.rate**whole.failed >= CHANCE_MIN
+    if whole.failed >= ONLY_FAILURES_MIN and not (whole.succeeded or by_chance):
+        return _finding(failing, whole, "lately", failing.earlier, now)
+    if its.retries >= FAILURES_MIN and now - its.succeeded_at >= RETRYING_S:
+        reason = f"{failing.name} is retried again and again, and no task of it succeeds."
+        return _about(failing, reason, f"{its.retries} retries since the last success", now)
+    return None
+
+
+def _recent(its: NameOutcomes, now: float) -> Iterator[tuple[Tally, str]]:
+    """Yield the latest tasks in several ways, the failures in a row first."""
+    whole = tally_of(its)
+    yield Tally(failed=min(its.failures, whole.failed)), "lately"
+    for window_s in WINDOWS_S:
+        yield tally_of(its, since=now - window_s - STEP_S), f"in the last {duration(window_s)}"
+
+
+def tally_of(its: NameOutcomes, *, since: float = float("-inf")) -> Tally:
+    steps = [step for step in its.steps if step.at > since]
+    return Tally(sum(step.succeeded for step in steps), sum(step.failed for step in steps))
+
+
+def _is_unusual(recent: Tally, usual: Tally) -> bool:
+    if recent.failed < FAILURES_MIN:
+        return False
+    if recent.rate < max(FACTOR_MIN * usual.rate, usual.rate + RISE_MIN):
+        return False
+    return 2 * (_fit(recent) + _fit(usual) - _fit(recent + usual)) >= G_MIN
+
+
+def _fit(tally: Tally) -> float:
+    """Return the log-likelihood of some outcomes at their own rate."""
+    return sum(
+        count * log(count / tally.ended) for count in (tally.succeeded, tally.failed) if count
+    )
+
+
+def _finding(failing: FailingName, recent: Tally, period: str, usual: Tally, now: float) -> Finding:
+    how = "more often than usual" if usual.succeeded else "every time"
+    before = (
+        f"before that, {usual.failed} of {counted(usual.ended, 'task')} failed ({usual.rate:.0%})"
+        if usual.ended
+        else "no earlier task of this name is known"
+    )
+    reason = f"{failing.name} fails {how}: {recent.failed} of {recent.ended} tasks {period}."
+    return _about(failing, reason, before, now)
+
+
+def _about(failing: FailingName, reason: str, seen: str, now: float) -> Finding:
+    its = failing.outcomes
+    last = f"the last one on {failing.instance} raised {failing.exception}"
+    return Finding(
+        cause=Cause.TASKS_FAILING,
+        app=failing.app,
+        queue=failing.queue,
+        name=failing.name,
+        reason=reason,
+        evidence=(Evidence(last, max(0.0, now - its.failed_at)), Evidence(seen)),
+        remedy=Remedy(Action.FAILED_TASKS, app=failing.app, name=failing.name),
+        advice=f"'cyme describe task {failing.uuid}' shows the traceback. Once the cause is "
+        "corrected, 'cyme retry' runs the failed tasks again.",
+        instances=(failing.instance,) if failing.app else (),
+        tasks=(failing.uuid,),
+    )

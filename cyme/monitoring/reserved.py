@@ -1,0 +1,49 @@
+"""How many tasks of each queue a worker has reserved: taken from the broker, and not begun.
+
+A task that waits for its ETA is not due, so it does not count. A task that waits for a rate limit
+counts; workers list it nowhere, so it is known from their events.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable
+
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.models.names import DIRECT_QUEUE_PREFIX
+
+
+def reserved_by_queue(
+    queues: Collection[str], answer: WorkerAnswer | None, seen: Iterable[HeldTask]
+) -> Counter[str]:
+    """Return the reserved tasks of a worker by queue.
+
+    Args:
+        queues: The queues that it consumes from.
+        answer: Its own answer; None if it gave none.
+        seen: The tasks that it has according to its events.
+    """
+    tasks = [each for each in seen if each.holding is Holding.RESERVED]
+    if answer is None:
+        return Counter(queue_of(each, queues) for each in tasks)
+    listed = [each for each in answer.tasks if each.holding is Holding.RESERVED]
+    counts = Counter(queue_of(each, queues) for each in listed)
+    if answer.reserved > len(listed):  # the list was cut short
+        counts[max(counts, key=counts.__getitem__, default=_first(queues))] += (
+            answer.reserved - len(listed)
+        )
+        return counts
+    known = {each.uuid for each in answer.tasks}
+    limited = (each for each in tasks if each.name in answer.rate_limits and each.uuid not in known)
+    return counts + Counter(queue_of(each, queues) for each in limited)
+
+
+def queue_of(task: HeldTask, queues: Collection[str]) -> str:
+    """Return the queue of a task; with a routing key that names none, the worker's first queue."""
+    if task.queue in queues or task.queue.startswith(DIRECT_QUEUE_PREFIX):
+        return task.queue
+    return _first(queues)
+
+
+def _first(queues: Collection[str]) -> str:
+    return min(queues, key=lambda name: (name.startswith(DIRECT_QUEUE_PREFIX), name), default="")

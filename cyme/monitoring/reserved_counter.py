@@ -1,0 +1,65 @@
+"""Counts the tasks that the workers on one broker have reserved."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Mapping
+from typing import Final
+
+from cyme.brokers.interfaces import Inspections
+from cyme.models.clock import Clock
+from cyme.models.inspection import Holding, WorkerAnswer
+from cyme.models.records import Broker
+from cyme.monitoring.diagnosis.seen import WorkerSeen, workers_seen
+from cyme.monitoring.reserved import reserved_by_queue
+from cyme.monitoring.task_stats import TaskLedger
+
+#: So many workers are asked, and they have so long to answer, in seconds.
+WORKERS_MAX: Final = 100
+ANSWER_S: Final = 0.4
+
+#: A worker that did not answer is not waited for again for so long, in seconds.
+SILENT_S: Final = 30.0
+
+
+class ReservedCounter:
+    """Asks the workers that are at work; the events of the others give their counts.
+
+    Events alone miss the tasks that were taken before this branch listened.
+    """
+
+    def __init__(self, broker: Broker, inspections: Inspections | None, clock: Clock) -> None:
+        self._broker = broker
+        self._inspections = inspections
+        self._clock = clock
+        self._silent_until: dict[str, float] = {}
+
+    def count(self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger) -> Counter[str]:
+        """Return the reserved tasks by queue; ``workers`` has the queues of each node."""
+        answers = self._ask(workers, ledger)
+        seen = workers_seen(ledger.recents.held(), self._clock.wall())
+        counts: Counter[str] = Counter()
+        for node, queues in workers.items():
+            tasks = seen.get(node, WorkerSeen()).tasks
+            counts.update(reserved_by_queue(queues, answers.get(node), tasks))
+        return counts
+
+    def _ask(
+        self, workers: Mapping[str, frozenset[str]], ledger: TaskLedger
+    ) -> Mapping[str, WorkerAnswer]:
+        now, wall = self._clock.monotonic(), self._clock.wall()
+        self._silent_until = {node: at for node, at in self._silent_until.items() if at > now}
+        seen = workers_seen(ledger.recents.held(), wall)
+        idle = {each.node for each in ledger.workers(wall) if each.is_heard and not each.active}
+        unasked = (idle - seen.keys()) | self._silent_until.keys()
+        nodes = sorted(workers.keys() - unasked)[:WORKERS_MAX]
+        if not nodes or self._inspections is None:
+            return {}
+        may_be_limited = any(
+            task.holding is Holding.RESERVED for each in seen.values() for task in each.tasks
+        )
+        answers = self._inspections.reserved(
+            self._broker, nodes, with_rate_limits=may_be_limited, timeout_s=ANSWER_S
+        )
+        self._silent_until |= dict.fromkeys(set(nodes) - answers.keys(), now + SILENT_S)
+        return answers

@@ -1,0 +1,200 @@
+"""Causes beyond one queue's workers: subtasks, slots, refusals, strangers, backends, workflows."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.models.inspection import StrayQueue
+from cyme.models.status import InstanceState
+from cyme.models.task_events import EXPIRED, Follower
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.monitoring.diagnosis.diagnose import diagnose
+from cyme.monitoring.diagnosis.facts import BackendFault
+from cyme.monitoring.diagnosis.findings import Cause
+from tests.rules.test_diagnosis import NOW, active, down, facts, reserved, scheduled, unrun, worker
+
+UNKNOWN = "NotRegistered('bill')"
+REST = (Follower("t10", "ship"), Follower("t11", "thank"))
+CALLBACK = (Follower("t10", "total", is_callback=True),)
+FIVE = {"slots": 5}
+BACKEND = BackendFault(url="redis://r/1", fault="Connection refused", app="shop", instances=("w1",))
+
+
+def idle(*workers, **more):
+    return facts(*(workers or (worker(),)), depth=0, **more)
+
+
+def stranger(**told):
+    known = {"state": Presence.RUNNING, "queues": ("orders",), "shared_queues": ("orders",)}
+    return (UnmanagedWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | told),)
+
+
+def stray(**told):
+    return (StrayQueue(name="orders", place="database 2", depth=3, **told),)
+
+
+def of_bank(**more):
+    return replace(worker("w2", said={"registered": ("bill",)}, **more), app="bank")
+
+
+SIX = [reserved(str(number)) for number in range(6)]
+
+STUCK = {
+    "eight long tasks on two slots, all taken by the worker": (
+        idle(worker("w1", active(16.0), active(16.0, uuid="b"), *SIX, said={"slots": 2})),
+        Cause.SLOTS_BUSY, "Both slots are busy with mail for 16 s, and 6 more wait.",
+    ),
+    "a task hangs beside a free slot": (
+        idle(worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}),
+        Cause.TASK_HANGS, "mail runs much longer than usual on w1.",
+    ),
+    "the stack shows that a task waits for a result": (
+        facts(worker("w1", active(11.0)), awaiting={"t1"}),
+        Cause.SUBTASK_DEADLOCK, "The only slot is busy with mail, waiting for the results",
+    ),
+    "each task that runs has sent one that has not begun": (
+        idle(worker("w1", active(40.0), reserved()), parents={"t1"}),
+        Cause.SUBTASK_DEADLOCK, "subtasks that get no slot",
+    ),
+    "the prefetch count is below the slots": (
+        facts(worker("w1", active(0.5), said=FIVE | {"prefetch": 1}), queue={"depth_before": 5}),
+        Cause.SLOTS_UNUSED, "w1 uses 1 of its 5 slots, although tasks of orders wait.",
+    ),
+    "a worker with free slots has taken nothing for a while": (
+        facts(worker("w1", active(9.0), said=FIVE, took_s=9.0), queue={"depth_before": 5}),
+        Cause.SLOTS_UNUSED, "1 of its 5 slots",
+    ),
+    "a pool does not grow for the tasks that it has taken": (
+        idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=60.0)),
+        Cause.SLOTS_UNUSED, "1 of its 5 slots",
+    ),
+    "short tasks come faster than they go": (
+        facts(worker("w1", reserved()), depth=900, queue={"is_growing": True, "per_minute": 99.0}),
+        Cause.SLOTS_BUSY, "busy with short tasks, and 901 more wait. More tasks come than go.",
+    ),
+    "a worker without events falls behind": (
+        facts(worker("w1", active(1.0), is_heard=False), queue={"is_growing": True}),
+        Cause.SLOTS_BUSY, "More tasks come than go.",
+    ),
+    "the serializer is not accepted": (
+        idle(not_run=(unrun("ContentDisallowed('pickle')"),)),
+        Cause.MESSAGE_REFUSED, "w1 refuses messages of mail: it does not accept their serializer.",
+    ),
+    "a message is no task": (
+        idle(not_run=(unrun("UnknownMessage()", ""),)),
+        Cause.MESSAGE_REFUSED, "w1 refuses messages: they are no valid tasks.",
+    ),
+    "tasks expire": (
+        idle(not_run=(unrun(EXPIRED),)), Cause.TASKS_EXPIRED, "w1 discards mail",
+    ),
+    "two apps share a queue": (
+        idle(worker(), of_bank(), not_run=(unrun(UNKNOWN, "bill", queue=""),)),
+        Cause.QUEUE_SHARED, "The apps bank and shop share the queue orders: w1 of shop takes bill",
+    ),
+    "one worker of an app runs older code": (
+        idle(worker(), replace(of_bank(), app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
+        Cause.TASK_NOT_REGISTERED, "w1 does not know the task bill",
+    ),
+    "a chain has failed": (
+        idle(not_run=(unrun("KeyError()", followers=REST),) * 2),
+        Cause.WORKFLOW_BROKEN, "mail has failed, so the rest of its chain is not sent: ship and",
+    ),
+    "a chord has failed": (
+        idle(not_run=(unrun("KeyError()", followers=CALLBACK),)),
+        Cause.WORKFLOW_BROKEN, "the callback of its chord is not sent: total.",
+    ),
+    "the result backend is down, which keeps the slots busy": (
+        facts(worker("w1", active(60.0)), backends=(BACKEND,)),
+        Cause.RESULT_BACKEND_DOWN, "redis://r/1, cannot be used: Connection refused.",
+    ),
+    "an unmanaged worker competes": (
+        idle(unmanaged=stranger(taken=3)),
+        Cause.UNMANAGED_WORKER, "old@m, a worker that Cyme does not manage, takes tasks from",
+    ),
+    "an unmanaged worker throws tasks away": (
+        facts(unmanaged=stranger(failures={"NotRegistered": 401}), driver="redis"),
+        Cause.UNMANAGED_WORKER, "throws away",
+    ),
+    "an unmanaged worker runs a beat": (
+        idle(unmanaged=stranger(), beats={"old@m"}), Cause.UNMANAGED_WORKER, "sent twice",
+    ),
+    "tasks of the app wait in another database, while others are done": (
+        idle(strays=stray(task="mail"), known_tasks={"mail"}, queue={"done_lately": 9}),
+        Cause.SENT_ELSEWHERE, "Tasks wait in database 2",
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", STUCK)
+def test_the_cause_is_named_first(name):
+    known, cause, reason = STUCK[name]
+    first = diagnose(known).findings[0]
+    assert (first.cause, reason in first.reason) == (cause, True), first
+    assert first.command
+    assert first.evidence
+
+
+WELL = {
+    "tasks of half a minute drain": facts(
+        worker("w1", active(25.0), *SIX), depth=90, usual_s={"mail": 30.0}
+    ),
+    "one task waits behind the first of its name": idle(worker("w1", active(20.0), reserved())),
+    "a task is slow, as others of its name were": idle(
+        worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}, longest_s={"mail": 80.0}
+    ),
+    "a worker holds a task until an ordinary one ends": idle(
+        worker("w1", active(12.0), reserved()), worker("w2"), usual_s={"mail": 15.0}
+    ),
+    "a task that has just begun has sent another": idle(
+        worker("w1", active(2.0), reserved()), parents={"t1"}
+    ),
+    "a slot is free between two tasks": facts(
+        worker("w1", active(0.1), said=FIVE), queue={"depth_before": 5}
+    ),
+    "a pool is growing": idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=1.0)),
+    "a worker is slow to answer for a moment": facts(worker(answers=False)),
+    "the only worker is starting": facts(replace(down(InstanceState.STARTING), state_s=3.0)),
+    "tasks wait for their ETA": idle(worker("w1", active(60.0), scheduled(9.0))),
+    "the worker knows the task by now": idle(not_run=(unrun("NotRegistered('mail')"),)),
+    "the apps have their own queues by now": idle(
+        worker(queues=("mails",)), of_bank(), not_run=(unrun(UNKNOWN, "bill"),)
+    ),
+    "the worker was restarted since it refused": idle(
+        replace(worker(), state_s=5.0), not_run=(unrun("DecodeError()", at_s=60.0),)
+    ),
+    "one task in a hundred expires": idle(not_run=(unrun(EXPIRED, succeeded_since=99),)),
+    "chains fail now and then": idle(not_run=(unrun("E()", followers=REST, is_usual=True),)),
+    "somebody cancelled a chain": idle(not_run=(unrun("", followers=REST, is_revoked=True),)),
+    "an unmanaged worker alone serves the queue": facts(
+        unmanaged=stranger(taken=3), driver="redis"
+    ),
+    "an unmanaged worker has ended": idle(unmanaged=stranger(state=Presence.GONE, taken=3)),
+    "another database has its own workers": idle(strays=stray(has_workers=True)),
+    "another database has another app's tasks": idle(strays=stray(task="other")),
+    "another virtual host has messages, and this queue works": idle(
+        strays=stray(), queue={"done_lately": 9}
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WELL)
+def test_nothing_is_found_where_all_is_well(name):
+    assert diagnose(WELL[name]).findings == ()
+
+
+def test_the_state_counts_the_tasks_in_the_queue_and_at_workers():
+    found = diagnose(facts(worker("w1", active(1.0), *SIX), depth=2))
+    assert found.state == "8 tasks of orders wait: 2 in the queue, 6 taken by workers."
+
+
+def test_a_stopped_instance_for_which_nothing_waits_is_no_finding():
+    found = diagnose(idle(down(InstanceState.STOPPED), instances=("w1",)))
+    assert (found.stuck, found.summary) == (False, "w1 is stopped. orders is empty.")
+
+
+@pytest.mark.parametrize("is_usual", [True, False])
+def test_a_task_that_was_never_sent_names_the_one_that_failed_before_it(is_usual):
+    failed = unrun("KeyError()", followers=REST, is_usual=is_usual)
+    found = diagnose(idle(not_run=(unrun(EXPIRED, uuid="x"), failed), task="t11"))
+    assert found.state.startswith("It was never sent. mail has failed")
+    assert [each.command for each in found.findings] == ([] if is_usual else ["cyme retry t9"])
