@@ -5,13 +5,16 @@ from __future__ import annotations
 import logging
 import os
 import stat
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from cyme.decoding import without_mark
 from cyme.errors import SettingsError
 from cyme.monitoring.alerts.conditions import Thresholds
+from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition
 from cyme.monitoring.deliveries.http_sender import HttpSender
 from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.scheduler.unsent import UnsentSchedule
 from cyme.settings import Settings, take_alert_secret
 from cyme.store.files import is_private
 
@@ -49,6 +52,13 @@ def thresholds_of(settings: Settings) -> Thresholds:
     given = dict(settings.alert_depths)
     default = given.pop(None, Thresholds().depth)
     return Thresholds(default, {queue: most for queue, most in given.items() if queue is not None})
+
+
+def of_unsent(unsent: Iterable[UnsentSchedule]) -> Iterator[Condition]:
+    """Yield the conditions of unsent schedules; the subject is the app where all of its are."""
+    for each in unsent:
+        key = AlertKey(AlertKind.SCHEDULE_NOT_SENT, each.schedule or each.app, each.app)
+        yield Condition(key, each.reason, each.since)
 
 
 def _read(path: Path) -> bytes:

@@ -19,7 +19,7 @@ import psutil
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
-from cyme.branch.alerting import alert_secret, outboxes_of, thresholds_of
+from cyme.branch.alerting import alert_secret, of_unsent, outboxes_of, thresholds_of
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
@@ -39,6 +39,7 @@ from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.controller.beat_schedules import FOLLOW_S
 from cyme.controller.controller import Controller
+from cyme.controller.diagnosis.watch import DiagnosisWatch
 from cyme.controller.owner_calls import names_told
 from cyme.controller.use_cases import ControllerParts
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -88,6 +89,7 @@ class _Parts:
     queues: QueueMonitor
     alerts: AlertMonitor
     controller: Controller
+    diagnoses: DiagnosisWatch
     runs: RunWatch
     scheduler: Scheduler
 
@@ -157,6 +159,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def leads(broker: Broker) -> bool:
         return controller.telemetry.collecting.leader(broker) == branch_id
 
+    inspections = CeleryInspections(branch_id)
     queues = QueueMonitor(
         probe_of=partial(KombuProbe, branch_id=branch_id),
         records=records,
@@ -165,6 +168,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         default_broker=default_broker,
         state_of=lambda instance: controller.statuses.of(instance).status.state,
         ledgers=lambda: controller.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
+        inspections=inspections,
     )
     alerts = AlertMonitor(
         AlertSources(
@@ -178,9 +182,11 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             clock=clock,
             default_broker=default_broker,
             thresholds=thresholds_of(settings),
-            schedules=lambda: runs.troubles(),  # noqa: PLW0108 - as above
+            schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
             is_schedule_known=lambda *about: runs.is_known(*about),  # noqa: PLW0108 - as above
             clock_ahead_s=cluster.driver.clock_ahead_s,
+            load_failures=known.failures,
+            diagnosed=lambda: diagnoses.conditions(),  # noqa: PLW0108 - as above
         ),
         cluster=settings.cluster,
         journal=base.journal,
@@ -216,13 +222,14 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         cancelled_tasks=cancelled_tasks,
         learning=known,
         task_history=history,
-        inspections=CeleryInspections(branch_id),
+        inspections=inspections,
         surveys=CelerySurveys(branch_id),
         read_stacks=read_stacks,
     )
     controller = Controller(parts)
     base.lifetimes.at_end(partial(controller.stop, PART_STOP_TIMEOUT_S))
     cluster.driver.serve(controller.perform)
+    diagnoses = DiagnosisWatch(controller)
     runs = RunWatch(
         records=records,
         clock=clock,
@@ -240,7 +247,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         overlapping=controller.schedule_runs.overlapping,
         on_sent=controller.schedule_runs.note_sent,
     )
-    return _Parts(brokers, supervisor, queues, alerts, controller, runs, scheduler)
+    return _Parts(brokers, supervisor, queues, alerts, controller, diagnoses, runs, scheduler)
 
 
 def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
@@ -276,6 +283,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     ):
         run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
     run(parts.queues)
+    run(parts.diagnoses)
     run(parts.runs)
     run(parts.scheduler)
     run(parts.alerts, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)

@@ -16,6 +16,7 @@ from cyme.brokers.monitor import Brokers
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
+from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, Broker, Instance, Schedule
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
@@ -78,6 +79,7 @@ class AlertSources:
     schedules: Callable[[], Iterable[Condition]] = tuple
     is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
     clock_ahead_s: Callable[[], float] = float
+    load_failures: Callable[[], Iterable[LoadFailure]] = tuple
     diagnosed: Callable[[], Iterable[Condition] | None] = tuple
 
 
@@ -107,6 +109,7 @@ class Observed:
     def conditions(self) -> Iterator[Condition]:
         """Return all that holds and is this branch's to tell."""
         yield from self._sources.diagnosed() or ()
+        yield from self._of_applications()
         yield from self._of_instances()
         yield from self._of_branches()
         yield from self._of_queues()
@@ -146,6 +149,11 @@ class Observed:
     def _leads(self, app: App) -> bool:
         broker = broker_of(None, app, self._sources.default_broker, self._records.said)
         return self._sources.leads(broker)
+
+    def _of_applications(self) -> Iterator[Condition]:
+        for each in self._sources.load_failures():
+            key = AlertKey(AlertKind.APP_NOT_LOADING, each.app, each.app)
+            yield Condition(key, each.summary, each.since)
 
     def _of_instances(self) -> Iterator[Condition]:
         for instance in self._records.instances_owned():

@@ -23,7 +23,6 @@ _KINDS: Final = {
     Cause.WORKFLOW_BROKEN: AlertKind.TASKS_NOT_RUN,
     Cause.TASKS_FAILING: AlertKind.TASKS_FAILING,
     Cause.UNMANAGED_WORKER: AlertKind.UNMANAGED_WORKER,
-    Cause.SCHEDULE_NOT_SENT: AlertKind.SCHEDULE_NOT_SENT,
 }
 
 #: The kinds of alerts that findings alone raise.

@@ -87,9 +87,8 @@ _MEANINGS: Final = {
         Action.DESCRIBE_BRANCH, "Check the database server, or make room on the disk.",
     ),
     AlertKind.APP_NOT_LOADING: _Meaning(
-        Cause.APP_NOT_LOADING, "The application of {} does not load: {}.", Action.DESCRIBE_APP,
-        "Workers that run keep the code that they have. Correct the code, or go back to the last "
-        "release: no worker can start until then.",
+        Cause.APP_NOT_LOADING, "App {}: {}.", Action.DESCRIBE_APP,
+        "Correct the code, or go back to the last release. Cyme loads it again by itself.",
     ),
     AlertKind.INSTANCE_DISABLED: _Meaning(
         Cause.INSTANCE_NOT_RUNNING, "{} does not work as it should: {}.", Action.LOGS
@@ -97,6 +96,10 @@ _MEANINGS: Final = {
     AlertKind.QUEUE_DEEP: _Meaning(
         Cause.QUEUE_DEEP, "{} is too deep: {}.", Action.DESCRIBE_QUEUE,
         "Add workers, or raise --alert-queue-depth for this queue.",
+    ),
+    AlertKind.SCHEDULE_NOT_SENT: _Meaning(
+        Cause.SCHEDULE_NOT_SENT, "The scheduled runs of {} are not sent: {}.",
+        Action.DESCRIBE_SCHEDULE,
     ),
     AlertKind.SCHEDULE_LATE: _Meaning(
         Cause.SCHEDULE_LATE, "The schedule {} is late: {}.", Action.DESCRIBE_SCHEDULE
@@ -115,7 +118,9 @@ _MEANINGS: Final = {
 }  # fmt: skip
 
 _OF_INSTANCES: Final = frozenset({AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED})
-_OF_SCHEDULES: Final = frozenset({AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING})
+_OF_SCHEDULES: Final = frozenset(
+    {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
+)
 _OF_BRANCHES: Final = frozenset({AlertKind.DATABASE_LOST, AlertKind.CLOCK_DIFFERS})
 
 
@@ -193,6 +198,8 @@ def _of_alert(alert: Alert, now: float) -> Finding:
         branch=subject if alert.kind in _OF_BRANCHES else "",
         name=subject if alert.kind in _OF_SCHEDULES else "",
     )
+    if alert.kind is AlertKind.SCHEDULE_NOT_SENT and subject == alert.app:  # all its schedules
+        remedy = Remedy(Action.DESCRIBE_APP, app=subject)
     return Finding(
         cause=meaning.cause,
         app=remedy.app,

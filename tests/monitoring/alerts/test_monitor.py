@@ -11,6 +11,7 @@ from cyme.cluster.codec import calls
 from cyme.controller.controller import CALLS
 from cyme.errors import StorageUnavailable
 from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.monitoring.alerts import monitor
@@ -55,6 +56,8 @@ class Lookout:
         self.views = []
         self.rows = []
         self.schedules = []
+        self.load_failures = []
+        self.diagnosed = []
         self.is_schedule_known = True
         self.clock_ahead_s = 0.0
         self.target = Target()
@@ -77,6 +80,8 @@ class Lookout:
             default_broker=BROKER,
             thresholds=thresholds,
             schedules=lambda: self.schedules,
+            load_failures=lambda: self.load_failures,
+            diagnosed=lambda: self.diagnosed,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
             clock_ahead_s=lambda: self.clock_ahead_s,
         )
@@ -311,6 +316,24 @@ def test_a_queue_that_is_gone_or_whose_app_is_gone_is_no_trouble(lookout, gone):
         lookout.house.admin.apps.delete("shop", force=True)
     assert lookout.wait(300) == []
     assert lookout.house.last_event().kind == "alert.resolved"
+
+
+def test_an_application_that_does_not_load_raises_an_alert(lookout):
+    about = {"app": "shop", "branch": "b1", "instances": ("w1",), "celery_app": "shop"}
+    lookout.load_failures = [LoadFailure(since=1.0, error="ImportError: stripe", **about)]
+    assert lookout.wait(5.0) == [AlertKind.APP_NOT_LOADING]
+    assert lookout.watch.firing()[0].reason.endswith("ImportError: stripe")
+
+
+def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout):
+    lookout.diagnosed = [Condition(AlertKey(AlertKind.QUEUE_STUCK, "tasks", "shop"), "busy")]
+    assert (lookout.wait(30.0), lookout.wait(15.0)) == ([], [AlertKind.QUEUE_STUCK])
+    lookout.diagnosed = None
+    assert lookout.wait() == [AlertKind.QUEUE_STUCK]
+    lookout.diagnosed = []
+    lookout.wait(5.0)
+    assert [each.holds for each in lookout.watch.firing()] == [False]
+    assert lookout.wait() == []
 
 
 def test_a_beat_beside_another_one_is_told_of(lookout):
