@@ -25,11 +25,11 @@ _INTERRUPTED = 130  # what a shell reports of a program that Ctrl-C ended
 _HELP = """\
 Run a branch: keep the Celery workers of this machine as its HTTP API says.
 
-Start one on every machine. Then create an app and a worker:
+Start one on every machine. Then add your Celery application and start a worker:
 
 \b
-  curl -X PUT http://localhost:8000/foo/
-  curl -X PUT http://localhost:8000/foo/instances/
+  cyme create app shop celery_app=shop workdir=/srv/shop python=/srv/shop/venv/bin/python
+  cyme scale shop 1 --wait
 """
 
 _EPILOG = """\

@@ -23,7 +23,7 @@ def test_the_help_names_every_setting(command):
         for flag in (row.flag, *row.aliases, row.short and f"-{row.short},"):
             assert flag in done.stdout
     assert "Examples:" in done.stdout
-    assert "curl -X PUT http://localhost:8000/foo/instances/" in done.stdout
+    assert "cyme create app shop celery_app=shop" in done.stdout
     assert not re.search(r"default: \W*\]", done.stdout), "each default is told in words"
 
 

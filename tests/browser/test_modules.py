@@ -26,7 +26,7 @@ def ask(page, module, expression, given=None):
 
 def test_texts_of_a_form_become_values_or_faults(page):
     read = """given.map(([name, text, before]) =>
-        m.readText(m.FIELDS.find((field) => field.name === name), text, before))"""
+        m.readText(m.fieldsOf("instance").find((field) => field.name === name), text, before))"""
     known = {"url": "redis://:********@h:1/0", "password": "p"}
     values = [
         ("max_concurrency", " 12 ", None, 12),
@@ -62,7 +62,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
 
 
 def test_what_a_form_shows_is_read_as_it_was(page):
-    again = """(() => { const field = m.FIELDS.find((each) => each.name === "env");
+    again = """(() => { const field = m.fieldsOf("instance").find((each) => each.name === "env");
         return m.readText(field, m.textOf(field, given)).value; })()"""
     env = {"KEY": "-----BEGIN\nA=b\n", "QUOTED": '"x"', "SPACED": " x ", "PLAIN": 'a "b" \\ c'}
     assert ask(page, "worker-fields", again, env) == env
@@ -81,15 +81,15 @@ def test_it_is_not_called_calm_what_could_not_be_looked_at(page):
     assert (kind, "orders is empty" in text) == ("ok", True)
 
 
-def test_the_first_steps_name_a_queue_with_its_app(page):
+def test_the_first_steps_name_the_app_that_has_code(page):
     commands = """(() => { const store = (rows) => ({ all: () => rows, size: rows.length });
-        const live = { apps: store([{ name: "one" }, { name: "two" }]), instances: store([]),
-          queues: store([{ app: "two", name: "jobs" }]), vitals: { get: () => null } };
+        const live = { apps: store([{ name: "one" }, { name: "two", celery_app: "x" }]),
+          instances: store([]), vitals: { get: () => null } };
         const session = { open: true, may: () => true };
         const steps = m.firstSteps({ live, href: () => "", session });
         steps.update();
         return steps.node.textContent; })()"""
-    assert "/two/instances/mailer/ -d queues=jobs" in ask(page, "first-steps", commands)
+    assert "cyme scale two 1" in ask(page, "first-steps", commands)
 
 
 def test_differences_tell_what_happens_and_hide_secrets(page):

@@ -257,7 +257,7 @@ def test_the_page_lives_through_what_becomes_of_its_branch(start_branch, open_pa
     expect(page.get_by_role("heading", name="First steps")).to_be_visible()
     branch.put("/gone/")
     expect(page.locator(".lead").first).to_contain_text("1 app,")
-    expect(page.locator(".step[data-state=done]")).to_contain_text("Create an app")
+    expect(page.locator(".step[data-state=done]")).to_contain_text("Add your Celery")
     page.evaluate(GO, "/admin/apps")
     expect(page.get_by_role("rowheader", name="gone")).to_be_visible()
 

@@ -60,6 +60,11 @@ def test_a_failed_task_is_explained_and_runs_again(workshop, open_page, tmp_path
     expect(page.locator("h1")).to_have_text("bank.charge")
     expect(page.locator(".task-outcome")).to_contain_text("the bank is closed")
     expect(page.locator(".task-outcome")).to_contain_text("in charge")
+    logged = page.get_by_role("region", name="Its log lines")
+    expect(logged).to_contain_text(
+        re.compile(r"\] received.*raised unexpected.*Traceback", re.DOTALL)
+    )
+    expect(logged).not_to_contain_text("ready.")
     (tmp_path / "open").touch()
     assert workshop.post("/bank/queues/celery/pause/").status == 200
     press(page, "Run again")

@@ -61,7 +61,8 @@ def test_a_viewer_follows_a_task_whose_result_is_not_shown(workshop, open_page):
     page.route("**/cluster/tasks/?q=*", lambda route: asked.append(route))  # noqa: PLW0108 - Playwright wants a function
     page.route(f"**/cluster/tasks/{uuid}/", lambda route: route.fulfill(json=seen))
     page.evaluate(GO, f"/admin/tasks/hidden/{uuid}")
-    expect(page.locator(".task-outcome")).to_contain_text("takes the role operator")
+    expect(page.locator(".task-outcome")).to_contain_text("Viewers do not see results")
+    expect(page.locator(".notice[data-kind=error]")).to_have_count(0)
     asked[0].fulfill(json=[seen])
     expect(page.locator(".task-state")).to_have_text("done")
     expect(page.locator("h1")).to_have_text("shop.report")

@@ -8,17 +8,25 @@ import { openDialog } from "./dialog.js";
 import { fill, h } from "./dom.js";
 import { duration } from "./format.js";
 import { badge, code, failed, link, notice } from "./parts.js";
+import { remedyButton } from "./remedies.js";
 import { waiting } from "./waiting.js";
 
 /** What was seen within so many seconds is as good as now. */
 const FRESH_S = 5;
+/** After a remedy the question is asked again, when it has had this long to take effect. */
+const EFFECT_MS = 3_000;
 
-export function diagnosisView({ api, href, signal }) {
+export function diagnosisView(context) {
+  const { api, signal } = context;
   const node = h("div", { class: "diagnosis", aria: { live: "polite" } });
   const ask = async (subject) => {
     fill(node, waiting());
     try {
-      fill(node, told(await api.get("/cluster/why/", { query: { subject }, signal }), href));
+      const diagnosis = await api.get("/cluster/why/", { query: { subject }, signal });
+      fill(
+        node,
+        told(diagnosis, context, () => askSoon(subject)),
+      );
     } catch (error) {
       if (error.name !== "AbortError")
         fill(
@@ -26,6 +34,10 @@ export function diagnosisView({ api, href, signal }) {
           failed(error, () => ask(subject)),
         );
     }
+  };
+  const askSoon = (subject) => {
+    fill(node, waiting());
+    setTimeout(() => node.isConnected && ask(subject), EFFECT_MS);
   };
   return { node, ask };
 }
@@ -45,13 +57,13 @@ export function openDiagnosis(context, subject) {
   return opened.done;
 }
 
-function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, href) {
+function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
   return [
     findings.length
       ? h(
           "ol",
           { class: "findings" },
-          findings.map((finding) => h("li", {}, findingView(finding, href))),
+          findings.map((finding) => h("li", {}, findingView(finding, context, done))),
         )
       : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     textList("What cannot be known", unknown, true),
@@ -59,7 +71,7 @@ function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unkno
   ];
 }
 
-function findingView(finding, href) {
+function findingView(finding, context, done) {
   return [
     h(
       "p",
@@ -76,7 +88,7 @@ function findingView(finding, href) {
       : null,
     finding.command ? code(finding.command, { copy: true }) : null,
     finding.advice ? h("p", { class: "quiet" }, finding.advice) : null,
-    placesOf(finding, href),
+    placesOf(finding, context.href, remedyButton(finding.remedy, context, done)),
   ];
 }
 
@@ -84,16 +96,17 @@ function age({ age_s: seconds }) {
   return seconds > FRESH_S ? h("span", { class: "quiet" }, ` ${duration(seconds)} ago`) : null;
 }
 
-function placesOf({ app, queue, instances, tasks }, href) {
+function placesOf({ app, queue, instances, tasks }, href, remedy) {
   const places = [
     ...instances.map((name) => [name, href("instances", name)]),
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
     ...tasks.slice(0, 1).map((uuid) => ["The task", href("tasks", app || "-", uuid)]),
   ];
-  return places.length
+  return remedy || places.length
     ? h(
         "p",
         { class: "finding-places" },
+        remedy,
         places.map(([label, address]) => link(label, address, { class: "button small" })),
       )
     : null;

@@ -1,7 +1,8 @@
-/* What a new cluster is told: four steps to the first task, each ticked off as it is taken.
+/* The guide of a new cluster: three steps to the first task, each ticked off as it is taken.
 
    const guide = firstSteps(context);   guide.node   guide.update() */
 
+import { appNames } from "./app-names.js";
 import { h, icon, refill } from "./dom.js";
 import { code, link, panel } from "./parts.js";
 
@@ -13,7 +14,7 @@ const NEW_FOR_MS = 10 * 60_000;
 
 export function firstSteps({ live, href, session }) {
   const list = h("ol", { class: "steps" });
-  const node = panel({ title: "First steps", note: "each of them on this page, or on a command line" }, list);
+  const node = panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list);
   return {
     node,
     update: () => {
@@ -38,37 +39,30 @@ function hasWorked(live) {
 }
 
 function stepsOf(live, href, session) {
-  const { app = live.apps.all()[0]?.name ?? "shop", name: queue = "emails" } = live.queues.all()[0] ?? {};
+  const app = appNames(live)[0] ?? "shop";
   return [
     {
-      title: "Create an app",
+      title: "Add your Celery application",
       words:
-        "An app is a broker and what its workers have in common. " +
-        "Without a broker it takes the one that this branch brings along.",
-      command: `curl -X PUT ${location.origin}/shop/`,
+        "Name it as for celery -A, with its directory and the Python of its environment. " +
+        "Cyme uses the application's own broker, queues and settings.",
+      command: "cyme create app shop celery_app=shop workdir=/srv/shop python=/srv/shop/venv/bin/python",
       isDone: live.apps.size > 0,
       place: ["Create an app", href("apps", { create: 1 })],
     },
     {
-      title: "Declare a queue",
-      words: "Tasks wait in queues until a worker takes them.",
-      command: `curl -X PUT ${location.origin}/${app}/queues/emails/`,
-      isDone: live.queues.size > 0,
-      place: ["Declare a queue", href("queues", { create: 1 })],
-    },
-    {
-      title: "Start an instance",
-      words: `An instance is a Celery worker that is kept running, on ${session.branch} unless you say where.`,
-      command: `curl -X PUT ${location.origin}/${app}/instances/mailer/ -d queues=${queue}`,
+      title: "Start a worker",
+      words: `An instance is a Celery worker that Cyme keeps running. This one runs on ${session.branch}.`,
+      command: `cyme scale ${app} 1 --wait`,
       isDone: live.instances.size > 0,
       place: ["Start an instance", href("instances", { create: 1 })],
     },
     {
-      title: "Queue a task",
-      words: "Any URL can be a task: a worker requests it, and keeps what it was answered.",
-      command: `curl ${location.origin}/${app}/queue/${queue}/https://example.com/`,
+      title: "Send a task",
+      words: "Send it from your own code as always, or from here.",
+      command: `cyme send ${app} TASK --wait`,
       isDone: hasWorked(live),
-      place: ["Queue a URL", href("tasks", { create: "url" })],
+      place: ["Send a task", href("tasks", { create: 1 })],
     },
   ];
 }
@@ -83,12 +77,8 @@ function stepRow(step, index, isNext, session) {
       { class: "step-text" },
       h("h3", {}, step.title, step.isDone && h("span", { class: "quiet" }, " done")),
       h("p", { class: "quiet" }, step.words),
-      !step.isDone && code(withToken(step.command, session), { copy: true }),
+      !step.isDone && code(step.command, { copy: true }),
     ),
     isNext && session.may("operator") && link(step.place[0], step.place[1], { class: "button primary" }),
   );
-}
-
-function withToken(command, session) {
-  return session.open ? command : command.replace("curl ", 'curl -H "Authorization: Bearer $CYME_TOKEN" ');
 }

@@ -10,6 +10,7 @@
    ago(iso)                "3 min ago"
    until(iso)              "in 3 min"
    clock(iso)              "14:03:07"; local time
+   shortly(iso)            "14:03"; on another day "21 Nov 14:03"
    day(iso)                "21 Nov 2026, 14:03:07"; local time, for a column of them
    moment(iso)             "21 Nov 2026, 14:03:07 GMT+1"; local time, and its zone
    dayIn(iso, zone)        "Tue 24 Nov 14:03"; in a zone, or local time
@@ -34,6 +35,7 @@ const WHOLE = {
 };
 const dates = new Intl.DateTimeFormat("en-GB", WHOLE);
 const zoned = new Intl.DateTimeFormat("en-GB", { ...WHOLE, timeZoneName: "short" });
+const daysOfYear = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short" });
 const clocks = new Intl.DateTimeFormat("en-GB", {
   hour: "2-digit",
   minute: "2-digit",
@@ -121,6 +123,12 @@ export function until(at, now = Date.now()) {
   if (Number.isNaN(ms)) return NOTHING;
   const s = Math.round((ms - now) / 1000);
   return s < 1 ? "now" : `in ${duration(s)}`;
+}
+
+export function shortly(at, now = new Date()) {
+  const date = new Date(millis(at));
+  const minute = clocks.format(date).slice(0, 5);
+  return date.toDateString() === now.toDateString() ? minute : `${daysOfYear.format(date)} ${minute}`;
 }
 
 export function clock(at) {

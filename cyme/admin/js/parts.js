@@ -21,12 +21,13 @@
    copyButton(() => text, label)
    code(text, { copy: true }) a block of code
    breakable(text)            a text that may break after an @, as in the URL of a broker
-   time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two keep themselves fresh
+   time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two keep themselves fresh,
+                              and have the clock time beside them
    tabs({ label, value, options: [[value, label]], run })      .mark(value) shows another one
    refreshTimes()             called every few seconds by the shell */
 
 import { debounce, fill, h, icon, optionNodes, uniqueId, write } from "./dom.js";
-import { ago, clock, millis, moment, NOTHING, until } from "./format.js";
+import { ago, clock, millis, moment, NOTHING, shortly, until } from "./format.js";
 import { toast } from "./toast.js";
 import { problemBox } from "./dialog.js";
 
@@ -362,9 +363,11 @@ export function time(at, form = "ago") {
   const ms = millis(at);
   if (Number.isNaN(ms)) return h("span", {}, NOTHING);
   const node = h("time", { datetime: new Date(ms).toISOString(), title: moment(ms / 1000) });
-  const words = { ago, until, clock, moment }[form];
-  write(node, words(ms / 1000));
-  if (words === ago || words === until) times.add(new WeakRef(Object.assign(node, { words: () => words(ms / 1000) })));
+  const relative = { ago, until }[form];
+  const words = () =>
+    relative ? `${relative(ms / 1000)} (${shortly(ms / 1000)})` : { clock, moment }[form](ms / 1000);
+  write(node, words());
+  if (relative) times.add(new WeakRef(Object.assign(node, { words })));
   return node;
 }
 

@@ -203,6 +203,13 @@ export class Shell {
     const add = (...given) => this.#removers.push(addKey(...given));
     add("mod+k", "Find anything", () => openPalette());
     add("/", "Search on this screen", () => this.#search());
+    add("j", "Go to the first row of the list", () => focusFirstRow(this.main));
+    this.#removers.push(
+      on(this.main, "keydown", (event) => {
+        const isAbove = event.target.matches("[data-search], h1");
+        if (event.key === "ArrowDown" && isAbove && focusFirstRow(this.main)) event.preventDefault();
+      }),
+    );
     add("?", "Show the keys", () => this.#help());
     add("g d", "Light, dark, or as the system has it", () => toast(nextTheme(), { kind: "info", timeoutMs: 1500 }));
     for (const screen of SCREENS) {
@@ -403,6 +410,13 @@ export function keyTable(rows) {
     {},
     rows.map(([keys, label]) => h("div", {}, h("dt", {}, caps(keys)), h("dd", {}, label))),
   );
+}
+
+/** Returns whether the screen has a row. */
+function focusFirstRow(screen) {
+  const row = screen.querySelector("tbody tr[tabindex]");
+  row?.focus();
+  return Boolean(row);
 }
 
 function broken(error, name, retry) {

@@ -5,7 +5,7 @@
    await cancelTask(context, task)             -> true if it was cancelled
    await retryMany(context, filters, "last hour")
                                                runs failed tasks again, once their number was seen
-   await showStack(context, task)              where it hangs */
+   await showStack(context, task)              where it hangs; without a uuid, all of task.instance */
 
 import { appNames } from "./app-names.js";
 import { check, confirm, field, openDialog } from "./dialog.js";
@@ -19,7 +19,7 @@ import { waiting } from "./waiting.js";
 const POLL_MS = 1_000;
 const RATE = 100;
 
-const nameOf = (task) => task.url || task.name || task.uuid;
+const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
 
 export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
   await live.ready;
@@ -89,7 +89,7 @@ export function showStack({ api }, task) {
   const ask = async () => {
     fill(place, waiting());
     try {
-      fill(place, stackView(await api.get(api.path("cluster", "tasks", task.uuid, "stack"))));
+      fill(place, stackView(await api.get(api.path("cluster", "tasks", task.uuid ?? task.instance, "stack"))));
     } catch (error) {
       fill(place, failed(error, ask));
     }
@@ -115,7 +115,7 @@ function stackView({ threads }) {
 }
 
 /** Counts first: what is confirmed is that number, and what is left out is told. */
-export async function retryMany({ api }, filters, period) {
+export async function retryMany({ api }, filters, period = "") {
   const path = api.path("cluster", "tasks", "retry");
   const found = await counted(api, path, await api.post(path, { query: { ...filters, dry_run: true } }));
   if (!found.kept) {
@@ -130,7 +130,7 @@ export async function retryMany({ api }, filters, period) {
       h(
         "p",
         {},
-        `Those that failed in the ${period}. Each is sent once more as it was sent, at most ${RATE} a second.`,
+        `${period && `They failed in the ${period}. `}Each is sent again as it was, at most ${RATE} a second.`,
       ),
       h("p", { class: "quiet-note" }, leftOut(found)),
     ),

@@ -59,8 +59,10 @@ export class TaskFollow {
           this.#tell(error.rest?.state);
           await this.#untilAskedAgain();
         } else if (error.status === FORBIDDEN) {
-          // How it goes may be seen all the same.
-          this.#refusal = failed(error);
+          this.#refusal = notice({
+            title: "Viewers do not see results",
+            body: "Log in with an operator's token to see the result of this task.",
+          });
           fill(this.outcome, this.#refusal);
           return;
         } else if (error.status >= 400 && error.status < 500) {

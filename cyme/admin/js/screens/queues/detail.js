@@ -19,6 +19,7 @@ import {
   stateBadge,
 } from "../../parts.js";
 import { declareQueue, purgeQueue, removeQueue } from "../../queue-actions.js";
+import { workerStepper } from "../../scaling.js";
 import { toast } from "../../toast.js";
 import { queueUrl } from "../../url-form.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -150,6 +151,7 @@ class QueueScreen {
     const guarded = (this.guarded = { disabled: Boolean(refusal), title: refusal });
     const row = { app: this.app, name: this.name };
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
+    this.stepper = workerStepper(context, row);
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guarded });
     this.panels = {
       paused: h("div"),
@@ -196,7 +198,10 @@ class QueueScreen {
         h(
           "div",
           { class: "detail-main" },
-          panel({ title: "Consumers", note: "Instances that take work from it." }, this.panels.consumers),
+          panel(
+            { title: "Consumers", note: "Instances that take work from it.", actions: [this.stepper] },
+            this.panels.consumers,
+          ),
         ),
         h("div", { class: "detail-side" }, panel({ title: "Declaration" }, this.panels.declaration)),
       ),
@@ -243,6 +248,7 @@ class QueueScreen {
   #drawConsumers() {
     const { live, session, href } = this.context;
     const refusal = roleRefusal(session);
+    this.stepper.refresh();
     const rows = live.instances.ofApp(this.app);
     const [mine, others] = [
       rows.filter((row) => row.queues.includes(this.name)),

@@ -1,12 +1,14 @@
 /* All queues: what waits, what comes and goes, who consumes. */
 
 import { anApp } from "../../app-names.js";
+import { openDiagnosis } from "../../diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
 import { wordTest } from "../../filters.js";
 import { count, NOTHING, oldestWait, rate } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../queue-actions.js";
+import { consumersOf, workerStepper } from "../../scaling.js";
 import { createTable } from "../../table.js";
 import { tally } from "../../table-bars.js";
 
@@ -150,7 +152,16 @@ class QueueList {
           sortable: false,
           align: "end",
           class: "actions-cell",
-          render: (row) =>
+          card: "wide",
+          watch: (row) => consumersOf(live, row).length,
+          render: (row) => [
+            workerStepper(this.context, row),
+            button("Why?", {
+              small: true,
+              kind: "quiet",
+              title: `Find out why tasks wait in ${row.name}`,
+              run: () => void openDiagnosis(this.context, row.name),
+            }),
             button("Purge", {
               small: true,
               kind: "quiet",
@@ -158,6 +169,7 @@ class QueueList {
               title: this.refusal || `Empty ${row.name}, with the count first`,
               run: () => purgeQueue(this.context, row),
             }),
+          ],
         },
       ],
       sort: { by: this.context.query.get("sort") ?? "name", down: this.context.query.get("down") === "1" },

@@ -6,6 +6,7 @@ import { button, panel, screenHead } from "../../parts.js";
 import { cancelTask, retryTask, showStack } from "../../task-actions.js";
 import { TaskFollow } from "../../task-follow.js";
 import { isFinal } from "../../task-view.js";
+import { taskLog } from "./log.js";
 
 const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);
 
@@ -15,6 +16,7 @@ export function mount(root, context) {
   context.setTitle("Task");
   const refusal = roleRefusal(session);
   const place = h("div", {});
+  const log = taskLog(context);
   let follow = null;
   const task = () => ({ uuid, state: follow.state, ...follow.sighting });
   const act = (run) => async () => {
@@ -34,6 +36,7 @@ export function mount(root, context) {
     node: button(label, { icon, run, disabled: Boolean(refusal), title: refusal }),
   }));
   const refresh = (state) => {
+    log.update(follow.sighting);
     const name = follow.sighting?.name;
     if (name) write(root.querySelector("h1"), name);
     for (const { node, fits } of actions) node.hidden = !fits(state);
@@ -53,6 +56,7 @@ export function mount(root, context) {
       actions: actions.map((each) => each.node),
     }),
     panel({ title: "What becomes of it" }, place),
+    log.node,
   );
   begin();
   return () => follow.close();

@@ -1,0 +1,53 @@
+/* The tasks that an instance runs at this moment.
+
+   const running = runningTasks(context, name);   running.node   running.update() */
+
+import { h, refill } from "../../dom.js";
+import { roleRefusal } from "../../instance-actions.js";
+import { button, link, panel, time } from "../../parts.js";
+import { cancelTask, showStack } from "../../task-actions.js";
+
+const SHOWN_MAX = 100;
+
+export function runningTasks(context, instance) {
+  const { api, href, session, signal } = context;
+  const place = h("div");
+  const all = link("All its tasks", href("tasks", { instance }), { class: "button small" });
+  const note = (words) => refill(place, words, () => h("p", { class: "quiet-note" }, words));
+  const row = (task) =>
+    h(
+      "li",
+      {},
+      link(task.url || task.name || task.uuid, href("tasks", task.app || "-", task.uuid), { class: "wrap-anywhere" }),
+      h("span", { class: "row-note" }, "started ", time(task.since)),
+      !roleRefusal(session) &&
+        h(
+          "span",
+          { class: "row-end" },
+          button("Where is it?", { small: true, kind: "quiet", run: () => void showStack(context, task) }),
+          button("Cancel", {
+            small: true,
+            kind: "quiet",
+            run: async () => (await cancelTask(context, task)) && update(),
+          }),
+        ),
+    );
+  const update = async () => {
+    if (document.hidden) return;
+    try {
+      const [{ tasks: held, app }] = await api.get("/cluster/tasks/running/", { query: { instance }, signal });
+      const tasks = held.filter((task) => task.state === "active");
+      const rows = () => tasks.slice(0, SHOWN_MAX).map((task) => row({ ...task, app, state: "STARTED" }));
+      if (!tasks.length) note("No task is running.");
+      else
+        refill(
+          place,
+          tasks.map((task) => task.uuid),
+          () => h("ul", { class: "row-list" }, rows()),
+        );
+    } catch (error) {
+      if (!signal.aborted) note(`The running tasks are not known. ${error.message}`);
+    }
+  };
+  return { node: panel({ title: "Running tasks", actions: [all] }, place), update };
+}
