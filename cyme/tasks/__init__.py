@@ -33,7 +33,8 @@ from cyme.tasks.events import tell_at_once, tell_groups
 from cyme.tasks.failed_tasks import keep_failed_tasks
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
 from cyme.tasks.handover import make_room
-from cyme.tasks.queues import consume_declared
+from cyme.tasks.queues import consume_declared, try_later_queues
+from cyme.tasks.rabbitmq import avoid_global_qos
 from cyme.tasks.reach import Reach
 from cyme.tasks.refused_messages import keep_refused_messages
 from cyme.tasks.release import tell_release
@@ -67,7 +68,9 @@ ADDED = (
     make_room,
     keep_slots,
     follow_aliases,
+    avoid_global_qos,
     consume_declared,
+    try_later_queues,
     tell_release,
     take_runs_once,
     tell_stacks,

@@ -165,7 +165,7 @@ class FailedTaskKeeper:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
             return  # to send it again would have all workers run it
-        body = _body_sent(message)
+        body = body_sent(message)
         if len(body) > MESSAGE_BYTES_MAX:
             logger.info("The message of the failed task %s is too large to be kept", task_id)
             return
@@ -250,7 +250,7 @@ def _is_in_chord(request: Any) -> bool:
     )
 
 
-def _body_sent(message: Any) -> bytes:
+def body_sent(message: Any) -> bytes:
     """Return the body of a message as it was sent; Kombu has decompressed and maybe decoded it."""
     body = message.body
     if isinstance(body, str):

@@ -5,20 +5,20 @@ from __future__ import annotations
 import json
 import logging
 import os
-import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from amqp.exceptions import NotFound, PreconditionFailed
+from amqp.exceptions import NotFound, PreconditionFailed, RecoverableConnectionError
+from celery.worker.consumer import Consumer, Tasks
 from kombu import Queue
 from kombu.exceptions import OperationalError
+
+from cyme.tasks.rabbitmq import GlobalQos, is_quorum, leave_global_qos, version_of
 
 logger = logging.getLogger(__name__)
 
 #: Queues to consume from beside those of ``-Q``: a JSON list of declarations.
 QUEUES_VARIABLE = "CYME_QUEUES"
-#: How RabbitMQ says that a queue is of a type that Celery has to know of.
-_IS_QUORUM = re.compile(r"x-queue-type.*current is '?quorum")
 #: How long a broker may take to be connected to before a declaration is tried out, in seconds.
 TRIAL_S = 5
 
@@ -43,7 +43,32 @@ def consume_declared(app: Any) -> None:
             queues.select_add(declared_queue(declaration))
         except Exception:  # whatever is wrong with one queue, the others work
             logger.exception("the queue %r cannot be declared and is left out", declaration)
-    _take_as_they_are(queues, app)
+    _take_as_they_are(app, queues.consume_from.values())
+
+
+def try_later_queues(app: Any) -> None:
+    """Have a running worker try the queues that it is given, and all queues after a reconnect.
+
+    The broker may have been away at the start, and a queue may have got another type since.
+    """
+    start, add = Tasks.start, Consumer.add_task_queue
+
+    def try_and_start(self: Any, consumer: Any) -> Any:
+        if consumer.restart_count > 0 or not getattr(app.amqp.queues, "were_tried", False):
+            _take_as_they_are(app, app.amqp.queues.consume_from.values())
+        if consumer.connection.transport.driver_type == "amqp":  # Celery sets it since 5.7
+            consumer.qos_global = not consumer.connection.qos_semantics_matches_spec
+        return start(self, consumer)
+
+    def try_and_add(self: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
+        if queue in app.amqp.queues and not self.task_consumer.consuming_from(queue):
+            if _take_as_they_are(app, [app.amqp.queues[queue]]):
+                return None
+            if GlobalQos.is_refused and self.qos_global:
+                leave_global_qos(self)
+        return add(self, queue, *args, **kwargs)
+
+    Tasks.start, Consumer.add_task_queue = try_and_start, try_and_add
 
 
 def declared_queue(declaration: Mapping[str, Any]) -> Queue:
@@ -65,30 +90,40 @@ def declared_queue(declaration: Mapping[str, Any]) -> Queue:
     )
 
 
-def _take_as_they_are(queues: Any, current: Any) -> None:
+def _take_as_they_are(app: Any, queues: Iterable[Queue]) -> list[str]:
     """Try each queue on a connection of its own: a refusal would cost the worker its own.
 
-    A broker that is away cannot be asked; the worker waits for it and declares the queues then.
+    A broker that is away cannot be asked; the worker waits for it and tries the queues then.
+
+    Returns:
+        The names of the queues that are left out.
     """
-    with current.connection_for_read(connect_timeout=TRIAL_S) as connection:
+    left_out: list[str] = []
+    with app.connection_for_read(connect_timeout=TRIAL_S) as connection:
         if connection.transport.driver_type != "amqp":
-            return
-        for name, queue in list(queues.consume_from.items()):
+            return left_out
+        for queue in list(queues):
             try:
                 connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
                 _take_as_it_is(queue, connection)
-            except OperationalError:
+            except (OperationalError, OSError, RecoverableConnectionError):
                 logger.warning("the broker is away, so its queues were not tried")
-                return
+                return left_out
             except Exception:  # whatever is wrong with one queue, the others work
-                logger.exception("the queue %s cannot be declared and is left out", name)
-                queues.deselect([name])
+                logger.exception("the queue %s cannot be declared and is left out", queue.name)
+                app.amqp.queues.deselect([queue.name])
+                left_out.append(queue.name)
+    app.amqp.queues.were_tried = True
+    return left_out
 
 
 def _take_as_it_is(queue: Queue, connection: Any) -> None:
     """Declare a queue, or have it consumed from as it is where it has other arguments."""
+    queue.no_declare = vars(queue).setdefault("was_no_declare", queue.no_declare)
+    arguments = queue.queue_arguments or {}
     try:
-        queue(connection.channel()).declare()
+        with connection.channel() as channel:
+            queue(channel).declare()
     except PreconditionFailed as exc:
         logger.warning("the queue %s is consumed from as it is on the broker: %s", queue.name, exc)
         try:
@@ -97,6 +132,13 @@ def _take_as_it_is(queue: Queue, connection: Any) -> None:
             # Its exchange is of another type than was said; what it has can be bound to.
             queue(connection.channel()).queue_declare()
             queue(connection.channel()).queue_bind()
-        if _IS_QUORUM.search(str(exc)):
-            queue.queue_arguments = {**(queue.queue_arguments or {}), "x-queue-type": "quorum"}
         queue.no_declare = True
+        if is_quorum(connection, queue.name, arguments):
+            GlobalQos.is_refused = True
+            queue.queue_arguments = {**arguments, "x-queue-type": "quorum"}
+    else:
+        # The default type of the virtual host applies to a durable queue that names none.
+        is_lasting = queue.durable and not queue.auto_delete and not queue.no_declare
+        is_open = not GlobalQos.is_refused and version_of(connection.connection) < (4,)
+        if is_lasting and is_open and arguments.get("x-queue-type") != "classic":
+            GlobalQos.is_refused = is_quorum(connection, queue.name, arguments)

@@ -156,3 +156,11 @@ def test_a_worker_that_cannot_log_in_says_so_while_it_tries():
 def test_a_worker_says_when_it_is_ready():
     assert is_ready_in([READY, ""])
     assert not is_ready_in(BANNER.splitlines())
+
+
+def test_a_broker_that_refuses_transient_queues_names_the_version_of_celery():
+    lines = [
+        "Queue.declare: (541) INTERNAL_ERROR - Feature `transient_nonexcl_queues` is deprecated.",
+        "By default, this feature is not permitted anymore.",
+    ]
+    assert "Celery 5.7 or later" in hindrance_in(lines).text

@@ -8,13 +8,14 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Any
 
-from amqp.exceptions import AMQPError, NotFound
+from amqp.exceptions import AMQPError, NotFound, PreconditionFailed
 from kombu import Connection
 from kombu import Queue as Declaration
 from kombu.exceptions import KombuError
 
-from cyme.errors import BrokerRefused
+from cyme.errors import BrokerRefused, Conflict
 from cyme.models.records import Queue
+from cyme.tasks.rabbitmq import is_absent, is_quorum
 
 #: AMQP's replies to a declaration that will not be taken another time either: access refused, no
 #: such exchange, locked, other arguments, unknown exchange type, not allowed, not implemented.
@@ -66,16 +67,29 @@ def declare(queue: Declaration, channel: Any) -> None:
 
 
 def compare(queue: Declaration, connection: Connection) -> None:
-    """Raise ``BrokerRefused`` if a queue or its exchange exists and differs; create nothing."""
+    """Raise ``BrokerRefused`` if a queue or its exchange exists and differs; create nothing.
+
+    A queue that is declared without arguments may exist as a quorum queue; workers adapt to that.
+
+    Raises:
+        Conflict: The node of the queue is down, which passes.
+    """
     if connection.transport.driver_type != "amqp":
         return  # no other broker compares
     for entity, way in ((queue, "queue_declare"), (queue.exchange, "declare")):
         try:
             getattr(entity(connection.channel()), way)(passive=True)
-        except NotFound:
-            continue
+        except NotFound as exc:
+            if is_absent(exc):
+                continue
+            raise _unreachable(queue.name, exc) from exc
         with _refusals(queue.name):
-            getattr(entity(connection.channel()), way)()
+            try:
+                getattr(entity(connection.channel()), way)()
+            except PreconditionFailed:
+                is_open = entity is queue and not queue.queue_arguments
+                if not (is_open and is_quorum(connection, queue.name)):
+                    raise
 
 
 @contextmanager
@@ -89,7 +103,16 @@ def _refusals(name: str) -> Iterator[None]:
     except _ERRORS as exc:
         if isinstance(exc, AMQPError) and exc.code not in _REFUSALS:
             raise
+        if isinstance(exc, NotFound) and not is_absent(exc):
+            raise _unreachable(name, exc) from exc
         raise _refused(name, exc) from exc
+
+
+def _unreachable(name: str, error: NotFound) -> Conflict:
+    return Conflict(
+        f"The queue {name!r} exists, but the broker cannot reach it: {error.reply_text}. "
+        "Start the node of RabbitMQ that has it."
+    )
 
 
 def _refused(name: str, reason: object) -> BrokerRefused:

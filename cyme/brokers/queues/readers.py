@@ -22,6 +22,7 @@ from cyme.brokers.interfaces import QueueStatus
 from cyme.errors import NotSupported
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.tasks.failed_tasks import evaluate
+from cyme.tasks.rabbitmq import is_absent
 
 #: Of the messages that wait longest those that are larger are not read for when they were sent.
 MESSAGE_BYTES_MAX = 256 * 1024
@@ -31,6 +32,8 @@ AT_ONCE = 100
 
 #: What is said of a queue that does not exist.
 MISSING = "it is not on the broker yet; a worker that consumes from it makes it"
+#: The same for a queue that exists, on a node of a cluster that is down.
+UNREACHABLE = "it exists, but the broker cannot reach it"
 
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """
@@ -70,8 +73,9 @@ def _by_amqp(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
     for queue in queues:
         try:
             told = channel.queue_declare(queue=queue, passive=True)
-        except NotFound:
-            yield queue, QueueStatus(error=MISSING)
+        except NotFound as exc:
+            error = MISSING if is_absent(exc) else f"{UNREACHABLE}: {exc.reply_text}"
+            yield queue, QueueStatus(error=error)
         except ChannelError as exc:
             told = exc.reply_text or exc
             yield queue, QueueStatus(error=f"the broker does not tell: {told}")

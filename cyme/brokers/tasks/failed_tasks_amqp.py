@@ -21,6 +21,7 @@ from kombu.utils.json import loads
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.brokers.tasks.messages import renewed
 from cyme.tasks.failed_tasks import COUNT_MAX, QUEUE
+from cyme.tasks.rabbitmq import is_absent
 
 #: So many messages come at a time.
 WINDOW: Final = 200
@@ -63,8 +64,10 @@ class FailedTaskQueue:
     def __iter__(self) -> Iterator[FailedTask]:
         try:
             self._reading.queue_declare(QUEUE, passive=True)
-        except NotFound:
-            return  # no task has failed yet
+        except NotFound as exc:
+            if is_absent(exc):
+                return  # no task has failed yet
+            raise  # the node that has them is down
         self._reading.basic_qos(0, WINDOW, False)
         # Not by their number: what an earlier pass has given back may still be on its way there.
         for _ in range(0, COUNT_MAX, WINDOW):

@@ -37,6 +37,8 @@ _PASSING = re.compile(
 _CONSUMER_TIMEOUT = re.compile(
     r"delivery acknowledgement on channel \d+ timed out.*?(?:(?P<ms>\d+) ms|$)"
 )
+#: RabbitMQ 4.3 refuses such queues, which older versions of Celery use for remote control.
+_TRANSIENT_QUEUES = "transient_nonexcl_queues"
 _NO_CELERY = "No module named 'celery'"
 _REFUSED_LOGIN = re.compile(r"ACCESS_REFUSED|WRONGPASS|NOAUTH|invalid username|invalid password")
 
@@ -86,7 +88,7 @@ def fatal_cause_in(lines: Sequence[str]) -> ExitCause:
 def hindrance_in(lines: Sequence[str]) -> ExitCause:
     """Return what keeps a worker that lives from being ready: a broker that it cannot reach."""
     for line in reversed(lines):
-        if "Cannot connect to" in line:
+        if "Cannot connect to" in line or _TRANSIENT_QUEUES in line:
             return explained(_cut(_LOG_PREFIX.sub("", line)))
     return UNKNOWN
 
@@ -104,6 +106,12 @@ def explained(text: str) -> ExitCause:
             f"{after}; for longer tasks and countdowns write "
             f"'consumer_timeout = {_TIMEOUT_PROPOSED_MS}' into rabbitmq.conf",
             passes=True,
+        )
+    if _TRANSIENT_QUEUES in text:
+        return ExitCause(
+            "RabbitMQ refuses transient queues that are not exclusive: install Celery 5.7 or later "
+            "in its interpreter, or write 'deprecated_features.permit.transient_nonexcl_queues = "
+            "true' into rabbitmq.conf"
         )
     if _REFUSED_LOGIN.search(text):
         return ExitCause(f"its login was refused, check user and password: {text}", passes=True)
