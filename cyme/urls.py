@@ -203,3 +203,17 @@ def _is_host(text: str) -> bool:
     """Tell whether a text is a host, with or without a port."""
     found = _HOST.match(text)
     return found is not None and (found[1] is None or 1 <= int(found[1]) <= _PORT_MAX)
+
+
+def check_target(url: str) -> str:
+    """Return a URL that Cyme can send a POST to; raises ``ValueError`` for any other."""
+    try:
+        parts = urlsplit(url)
+        _ = parts.port
+    except ValueError:
+        parts = urlsplit("")
+    if parts.scheme not in {"http", "https"} or not parts.hostname or not url.isprintable():
+        raise ValueError("it is not a http or https URL; write it as in https://host/path")
+    if " " in url:
+        raise ValueError("there is a space in it; write it as %20")
+    return url

@@ -42,6 +42,7 @@ class AlertTarget:
     """The server: where it is, what it answers next, and what it was sent."""
 
     url: str = ""
+    body: bytes = b""
     answers: list[tuple[int, dict[str, str]]] = field(default_factory=list)
     sent: list[Sent] = field(default_factory=list)
 
@@ -61,6 +62,7 @@ def alert_target(certificate=None):
             for name, value in answer.items():
                 self.send_header(name, value)
             self.end_headers()
+            self.wfile.write(target.body)
 
         def log_message(self, *_):
             """Say nothing."""

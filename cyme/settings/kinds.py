@@ -17,13 +17,12 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
-from urllib.parse import urlsplit
 
 from cyme.errors import InvalidRequest
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker
-from cyme.urls import check, normal
+from cyme.urls import check, check_target, normal
 
 LOOPBACK = "127.0.0.1"
 #: The port of the cluster's calls where none is named; its heartbeats have the next one.
@@ -205,16 +204,7 @@ def _check_parameter(name: str, value: object) -> None:
 @kind("URL", is_secret=True)
 def target(text: str) -> str:
     """Read where something is sent to by POST."""
-    try:
-        parts = urlsplit(text)
-        _ = parts.port
-    except ValueError:
-        parts = urlsplit("")
-    if parts.scheme not in {"http", "https"} or not parts.hostname or not text.isprintable():
-        raise ValueError("it is not a http or https URL; write it as in https://host/path")
-    if " " in text:
-        raise ValueError("there is a space in it; write it as %20")
-    return text
+    return check_target(text)
 
 
 @kind("URL", is_secret=True)

@@ -13,21 +13,25 @@ import base64
 import hashlib
 import hmac
 import http.client
+import re
 import ssl
 import time
 from collections.abc import Container
 from datetime import UTC
 from email.utils import parsedate_to_datetime
 from functools import cached_property
+from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
 import cyme
+from cyme.masking import SECRET_CHARS_MIN, masked_text
 
 #: Connecting, sending and each read of the answer may take so long, in seconds.
 TIMEOUT_S = 10.0
 
 #: So much of an answer is read.
 _ANSWER_BYTES_MAX = 4_096
+_EXCERPT_CHARS_MAX = 300
 
 #: Classes of answers, by their first digit.
 _SUCCESS, _REDIRECTION = 2, 3
@@ -50,6 +54,18 @@ class NotTaken(Exception):
         super().__init__(reason)
         self.is_final = is_final
         self.retry_after_s = retry_after_s
+
+
+class Answer(NamedTuple):
+    """The answer of a target; ``text`` is the beginning of its body, without secrets."""
+
+    status: int
+    retry_after: str
+    text: str
+
+    @property
+    def is_accepted(self) -> bool:
+        return self.status // 100 == _SUCCESS
 
 
 class HttpSender:
@@ -84,28 +100,44 @@ class HttpSender:
         Args:
             delivery: Names what is delivered; the same at every attempt.
         """
-        try:
-            status, retry_after = self._post(body, delivery)
-        except (OSError, http.client.HTTPException, ValueError) as exc:
-            raise NotTaken(f"{type(exc).__name__}: {_why(exc)}") from None
+        answer = self.post(body, delivery=delivery)
+        status = answer.status
         if status // 100 == _REDIRECTION:
             raise NotTaken(f"it answers {status}, and redirects are not followed", is_final=True)
-        if status // 100 != _SUCCESS:
+        if not answer.is_accepted:
             raise NotTaken(
                 f"it answers {status}",
                 is_final=status not in self._retried,
-                retry_after_s=_seconds_in(retry_after),
+                retry_after_s=_seconds_in(answer.retry_after),
             )
 
-    def _post(self, body: bytes, delivery: str) -> tuple[int, str]:
+    def post(self, body: bytes, *, delivery: str) -> Answer:
+        """Send JSON once and return the answer; raises ``NotTaken`` if none comes."""
+        try:
+            return self._post(body, delivery)
+        except (OSError, http.client.HTTPException, ValueError) as exc:
+            raise NotTaken(f"{type(exc).__name__}: {_why(exc)}") from None
+
+    def _excerpt(self, body: bytes) -> str:
+        """Return the beginning of a body. Error pages often repeat the URL, which is a secret."""
+        parts = self._parts
+        pieces = re.split("[/&=]", f"{parts.path}/{parts.query}/{parts.password or ''}")
+        secrets = {form for each in pieces for form in (each, unquote(each))}
+        text = masked_text(
+            body.decode(errors="replace"),
+            {each for each in secrets if len(each) >= SECRET_CHARS_MIN},
+        )
+        return " ".join(text.split())[:_EXCERPT_CHARS_MAX]
+
+    def _post(self, body: bytes, delivery: str) -> Answer:
         connection = self._connection()
         try:
             path = self._parts.path or "/"
             target = f"{path}?{self._parts.query}" if self._parts.query else path
             connection.request("POST", target, body=body, headers=self._headers(body, delivery))
             answer = connection.getresponse()
-            answer.read(_ANSWER_BYTES_MAX)
-            return answer.status, answer.getheader("Retry-After", "").strip()
+            text = self._excerpt(answer.read(_ANSWER_BYTES_MAX))
+            return Answer(answer.status, answer.getheader("Retry-After", "").strip(), text)
         finally:
             connection.close()
 

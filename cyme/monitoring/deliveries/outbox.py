@@ -53,7 +53,8 @@ class Outbox(PeriodicTask):
             the end of the line, and a new request waits a second at most, or for ``Retry-After``.
 
     Attributes:
-        dropped: How much was not, and will not be.
+        dropped: The number of requests that were given up.
+        error: Why the last attempt failed; empty if it succeeded.
     """
 
     def __init__(
@@ -68,6 +69,18 @@ class Outbox(PeriodicTask):
         self._emptied.set()
         self.delivered = 0
         self.dropped = 0
+        self.error = ""
+
+    @property
+    def waiting(self) -> int:
+        return len(self._waiting)
+
+    def hand_over(self, successor: Outbox | None) -> None:
+        """Stop at once, and give the waiting requests to another outbox, if there is one."""
+        super().stop(ATTEMPT_S_MAX)
+        while successor is not None and self._waiting:
+            delivery = self._waiting.popleft()
+            successor.put(delivery.name, delivery.body)
 
     def stop(self, timeout_s: float) -> None:
         """Deliver what waits, for at most ``timeout_s`` seconds, and then no more."""
@@ -90,6 +103,7 @@ class Outbox(PeriodicTask):
         while self._waiting:
             delivery = self._waiting[0]
             failure = self._attempt(delivery)
+            self.error = "" if failure is None else str(failure)
             if failure is None or failure.is_final:
                 self._waiting.popleft()
                 pause_s = PAUSE_S_FIRST
