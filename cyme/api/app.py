@@ -18,6 +18,7 @@ from cyme.api.comparisons import ComparisonsResource
 from cyme.api.consumers import ConsumersResource
 from cyme.api.diagnosis import DiagnosisResource
 from cyme.api.dry_runs import DryRunsResource
+from cyme.api.earlier_workers import EarlierWorkersResource
 from cyme.api.events import EventsResource
 from cyme.api.health import HealthResource
 from cyme.api.instances import InstancesResource
@@ -65,6 +66,7 @@ _SECURITY_HEADERS = {
 _RESOURCES = (
     AppsResource,
     InstancesResource,
+    EarlierWorkersResource,
     LogsResource,
     ConsumersResource,
     QueuesResource,

@@ -20,6 +20,7 @@ class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
     uptime_s: float | None
     slots: int | None
     busy: int | None
+    earlier_workers: int
 
 
 class QueueVitalsReply(Figures, frozen=True, kw_only=True):

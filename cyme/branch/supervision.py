@@ -29,6 +29,7 @@ from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.supervisor.managed_instances import ManagedInstances
+from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
@@ -90,6 +91,8 @@ def start_supervisor(
     machine = LocalMachine()
     turns = RestartTurns(cluster.members, base.clock, base.branch_id)
     lifetimes.run(turns)
+    predecessors = Predecessors(cluster.members, base.branch_id)
+    lifetimes.run(predecessors)
     instances = ManagedInstances(
         records=records,
         workers=workers,
@@ -100,6 +103,7 @@ def start_supervisor(
         is_unfenced=cluster.driver.is_unfenced,
         keeps=cluster.driver.keeps,
         on_standby=cluster.driver.on_standby,
+        predecessors=predecessors,
         spec_in_use=applications.spec_in_use,
     )
     supervisor = Supervisor(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.session import AWAY, Session
 from cyme.client.errors import NotFound
-from cyme.models.status import IN_TURN, LOADING, NOT_TAKEN_UP
+from cyme.models.status import IN_TURN, LOADING, NOT_TAKEN_UP, WAITS_FOR_BROKER
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -83,7 +83,7 @@ def is_running(name: str, row: Row | None) -> bool:
         )
     check_taken_up(name, row)
     # One whose turn to take up a change has not come runs, but not with what it is to run with.
-    is_pending = str(row.get("reason")).endswith((IN_TURN, LOADING))
+    is_pending = str(row.get("reason")).endswith((IN_TURN, LOADING, WAITS_FOR_BROKER))
     return row.get("state") == "running" and not is_pending
 
 

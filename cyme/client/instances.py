@@ -12,7 +12,7 @@ from cyme.client.errors import Timeout
 from cyme.client.events import Event
 from cyme.client.info import Info
 from cyme.client.logs import LogStream
-from cyme.client.messages import Deadline, as_text, written_path
+from cyme.client.messages import Deadline, as_text, path_of, written_path
 from cyme.client.models import (
     Field,
     RunsWorkers,
@@ -144,6 +144,15 @@ class Instance(RunsWorkers):
         limit.
         """
         self._calls.ask("POST", self._verb("restart"), query={"stop_timeout": stop_timeout})
+
+    def earlier_workers(self) -> list[Info]:
+        """Return its workers that still finish their tasks after a restart or a move."""
+        return self._calls.infos("GET", "/cluster/earlier-workers/", query={"instance": self.name})
+
+    def end_earlier_workers(self, pid: int | None = None) -> list[Info]:
+        """End its earlier workers, or the one with ``pid``, and drop their tasks. Return them."""
+        path = path_of("cluster", "earlier-workers", self.name)
+        return self._calls.infos("DELETE", path, query={"pid": pid})
 
     def move(self, branch: str | None = None, nowait: bool = False) -> Instance:
         """Move it to another branch: its worker runs there before it stops here. Return it.

@@ -14,6 +14,7 @@ from cyme.controller.diagnoses import Diagnoses
 from cyme.controller.diagnosis_facts import DiagnosisFacts
 from cyme.controller.draining import Draining
 from cyme.controller.dry_run import DryRun
+from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.events import Events
 from cyme.controller.instances import Instances, InstanceStatuses
 from cyme.controller.leftovers import Leftovers
@@ -75,7 +76,7 @@ class Controller:
             clock=clock,
             default_broker=parts.default_broker,
             feed=self.feed,
-            uptimes=parts.supervisor.uptimes,
+            holders_of=parts.supervisor.task_holders,
             late_tasks=lambda app, names: self.tasks.late(app, names),  # noqa: PLW0108 - made below
             history=parts.task_history,
             queues=parts.watching.known,
@@ -100,6 +101,7 @@ class Controller:
         self.consumers = Consumers(self)
         self.diagnoses = Diagnoses(self)
         self.draining = Draining(self)
+        self.earlier_workers = EarlierWorkers(self)
         self.events = Events(self)
         self.facts = DiagnosisFacts(self)
         self.instances = Instances(self)

@@ -37,7 +37,7 @@ from cyme.models.records import (
     QueueName,
     WorkerSpec,
 )
-from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.status import NO_SUCCESSOR, InstanceState, InstanceStatus
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -309,7 +309,8 @@ class Instances(UseCases):
     ) -> None:
         """Have an instance's worker restarted gracefully, and its restart policy reset.
 
-        A worker that runs is left alone where its application cannot be loaded any more.
+        A worker that runs is left alone if its application does not load, or if this machine lacks
+        something else for its successor.
         """
         require(caller, Role.OPERATOR, "restart instances")
         instance = self._find.instance(name, app)
@@ -330,6 +331,10 @@ class Instances(UseCases):
         if not self._find.effective(instance).is_enabled:
             raise Conflict(
                 f"The instance {name!r} is stopped, as is_enabled is false. Set it to true."
+            )
+        if obstacle := self._supervisor.obstacle(name):
+            raise Conflict(
+                f"The worker of {name!r} runs on as it was, because {NO_SUCCESSOR}: {obstacle}."
             )
         restart, action = partial(self._supervisor.restart, name), "restart asked"
         if self._supervisor.status(name).pids:

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals
 
 
@@ -33,6 +34,18 @@ class Supervision(Protocol):
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
         """Return for how long workers run, in seconds; without those of which none does."""
+
+    def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:
+        """Return which tasks their workers may have; without those of which no worker runs."""
+
+    def earlier_workers(self) -> Sequence[EarlierWorker]:
+        """Return the workers here that finish their tasks after a restart, move or deletion."""
+
+    def end_earlier_worker(self, instance: str, pid: int) -> None:
+        """Drop the tasks of an earlier worker and end it."""
+
+    def obstacle(self, instance: str) -> str:
+        """Return what this machine lacks to replace a running worker; empty if nothing."""
 
     def vitals(self) -> Sequence[InstanceVitals]:
         """Return how the workers of the instances do that this branch owns."""

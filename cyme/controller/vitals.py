@@ -25,6 +25,7 @@ from cyme.monitoring.vitals import (
     ClusterVitals,
     InstanceVitals,
     QueueVitals,
+    with_earlier_workers,
 )
 
 if TYPE_CHECKING:
@@ -69,14 +70,17 @@ class Vitals(UseCases):
         told = shares.values()
         busy = {node: count for share in told for node, count in share.busy.items()}
         queues = {(row.app, row.name, row.broker): row for share in told for row in share.queues}
+        instances = (
+            replace(each, busy=busy.get(node_name(each.name, branch)))
+            for branch, share in shares.items()
+            for each in share.instances
+        )
         return ClusterVitals(
             as_of=self._clock.wall(),
             branches={branch: share.branch for branch, share in shares.items()},
-            instances={
-                each.name: replace(each, busy=busy.get(node_name(each.name, branch)))
-                for branch, share in shares.items()
-                for each in share.instances
-            },
+            instances=with_earlier_workers(
+                instances, (worker for share in told for worker in share.earlier_workers)
+            ),
             queues=tuple(queues[key] for key in sorted(queues)),
             tasks=merged_totals(share.tasks for share in told),
             alerts=_each_once(
@@ -106,6 +110,9 @@ class Vitals(UseCases):
             },
             alerts=tuple(each for each in alerts if each.kind not in NEWER_KINDS),
             newer_alerts=tuple(each for each in alerts if each.kind in NEWER_KINDS),
+            earlier_workers=tuple(
+                replace(each, tasks=()) for each in self._supervisor.earlier_workers()
+            ),
         )
 
     @remote(writes=False)
@@ -227,14 +234,13 @@ class Vitals(UseCases):
         owned = {str(each.name): each for each in self._records.instances_owned()}
         states = Counter(str(self._supervisor.status(name).state) for name in owned)
         infos = (self._members.info(branch) for branch in self._members.ids())
+        workers = with_earlier_workers(
+            self._supervisor.vitals(), self._supervisor.earlier_workers()
+        )
         return BranchFigures(
             branch=self._controller.branches.vitals_here(),
             states=states,
-            workers=tuple(
-                (owned[each.name].app, each)
-                for each in self._supervisor.vitals()
-                if each.name in owned
-            ),
+            workers=tuple((owned[name].app, workers[name]) for name in workers if name in owned),
             queues=self._parts.watching.known(),
             members=Counter(str(info.state) for info in infos if info is not None),
             fenced=self._controller.branches.is_fenced(),

@@ -14,6 +14,12 @@ NOT_TAKEN_UP = "what it was changed to cannot be taken up"
 #: What the reason ends with while a worker waits for its application to load before it restarts.
 LOADING = "its application is being loaded"
 
+#: What the reason ends with while a restart is put off because the broker does not answer.
+WAITS_FOR_BROKER = "it restarts when its broker answers"
+
+#: What stands before the lack of this machine for which a restart is put off.
+NO_SUCCESSOR = "the next worker could not start"
+
 
 class InstanceState(StrEnum):
     """Where an instance stands between the desired state and what runs.

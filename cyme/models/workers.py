@@ -45,6 +45,23 @@ class ProcessState(StrEnum):
     GONE = "gone"
 
 
+@dataclass(frozen=True, slots=True)
+class FinishingTask:
+    """A task that a worker finishes after it has stopped to consume."""
+
+    uuid: str
+    name: str
+    began_at: float | None = None  # seconds since 1970 UTC; None while it waits for a slot
+
+
+@dataclass(frozen=True, slots=True)
+class Finishing:
+    """What a worker that has stopped to consume reports of itself."""
+
+    since: float  # when it stopped to consume, seconds since 1970 UTC
+    tasks: tuple[FinishingTask, ...] = ()
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessStatus:
     """One look at a worker process."""
@@ -61,6 +78,36 @@ class ProcessStatus:
     #: Whether it takes no tasks and answers no questions any more, and another worker of its name
     #: can start, while it finishes what it runs.
     has_let_go: bool = False
+    finishing: Finishing | None = None  # None until it has let go, and where it does not report
+
+
+#: So many tasks of an earlier worker are listed; all are counted.
+LISTED_TASKS_MAX = 100
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class EarlierWorker:
+    """A worker that finishes its tasks after a restart, a move or the deletion of its instance."""
+
+    instance: str
+    app: str
+    branch: str
+    pid: int  # of its main process
+    since: float  # when it was asked to stop, seconds since 1970 UTC
+    memory_bytes: int = 0
+    processes: int = 0
+    is_ending: bool = False  # whether its tasks are being dropped
+    task_count: int | None = None  # None where it does not report its tasks
+    tasks: tuple[FinishingTask, ...] = ()  # the one that began first comes first
+
+
+@dataclass(frozen=True, slots=True)
+class TaskHolders:
+    """Which tasks the living workers of one instance on one branch may have."""
+
+    #: The age of the oldest worker that does not list its tasks, in seconds; None if all do.
+    uptime_s: float | None
+    listed: tuple[str, ...] = ()  # the ids of the tasks that the other workers list
 
 
 @dataclass(frozen=True, slots=True)

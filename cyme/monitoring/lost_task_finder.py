@@ -9,15 +9,16 @@ from __future__ import annotations
 import logging
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import Final
+from typing import Any, Final
 
-from cyme.errors import CymeError
+from cyme.errors import CymeError, NotSupported
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Instance
 from cyme.models.task_events import TaskEventKind
+from cyme.models.workers import TaskHolders
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.lost_tasks import end_of, is_left
 from cyme.monitoring.recent_tasks import SeenTask
@@ -33,8 +34,10 @@ QUIET_S: Final = 3.0
 
 CALL_TIMEOUT_S: Final = 2.0
 
-#: For how long the workers of some instances have run, in seconds; those that do not are left out.
-Uptimes = Callable[[tuple[str, ...]], Mapping[str, float]]
+#: Which tasks the workers of some instances may have; instances without workers are left out.
+HoldersOf = Callable[[tuple[str, ...]], Mapping[str, TaskHolders]]
+
+_NOBODY: Final = TaskHolders(uptime_s=None)
 
 #: Of an app and names of tasks, the names of those that are acknowledged only when they are done.
 LateTasks = Callable[[str, frozenset[str]], Collection[str]]
@@ -50,7 +53,7 @@ class LostTasks(PeriodicTask):
         records: RecordStore,
         members: Members,
         clock: Clock,
-        uptimes: Uptimes,
+        holders_of: HoldersOf,
         late_tasks: LateTasks,
     ) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
@@ -58,7 +61,7 @@ class LostTasks(PeriodicTask):
         self._records = records
         self._members = members
         self._clock = clock
-        self._uptimes = uptimes
+        self._holders_of = holders_of
         self._late_tasks = late_tasks
 
     def poll(self) -> None:
@@ -70,11 +73,17 @@ class LostTasks(PeriodicTask):
     def _poll(self, key: str, ledger: TaskLedger) -> None:
         now = self._clock.wall()
         quiet = [task for task in ledger.recents.held() if now - task.heard_at > QUIET_S]
-        since = self._running_since({task.worker for task in quiet}, now)
+        holders = self._holders({task.worker for task in quiet})
+        listed = {uuid for each in holders.values() for uuid in each.listed}
+        since = {
+            node: None if each.uptime_s is None else now - each.uptime_s
+            for node, each in holders.items()
+        }
         left = [
             task
             for task in quiet
-            if (
+            if task.uuid not in listed
+            and (
                 is_left(task, since[task.worker], self._pids_of(task))
                 if task.worker in since
                 else ledger.has_left(task, now)
@@ -109,13 +118,13 @@ class LostTasks(PeriodicTask):
         record = self._record_of(task)
         return self._members.pids(record) if record is not None else ()
 
-    def _running_since(self, nodes: set[str], now: float) -> Mapping[str, float | None]:
-        """Return since when workers run, by node name: None for never, nothing if nobody can tell.
+    def _holders(self, nodes: set[str]) -> Mapping[str, TaskHolders]:
+        """Return by node name which tasks workers may have; nothing where no branch can tell.
 
-        That is told by the branch that started a worker.
+        The branch that started a worker is asked.
         """
         by_branch: dict[BranchId, list[str]] = defaultdict(list)
-        found: dict[str, float | None] = {}
+        found: dict[str, TaskHolders] = {}
         for node in nodes:
             name, _, branch = node.rpartition("@")
             record, info = self._records.instance_or_tombstone(name), self._members.info(branch)
@@ -125,23 +134,27 @@ class LostTasks(PeriodicTask):
                 by_branch[info.id].append(name)
             elif not record.deleted and record.owner != info.id:
                 # Another branch took it over, as its worker did not answer on its broker.
-                found[node] = None
+                found[node] = _NOBODY
         for branch, names in by_branch.items():
-            uptimes = self._ask(branch, tuple(sorted(names)))
-            if uptimes is not None:
-                for name in names:
-                    found[f"{name}@{branch}"] = now - uptimes[name] if name in uptimes else None
+            holders = self._ask(branch, tuple(sorted(names)))
+            if holders is not None:
+                found |= {f"{name}@{branch}": holders.get(name, _NOBODY) for name in names}
         return found
 
-    def _ask(self, branch: BranchId, names: tuple[str, ...]) -> Mapping[str, float] | None:
+    def _ask(self, branch: BranchId, names: tuple[str, ...]) -> Mapping[str, TaskHolders] | None:
         if branch == self._records.branch_id:
-            return self._uptimes(names)
+            return self._holders_of(names)
         try:
-            told = self._members.forward(
-                branch, "uptimes_here", {"instances": names}, timeout_s=CALL_TIMEOUT_S
-            )
+            try:
+                return self._call(branch, "task_holders_here", names)
+            except NotSupported:  # an older branch knows only how long its workers have run
+                uptimes = self._call(branch, "uptimes_here", names)
+                return {name: TaskHolders(uptime_s) for name, uptime_s in uptimes.items()}
         except CymeError as exc:
-            logger.debug("branch %s does not tell of its workers: %s", branch, exc.detail)
+            logger.debug("branch %s does not report its workers: %s", branch, exc.detail)
             return None
+
+    def _call(self, branch: BranchId, call: str, names: tuple[str, ...]) -> Mapping[str, Any]:
+        told = self._members.forward(branch, call, {"instances": names}, timeout_s=CALL_TIMEOUT_S)
         assert isinstance(told, Mapping)
         return told

@@ -8,6 +8,7 @@ Laws:
   it waits until another worker takes it;
 * a branch knows the processes that it started. Of any other worker there are its events alone, and
   where they leave a doubt, its tasks stay as they are;
+* an earlier worker that lists its tasks has those and no others, however old it is;
 * of a task whose end may have been told and missed, nothing is known once its worker has ended, so
   it is forgotten;
 * whatever is heard of a task later counts more than what is concluded here.
@@ -32,8 +33,8 @@ def is_left(task: SeenTask, since: float | None, pids: Collection[int]) -> bool:
     """Tell whether the process is gone that a task was heard of from.
 
     Args:
-        since: Since when its worker runs, the oldest if there are several, seconds since 1970 UTC;
-            None if none does.
+        since: Since when its worker runs, in seconds since 1970 UTC: the oldest of those that do
+            not list their tasks. None if there is none.
         pids: The processes of its worker, as they were told last; nothing if they were not.
     """
     if since is None or since > task.heard_at + MARGIN_S:

@@ -23,7 +23,7 @@ from cyme.models.task_events import SentTask
 from cyme.monitoring.collector import Collecting, TaskFollower
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.lost_task_finder import LateTasks, LostTasks, Uptimes
+from cyme.monitoring.lost_task_finder import HoldersOf, LateTasks, LostTasks
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
@@ -98,7 +98,7 @@ class TaskMonitor:
         clock: Clock,
         default_broker: Broker,
         feed: Feed,
-        uptimes: Uptimes,
+        holders_of: HoldersOf,
         late_tasks: LateTasks,
         history: HistoryWriter | None = None,
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
@@ -124,7 +124,7 @@ class TaskMonitor:
             records=records,
             members=members,
             clock=clock,
-            uptimes=uptimes,
+            holders_of=holders_of,
             late_tasks=late_tasks,
         )
         self._pulling = TaskPulling(

@@ -5,10 +5,11 @@ None stands for what is not known; it is never 0.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
 
 from cyme.models.branches import BranchVitals
+from cyme.models.workers import EarlierWorker
 from cyme.monitoring.alerts.rules import Alert
 
 
@@ -21,6 +22,8 @@ class InstanceVitals:
             processor. None until it was looked at twice.
         memory_bytes: The resident memory of all its processes together. What they share, as the
             children of a prefork pool do, counts once for each. None until it was read.
+        earlier_workers: How many earlier workers still finish their tasks. Their memory and their
+            processes are included.
     """
 
     name: str
@@ -30,6 +33,23 @@ class InstanceVitals:
     uptime_s: float | None = None
     slots: int | None = None
     busy: int | None = None
+    earlier_workers: int = 0
+
+
+def with_earlier_workers(
+    instances: Iterable[InstanceVitals], earlier: Iterable[EarlierWorker]
+) -> dict[str, InstanceVitals]:
+    """Return the vitals of instances by their names, with what their earlier workers take."""
+    found = {each.name: each for each in instances}
+    for worker in earlier:
+        if (vitals := found.get(worker.instance)) is not None:  # it may have been deleted
+            found[worker.instance] = replace(
+                vitals,
+                memory_bytes=(vitals.memory_bytes or 0) + worker.memory_bytes,
+                processes=vitals.processes + worker.processes,
+                earlier_workers=vitals.earlier_workers + 1,
+            )
+    return found
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -177,6 +197,7 @@ class BranchShare:
     busy: Mapping[str, int] = field(default_factory=dict)
     alerts: tuple[Alert, ...] = ()
     newer_alerts: tuple[Alert, ...] = ()
+    earlier_workers: tuple[EarlierWorker, ...] = ()  # without their tasks
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -164,6 +164,7 @@ class ActionRunner:
         try:
             self._follow_application(managed)
             self._try_out_queues(managed)
+            self._await_predecessor(managed)
             self._check(managed, starts=True)
             self._kill_leftovers(managed)  # it may have died while no branch was there to see it
             self._check(managed, starts=True)
@@ -186,6 +187,18 @@ class ActionRunner:
             now = self._clock.monotonic()
             memory = decide.started(managed.memory, process, managed.desired, now)
             self._accept(managed, Decision(memory))
+
+    def _await_predecessor(self, managed: ManagedInstance) -> None:
+        """Put a start off while the last worker runs, if the application has turned out to need it.
+
+        For a standby worker this is as far as a start goes, so all else is checked before.
+        """
+        branch = self._instances.predecessor_on(managed)
+        if why := decide.predecessor_wait(managed.desired, managed.memory, branch):
+            if managed.launch is not None and (obstacle := self._workers.obstacle(managed.launch)):
+                raise WorkerStartFailed(obstacle)
+            managed.is_prepared = True
+            raise _Withheld(why)
 
     # --- the application ------------------------------------------------------------------------
 

@@ -59,7 +59,7 @@ def follow_record(
         why_not = exc.detail
     if record.deleted:
         why_not = "it was deleted"
-    pool = pool_of(spec)
+    pool, strategy = pool_of(spec), restart_strategy(told, application)
     limits = spec.min_concurrency or 1, spec.max_concurrency or 1
     managed.desired = DesiredState(
         runs=not why_not,
@@ -74,7 +74,8 @@ def follow_record(
         runs_greenlets=pool.runs_greenlets,
         restarts_asked=managed.desired.restarts_asked,
         stop_timeout_s=spec.stop_timeout,
-        may_overlap=restart_strategy(told, application).order is RestartOrder.START_FIRST,
+        may_overlap=strategy.order is RestartOrder.START_FIRST,
+        is_exclusive=strategy.is_exclusive,
     )
     if (source, fallback) != (managed.source, managed.fallback):
         managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""

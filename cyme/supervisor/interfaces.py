@@ -26,6 +26,9 @@ class Workers(Protocol):
             WorkerStartFailed: The process could not be made; the message says why.
         """
 
+    def obstacle(self, launch: Launch) -> str:
+        """Return what this machine lacks to start a worker now, such as room on its disk."""
+
     def remember(self, instance: str, *, queues: Collection[str], start_took_s: float) -> None:
         """Remember of a worker, whatever becomes of this branch, what it was told to consume from.
 

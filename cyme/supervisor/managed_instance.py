@@ -13,13 +13,20 @@ from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
-from cyme.models.status import LOADING, NOT_TAKEN_UP, InstanceState, InstanceStatus
+from cyme.models.status import (
+    LOADING,
+    NO_SUCCESSOR,
+    NOT_TAKEN_UP,
+    WAITS_FOR_BROKER,
+    InstanceState,
+    InstanceStatus,
+)
 from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.interfaces import Workers
 from cyme.supervisor.rules import causes
 from cyme.supervisor.rules.restart_policy import is_asked, why_restart
-from cyme.supervisor.rules.running import MISSED_SHOWN
+from cyme.supervisor.rules.running import ANSWERS, MISSED_SHOWN
 from cyme.supervisor.rules.state import DesiredState, Memory, ObservedState
 
 #: The age of a worker that was found running and not observed yet, in seconds.
@@ -90,6 +97,12 @@ class ManagedInstance:
     waits_for_code: bool = False  # whether its worker stays as it is until that has succeeded
     #: How long its tasks have from now on if it is to stop, until that was taken in.
     stop_within_s: float | None = None
+    to_end: frozenset[int] = frozenset()  # pids of earlier workers to end, until that was taken in
+    obstacle: str = ""  # what this machine lacks for a restart that is due, in words
+    waits_for_broker: bool = False  # whether a restart is due, and its broker has yet to answer
+    #: Whether a worker of it may still run on a branch that owned it before.
+    may_run_elsewhere: bool = False
+    is_prepared: bool = False  # whether its start came as far as waiting for such a worker
     #: Whether its worker outlived a time in which this branch did not act: its restart, or a stall.
     #: Who owns the instance may have changed in that time.
     survived: bool = False
@@ -97,10 +110,11 @@ class ManagedInstance:
 
     # What was observed.
     process_status: ProcessStatus | None = None
-    leaving: tuple[ProcessStatus, ...] = ()  # of its earlier workers, as in ``Memory.leaving``
+    leaving: Mapping[Process, ProcessStatus] = field(default_factory=dict)  # ``Memory.leaving``
     answer: PollAnswer | None = None  # until it was taken in
     slots: int | None = None  # how many tasks its worker said that it can do at a time
-    cpu_time: tuple[Process, float, float] | None = None  # when it had used how much
+    #: Its workers, earlier ones included, and when they had used how much processor time.
+    cpu_time: tuple[tuple[Process, ...], float, float] | None = None
     cpu: float | None = None  # processors that it used lately, once that is known
 
     # What was told of it last, and when.
@@ -146,7 +160,7 @@ class ManagedInstance:
         return (
             self.memory.is_settled
             and (self.memory.process is None or (self.is_alive and self.is_understood))
-            and not (self.waits_for or self.waits_for_code)
+            and not (self.waits_for or self.waits_for_code or self.obstacle)
             and self.managed_as is not ManagedAs.HELD
         )
 
@@ -168,10 +182,11 @@ class ManagedInstance:
         status = workers.observe(process) if process is not None else None
         self.process_status = status
         if self.memory.leaving or self.leaving:
-            self.leaving = tuple(workers.observe(each.process) for each in self.memory.leaving)
+            earlier = [each.process for each in self.memory.leaving]
+            self.leaving = {each: workers.observe(each) for each in earlier}
         if status is None or process is None:
             return before is not None
-        self._measure(process, now, status.cpu_s)
+        self._measure({process: status, **self.leaving}, now)
         return (
             before is None
             or before.pids != status.pids
@@ -179,9 +194,10 @@ class ManagedInstance:
             or before.is_stopping is not status.is_stopping
         )
 
-    def _measure(self, process: Process, now: float, cpu_s: float) -> None:
-        latest, before = (process, now, cpu_s), self.cpu_time
-        if before is None or before[0] != process:
+    def _measure(self, workers: Mapping[Process, ProcessStatus], now: float) -> None:
+        cpu_s = sum(status.cpu_s for status in workers.values())
+        latest, before = (tuple(workers), now, cpu_s), self.cpu_time
+        if before is None or before[0] != latest[0]:
             self.cpu_time, self.cpu = latest, None
         elif (passed_s := now - before[1]) >= CPU_WINDOW_S_MIN:
             # What a child used that nobody reaped is lost with it, so the sum may fall.
@@ -199,7 +215,9 @@ class ManagedInstance:
             report=answer.report if answer is not None else None,
             waits_for=self.waits_for,
             waits_for_code=self.waits_for_code,
-            leaving=self.leaving,
+            obstacle=self.obstacle,
+            to_end=self.to_end,
+            leaving=tuple(self.leaving.values()),
             stop_within_s=self.stop_within_s,
         )
         is_starting = memory.state is InstanceState.STARTING
@@ -231,12 +249,15 @@ class ManagedInstance:
 
         Of several, one of which finishes its tasks beside its successor, it is the oldest.
         """
-        is_looked_at = len(self.leaving) == len(self.memory.leaving)
-        seen = [*(self.leaving if is_looked_at else (None,))]
+        ages = [EVER_S if status is None else status.age_s for status in self.living()]
+        return max(ages, default=None)
+
+    def living(self) -> list[ProcessStatus | None]:
+        """Return how each of its living workers is, None for one that was not observed yet."""
+        seen = [self.leaving.get(each.process) for each in self.memory.leaving]
         if self.memory.process is not None:
             seen.append(self.process_status)
-        ages = [EVER_S if status is None else status.age_s for status in seen if _lives(status)]
-        return max(ages, default=None)
+        return [status for status in seen if _lives(status)]
 
     def status(self) -> InstanceStatus:
         """Return what a caller is told of the instance."""
@@ -246,10 +267,19 @@ class ManagedInstance:
         reason = self.memory.reason
         if self.waits_for_code:
             reason += f"; {NOT_TAKEN_UP}: {self.load_error}" if self.load_error else f"; {LOADING}"
+        elif self.obstacle and self.memory.state is not InstanceState.STOPPING:
+            reason += f"; {NOT_TAKEN_UP}: {NO_SUCCESSOR}: {self.obstacle}"
+        elif self.waits_for_broker and self.memory.state is not InstanceState.STOPPING:
+            reason += f"; {WAITS_FOR_BROKER}"
+        elif reason == ANSWERS and (count := len(self.memory.leaving)):
+            workers = (
+                "an earlier worker finishes" if count == 1 else f"{count} earlier workers finish"
+            )
+            reason += f"; {workers} tasks"
         return InstanceStatus(
             state=self.memory.state,
             reason=reason,
-            pids=(*pids, *(pid for each in self.leaving for pid in each.pids[:1])),
+            pids=(*pids, *(pid for each in self.leaving.values() for pid in each.pids[:1])),
             restarts=self.memory.restarts,
             since=self.since_wall,
         )

@@ -5,7 +5,8 @@ is found running at the start. It is dropped when nothing of it is left here.
 
 The worker of an instance runs here before the record says so: it is a *standby worker* until the
 record names this branch, or until it is abandoned. The worker of an instance that this branch lost
-is *held* while it may come back; it is neither stopped nor restarted then.
+is *held* while it may come back; it is neither stopped nor restarted then. An instance that must
+not have two workers has no standby worker: it is prepared up to the start (``predecessors``).
 
 Laws:
 
@@ -36,6 +37,7 @@ from cyme.store.records import RecordStore
 from cyme.supervisor.desired_state import follow_record
 from cyme.supervisor.interfaces import Workers
 from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance
+from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import Decision, Leaving, Memory, Stop
 
@@ -54,6 +56,7 @@ class ManagedInstances:
         keeps: Tells whether the worker of an instance that another branch owns is to go on, as this
             branch is about to own it again.
         on_standby: Called once for every preparation: the instance, whether its worker runs, why.
+        predecessors: Asks other branches for workers; None where there are no others.
     """
 
     def __init__(
@@ -69,11 +72,12 @@ class ManagedInstances:
         keeps: Callable[[str], bool],
         on_standby: Callable[[Instance, bool, str], None],
         spec_in_use: SpecInUse = told_spec,
+        predecessors: Predecessors | None = None,
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
         self.is_unfenced, self.spec_in_use = is_unfenced, spec_in_use
         self._defaults, self._default_broker = defaults, default_broker
-        self._keeps, self._on_standby = keeps, on_standby
+        self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
         self.by_name: dict[str, ManagedInstance] = {}
         self.is_emptied = False  # whether all workers are to stop, from now on
         #: The instances whose workers are prepared here; None once it was told what came of it.
@@ -151,6 +155,7 @@ class ManagedInstances:
 
     def drop(self, managed: ManagedInstance) -> None:
         self.by_name.pop(managed.name, None)
+        self._forget_predecessor(managed)
         self.outdate(managed.name)  # it may have been created again meanwhile
 
     def fenced(self, managed: ManagedInstance) -> str:
@@ -160,6 +165,25 @@ class ManagedInstances:
         if managed.managed_as is ManagedAs.HELD and not self.is_emptied:
             return "another branch owns it, and whether it comes back is not settled"
         return ""
+
+    def predecessor_on(self, managed: ManagedInstance) -> str:
+        """Return the branch whose worker has to end before one may start here; or nothing."""
+        desired = managed.desired
+        if not (desired.is_exclusive and desired.runs) or managed.memory.process is not None:
+            return ""
+        if managed.managed_as is not ManagedAs.OURS:
+            return managed.record.owner
+        if not managed.may_run_elsewhere or self._predecessors is None or not self.is_unfenced():
+            return ""
+        if branch := self._predecessors.branch_of(managed.name):
+            return branch
+        self._forget_predecessor(managed)
+        managed.may_run_elsewhere = False
+        return ""
+
+    def _forget_predecessor(self, managed: ManagedInstance) -> None:
+        if self._predecessors is not None:
+            self._predecessors.forget(managed.name)
 
     # --- what runs already ----------------------------------------------------------------------
 
@@ -208,6 +232,9 @@ class ManagedInstances:
                 return None
             managed = self._begin(record, managed_as)
         before, managed.managed_as = managed.managed_as, managed_as
+        if before is not managed_as:
+            self._forget_predecessor(managed)
+            managed.may_run_elsewhere, managed.is_prepared = True, False
         if record is None or not is_there or is_gone:
             # What is left of a record tells neither its broker nor how long its tasks may take.
             why = _why_gone(record)
@@ -248,6 +275,7 @@ class ManagedInstances:
             broker=self._default_broker,
             memory=memory,
             since_wall=self.clock.wall(),
+            may_run_elsewhere=record.epoch > 1 or record.generation > 1,
         )
         self._follow(managed, record)
         if (running := self.workers.find(name)) is not None:
@@ -323,6 +351,8 @@ def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
         return False, desired.why_not
     if memory.state is InstanceState.RUNNING and memory.answered_since is not None:
         return True, memory.reason
+    if managed.is_prepared and desired.is_exclusive and memory.process is None:
+        return True, "its worker starts here when the old one has ended"
     # The first failure is mended at once; who fails again will not run soon.
     if memory.state in (InstanceState.BACKOFF, InstanceState.DISABLED):
         return False, memory.reason

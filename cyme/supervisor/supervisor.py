@@ -23,15 +23,17 @@ from cyme.brokers.monitor import Brokers, BrokerView
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
-from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
+from cyme.models.status import NO_SUCCESSOR, UNSEEN, InstanceState, InstanceStatus
+from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.actions import LEARN_PERIOD_S, ActionRunner
 from cyme.supervisor.desired_state import concerned
+from cyme.supervisor.earlier_workers import earlier_workers, task_holders
 from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance, watched
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.rules import decide
-from cyme.supervisor.rules.restart_policy import why_restart
+from cyme.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.supervisor.rules.running import trouble_of
 from cyme.supervisor.rules.state import Policy, Situation
 from cyme.supervisor.turns import RestartTurns
@@ -207,6 +209,12 @@ class Supervisor:
             self._actions.learn(managed)
         # Which broker it uses its application may say.
         view = self._brokers.view_of(managed.broker) if managed.is_understood else _ASSUMED
+        is_due = managed.is_alive and managed.desired.runs and why_restart(managed.desired, before)
+        has_turn = not managed.waits_for or is_asked(managed.desired, before)
+        managed.obstacle = self.obstacle(managed.name) if is_due and has_turn else ""
+        managed.waits_for_broker = bool(is_due) and view.up is not True
+        # A standby worker goes as far as its start first, which shows that it could run here.
+        is_tried = managed.is_prepared or managed.managed_as is not ManagedAs.STANDBY
         starting = [self._managed[name] for name in instances.starting & self._managed.keys()]
         others = [each for each in starting if not each.loads_long]
         # Those that ran until a moment ago have places of their own: one that is killed starts at
@@ -218,12 +226,13 @@ class Supervisor:
             starts_under_way=len(starting),
             is_loading=any(each.loads_long and each.source == managed.source for each in starting),
             fenced=fenced,
+            predecessor_on=instances.predecessor_on(managed) if is_tried else "",
         )
         case = Situation(managed.desired, observed, self._policy, managed.name, now)
         decision = decide.decide(case, before)
         managed.answer = None
         if not fenced:
-            managed.stop_within_s = None
+            managed.stop_within_s, managed.to_end = None, frozenset()
         instances.accept(managed, decision)
         self._actions.perform(managed, decision.actions, before)
 
@@ -235,9 +244,10 @@ class Supervisor:
         desired, memory = managed.desired, managed.memory
         # One that this branch found running has not answered yet, and does its work all the same.
         is_well = managed.is_alive and memory.state is InstanceState.RUNNING
+        may_work = is_well or (managed.is_alive and memory.state is InstanceState.UNKNOWN)
         # An instance whose code does not load must not keep the others waiting.
         if desired.runs and why_restart(desired, memory) is not None and not managed.load_error:
-            return self._turns.take(managed.app, managed.name) if is_well else ""
+            return self._turns.take(managed.app, managed.name) if may_work else ""
         if is_well or not desired.runs:
             self._turns.leave(managed.app, managed.name)
         return ""
@@ -260,6 +270,19 @@ class Supervisor:
             managed.stop_within_s = within_s
             self._instances.touch(instance)
         return managed is not None
+
+    def end_earlier_worker(self, instance: str, pid: int) -> None:
+        if (managed := self._managed.get(instance)) is not None:
+            managed.to_end |= {pid}
+            self._instances.touch(instance)
+
+    def obstacle(self, instance: str) -> str:
+        managed = self._managed.get(instance)
+        if managed is None or managed.launch is None:
+            return ""
+        if managed.memory.state not in (InstanceState.RUNNING, InstanceState.UNKNOWN):
+            return ""  # it does no work that could be lost
+        return self._instances.workers.obstacle(managed.launch)
 
     def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
         return self._turns.take_here(app, instance, leave=leave)
@@ -323,6 +346,8 @@ class Supervisor:
     def trouble(self, instance: str) -> str:
         if (managed := self._managed.get(instance)) is None:
             return ""
+        if managed.obstacle:
+            return f"it is not restarted, as {NO_SUCCESSOR}: {managed.obstacle}"
         return trouble_of(managed.desired, managed.memory, self._policy, self._clock.monotonic())
 
     def vitals(self) -> list[InstanceVitals]:
@@ -336,6 +361,16 @@ class Supervisor:
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
         uptimes = {name: self._managed[name].uptime_s for name in self._managed.keys() & instances}
         return {name: uptime_s for name, uptime_s in uptimes.items() if uptime_s is not None}
+
+    def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:
+        found = {
+            name: task_holders(self._managed[name]) for name in self._managed.keys() & instances
+        }
+        return {name: holders for name, holders in found.items() if holders is not None}
+
+    def earlier_workers(self) -> list[EarlierWorker]:
+        now, wall = self._clock.monotonic(), self._clock.wall()
+        return [each for one in self._managed.values() for each in earlier_workers(one, now, wall)]
 
     def standby(self) -> list[str]:
         """Return the instances of other branches whose workers are kept here, sorted."""

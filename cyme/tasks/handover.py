@@ -10,8 +10,7 @@ Celery leaves three things as they are until the last task has ended, which may 
 All three are given up here, so that another worker of the same name can start. The pid file goes
 last: where it is gone and the worker lives, there is room.
 
-From then on the worker tells of each task as it ends. Celery would do so when the last one has,
-which a broker that hears no heartbeat may not wait for.
+From then on ``cyme.tasks.finishing`` reports on the tasks that are left.
 """
 
 from __future__ import annotations
@@ -25,6 +24,8 @@ from typing import Any
 
 from celery import bootsteps
 from celery.worker import state
+
+from cyme.tasks.finishing import FinishingReport
 
 logger = logging.getLogger(__name__)
 
@@ -54,7 +55,9 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def stop(self, worker: Any) -> None:
         """Give up what keeps another worker from starting."""
+        report = FinishingReport(worker)
         try:
+            report.start()
             persistence = getattr(worker, "_persistence", None)
             if persistence is not None:
                 persistence.save()
@@ -65,11 +68,7 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
                 lock.release()
         except Exception:  # another worker starts when this one has ended
             logger.exception("No other worker can start beside this one")
-        # The event loop ends here, which sent the events that were gathered.
-        dispatcher = getattr(worker.consumer, "event_dispatcher", None)
-        if dispatcher is not None:
-            dispatcher.buffer_group = frozenset()
-            dispatcher.flush()
+        report.send_events_at_once()
 
 
 def _end_poll(channel: Any) -> None:

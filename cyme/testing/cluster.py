@@ -11,6 +11,7 @@ from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
+from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.testing.clock import WALL_S
 
@@ -39,6 +40,10 @@ class FakeSupervisor:
         self.left: list[str] = []
         self.told: list[InstanceVitals] = []
         self.running_s: dict[str, float] = {}
+        self.listed: dict[str, tuple[str, ...]] = {}  # ids of tasks that earlier workers list
+        self.earlier: list[EarlierWorker] = []
+        self.ended: list[tuple[str, int]] = []  # earlier workers, by instance and pid
+        self.obstacles: dict[str, str] = {}
         self.troubles: dict[str, str] = {}
         self.limited: list[tuple[str, float]] = []
 
@@ -78,6 +83,22 @@ class FakeSupervisor:
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
         return {name: self.running_s[name] for name in instances if name in self.running_s}
+
+    def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:
+        return {
+            name: TaskHolders(self.running_s.get(name), self.listed.get(name, ()))
+            for name in instances
+            if name in self.running_s or name in self.listed
+        }
+
+    def earlier_workers(self) -> list[EarlierWorker]:
+        return self.earlier
+
+    def end_earlier_worker(self, instance: str, pid: int) -> None:
+        self.ended.append((instance, pid))
+
+    def obstacle(self, instance: str) -> str:
+        return self.obstacles.get(instance, "")
 
 
 class FakeWatching:

@@ -7,7 +7,14 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cyme.errors import WorkerStartFailed
-from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus, RunningTasks
+from cyme.models.workers import (
+    Finishing,
+    Launch,
+    Process,
+    ProcessState,
+    ProcessStatus,
+    RunningTasks,
+)
 from cyme.testing.clock import FakeClock
 
 BOOT_ID = "fake-boot"
@@ -37,6 +44,7 @@ class FakeWorker:
     signals: list[str] = field(default_factory=list)  # that it was sent, in order
     #: What it runs; with some it does not end at TERM, but lets go of its name.
     tasks: RunningTasks = field(default_factory=lambda: RunningTasks(0))
+    finishing: Finishing | None = None  # what it reports of these
 
 
 class FakeWorkers:
@@ -49,6 +57,7 @@ class FakeWorkers:
         self._pids = iter(range(10_001, 1_000_000, 10))
         self.boot_s = 1.0  # from a worker's start to its first answer
         self.refuses: dict[str, str] = {}  # instances whose start fails, and with which message
+        self.obstacles: dict[str, str] = {}  # instances of which that is known beforehand
         self.launches: list[Launch] = []  # every start that was tried
         self.signalled: list[tuple[str, str]] = []  # instances, and signals that reached them
         self.leftovers_killed: list[str] = []  # instances that were swept
@@ -80,6 +89,9 @@ class FakeWorkers:
         if self.on_start is not None:
             self.on_start(worker)
         return worker.process
+
+    def obstacle(self, launch: Launch) -> str:
+        return self.obstacles.get(launch.instance, "")
 
     def remember(self, instance: str, *, queues: Collection[str], start_took_s: float) -> None:
         self.noted[instance] = frozenset(queues)
@@ -114,6 +126,7 @@ class FakeWorkers:
             age_s=self._clock.monotonic() - process.started,
             waits_for_events=worker.waits_for_events,
             has_let_go="TERM" in worker.signals,
+            finishing=worker.finishing,
         )
 
     def signal(self, instance: str, process: Process, signal: str) -> None:

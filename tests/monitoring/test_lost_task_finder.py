@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.errors import NotFound
+from cyme.errors import NotFound, NotSupported
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState, InstanceStatus
 from tests.controller.house import BROKER
@@ -57,6 +57,29 @@ def test_a_task_is_lost_with_a_worker_that_was_killed_and_started_again_at_once(
         running = InstanceStatus(state=InstanceState.RUNNING, reason="", pids=(pid,))
         listening.members.statuses["w1"] = running, 0.0
         assert polled(listening) == [state]
+
+
+@pytest.mark.parametrize("node", ["w1@b2", "w2@b1"])
+def test_an_earlier_worker_keeps_only_the_tasks_that_it_lists(town, node):
+    listening = take(town, told("started", node=node), told("started", "u2", node=node))
+    name, branch = node.split("@")
+    town[branch].supervisor.running_s[name] = 1.0  # the worker that ran u2 was killed
+    town[branch].supervisor.listed[name] = ("u1",)
+    assert polled(listening, "u1", "u2") == ["STARTED", "LOST"]
+
+
+def test_an_older_branch_is_asked_how_long_its_workers_have_run(town, monkeypatch):
+    other, node = elsewhere(town)
+    listening = take(town, told("started", node=node))
+
+    def unknown(*_, **__):
+        raise NotSupported("no such call")
+
+    monkeypatch.setattr(other.service.earlier_workers, "task_holders_here", unknown)
+    other.supervisor.running_s[node.partition("@")[0]] = 99.0
+    assert polled(listening) == ["STARTED"]
+    other.supervisor.running_s.clear()
+    assert polled(listening) == ["LOST"]
 
 
 def test_a_task_that_is_acknowledged_late_is_delivered_again(town):

@@ -10,7 +10,7 @@ from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import Process
+from cyme.models.workers import EarlierWorker, Process, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
@@ -98,6 +98,15 @@ class OfflineSupervisor(OnlyOnline):
 
     def uptimes(self, *_: object, **__: object) -> Mapping[str, float]:
         return {}
+
+    def task_holders(self, *_: object, **__: object) -> Mapping[str, TaskHolders]:
+        return {}
+
+    def earlier_workers(self) -> Sequence[EarlierWorker]:
+        return ()
+
+    def obstacle(self, *_: object, **__: object) -> str:
+        return ""
 
 
 class OfflineMembers(OnlyOnline):

@@ -3,7 +3,7 @@
 ``worker.json`` says who the worker is, whether it was told to stop, which queues it was told to
 consume from (what else it consumes from is its application's choice), and how long its start took,
 as the next one has that much time at least. ``leaving.json`` names earlier workers, which finish
-their tasks.
+their tasks. Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.tasks.finishing``).
 """
 
 from __future__ import annotations
@@ -11,12 +11,13 @@ from __future__ import annotations
 import json
 import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
 
-from cyme.models.workers import Process
+from cyme.models.workers import Finishing, FinishingTask, Process
 
 logger = logging.getLogger(__name__)
 
@@ -52,6 +53,32 @@ def recorded_leaving(place: Path) -> list[Process]:
     listed = _read(place / _LEAVING) or []
     known = [_process(fields) for fields in listed if isinstance(fields, dict)]
     return [process for process in known if process is not None]
+
+
+def finishing(place: Path, pid: int) -> Finishing | None:
+    """Return what a worker has written of its last tasks; None if nothing legible."""
+    try:
+        found = _read(place / f"finishing-{pid}.json")
+        tasks = [
+            FinishingTask(str(each["uuid"]), str(each["name"]), _moment(each["began_at"]))
+            for each in found["tasks"]
+        ]
+        return Finishing(float(found["since"]), tuple(tasks))
+    except (ValueError, KeyError, TypeError):
+        return None
+
+
+def _moment(value: Any) -> float | None:
+    return None if value is None else float(value)
+
+
+def forget_finishing(place: Path, but: Collection[int]) -> None:
+    """Remove the lists of tasks of all workers but those with some pids."""
+    kept = {f"finishing-{pid}" for pid in but}
+    for path in place.glob("finishing-*"):
+        if path.stem not in kept:
+            with suppress(OSError):
+                path.unlink()
 
 
 def forget(place: Path) -> None:

@@ -48,10 +48,13 @@ from cyme.supervisor.celery_multi.log_rotation import (
     tend,
 )
 from cyme.supervisor.celery_multi.processes import Child, Processes, spawn
+from cyme.supervisor.celery_multi.room import lack_of_room
 from cyme.supervisor.celery_multi.worker_files import (
     PID_FILE,
     facts,
+    finishing,
     forget,
+    forget_finishing,
     recorded,
     recorded_leaving,
     remember,
@@ -172,6 +175,7 @@ class CeleryMulti:
             self._make(place)
             # Celery refuses to start beside a pid file whose pid is in use, whoever uses it.
             forget(place)
+            forget_finishing(place, but=[each.pid for each in self.leaving(instance)])
             worker = self._spawn(launch, place)
         except OSError as exc:
             raise WorkerStartFailed(
@@ -183,6 +187,17 @@ class CeleryMulti:
         remember(place, worker.process)
         logger.info("started worker %s as process %d", launch.node, worker.process.pid)
         return worker.process
+
+    def obstacle(self, launch: Launch) -> str:
+        place = self._place(launch.instance)
+        try:
+            check_place(launch.python, launch.workdir or str(self._root))
+            self._make(place)
+        except WorkerStartFailed as exc:
+            return exc.detail.removesuffix(".")
+        except OSError as exc:
+            return f"it could not make {place} ({exc.strerror or exc})"
+        return lack_of_room(place, dict(launch.options))
 
     def _spawn(self, launch: Launch, place: Path) -> Worker:
         workdir = launch.workdir or str(place)
@@ -317,7 +332,8 @@ class CeleryMulti:
         present = {Process(each.pid, each.started, main.boot_id) for each in family}
         escaped = filter(self._processes.is_alive, worker.family - present)
         worker.family = present.union(islice(escaped, ESCAPED_MAX))
-        everyone = [seen, *family]
+        everyone, has_let_go = [seen, *family], worker.has_let_go
+        is_finishing = has_let_go or worker.is_leaving
         return ProcessStatus(
             state=seen.state,
             cpu_s=sum(each.cpu_s for each in everyone),
@@ -326,7 +342,8 @@ class CeleryMulti:
             age_s=seen.age_s,
             waits_for_events=self._processes.waits_for_events(main.pid),
             is_stopping=worker.is_stopping,
-            has_let_go=worker.has_let_go,
+            has_let_go=has_let_go,
+            finishing=finishing(worker.place, main.pid) if is_finishing else None,
         )
 
     # --- end ------------------------------------------------------------------------------------

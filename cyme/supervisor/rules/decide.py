@@ -10,6 +10,7 @@ Laws:
   or when it has been silent for many times as long. Busy is not dead.
 * While a broker is away nothing is started or restarted on it, and after it is back its
   workers have time to come back too.
+* A worker that runs is not stopped for a restart while its successor could not start.
 * A worker is stopped as ``stopping`` says; a hung one is given little time, a paused one none.
 * Whatever a dead worker left behind is killed before a new one starts.
 * What fails again and again is given pauses, and in the end left alone with the reason.
@@ -292,12 +293,25 @@ def _absent(case: Situation, memory: Memory) -> Decision:
         memory = replace(memory, reason="it is to run again")
     if memory.state is InstanceState.DISABLED or case.now < memory.record.retry_at:
         return Decision(memory)
-    if why := _why_wait(case.observed):
+    if why := predecessor_wait(case.desired, memory, case.observed.predecessor_on) or _why_wait(
+        case.observed
+    ):
         since = memory.since if memory.state is InstanceState.PENDING else case.now
         return Decision(memory.turned(InstanceState.PENDING, since, why, cause=memory.why_start))
     kind = "instance.restarting" if memory.starts else "instance.starting"
     starting = memory.turned(InstanceState.STARTING, case.now, "it is being started")
     return Decision(starting, (Start(),), (PendingEvent(kind, memory.why_start),))
+
+
+def predecessor_wait(desired: DesiredState, memory: Memory, branch: str) -> str:
+    """Return which earlier worker has to end before the next one starts, in words; or nothing."""
+    if branch:
+        return f"it waits until its worker on branch {branch!r} has ended (stop-first)"
+    # That the two must not overlap may have become known after the old one made room.
+    if memory.leaving and memory.is_replacing and not desired.may_overlap:
+        pid = memory.leaving[-1].process.pid
+        return f"it waits until its earlier worker, process {pid}, has ended (stop-first)"
+    return ""
 
 
 def _why_wait(observed: ObservedState) -> str:

@@ -9,7 +9,8 @@ the waiting is exponential backoff with jitter, so that a fleet that fell togeth
 together.
 
 A failure whose cause passes by itself (a full disk, a broker that is away, an import that takes
-long) uses up nothing: it is tried again, with short pauses, as long as it takes.
+long) uses up nothing: it is tried again, with short pauses, as long as it takes. So does a
+failure beside the earlier worker, which may own what its successor needs.
 """
 
 from __future__ import annotations
@@ -31,6 +32,8 @@ from cyme.supervisor.rules.state import (
 
 #: What passes by itself may be tried a thousand times; a float has no room for as many doublings.
 _DOUBLINGS_MAX = 30
+
+_BESIDE = "an earlier worker still runs, and restart_order=stop-first would wait for that"
 
 
 def why_restart(desired: DesiredState, memory: Memory) -> str | None:
@@ -60,6 +63,8 @@ def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = F
     """
     ran_s = 0.0 if memory.answered_since is None else case.now - memory.answered_since
     policy = case.policy.restarts
+    if memory.leaving and not passes and (memory.is_replacing or ran_s < policy.period_s):
+        passes, why = True, f"{why.removesuffix('.')}; {_BESIDE}"
     record = charged(
         memory.record, policy, name=case.name, ran_s=ran_s, now=case.now, passes=passes
     )

@@ -65,6 +65,8 @@ def alive(case: Situation, memory: Memory) -> Decision:
     why = why_restart(case.desired, memory)
     if why is None or (case.observed.waits_for_code and not is_asked(case.desired, memory)):
         return _supervised(case, memory)
+    if _lacks_successor(case, memory):
+        return _supervised(case, memory)
     if not case.observed.waits_for or is_asked(case.desired, memory):
         cleared = replace(memory, restarts_seen=case.desired.restarts_asked, record=CLEAN)
         return begin_stop(case, cleared, why)
@@ -74,6 +76,12 @@ def alive(case: Situation, memory: Memory) -> Decision:
     changed = why.removesuffix("; restarting it")
     reason = f"{changed}; it restarts when {case.observed.waits_for} {IN_TURN}"
     return replace(decision, memory=replace(decision.memory, reason=reason))
+
+
+def _lacks_successor(case: Situation, memory: Memory) -> bool:
+    """Return whether a worker may be doing its work, and no other one could start in its place."""
+    may_work = memory.state in (InstanceState.RUNNING, InstanceState.UNKNOWN)
+    return may_work and (bool(case.observed.obstacle) or case.observed.broker_up is not True)
 
 
 def _supervised(case: Situation, memory: Memory) -> Decision:
@@ -110,6 +118,7 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
         memory,
         reason="; ".join(refusals(case.desired, memory)) or ANSWERS,
         answered_since=case.now if memory.answered_since is None else memory.answered_since,
+        is_replacing=False,
         silent_since=None,
         missed=0,
         queues=report.queues,

@@ -79,6 +79,7 @@ class DesiredState:
     restarts_asked: int = 0  # how often a restart was asked for
     stop_timeout_s: float | None = None  # as in ``Policy``, as its instance or app says
     may_overlap: bool = True  # whether its next worker may start while the last finishes its tasks
+    is_exclusive: bool = False  # whether it also waits for a worker on another branch
 
     @property
     def settings(self) -> object:
@@ -102,10 +103,13 @@ class ObservedState:
     starts_under_way: int = 0
     is_loading: bool = False  # whether another start waits long until their application is loaded
     fenced: str = ""  # why nothing may be done about it now, in words
-    #: Which instance of its app has its turn to restart, while it is not this one's.
     #: Whether its application has yet to load, so that its worker might have no successor.
     waits_for_code: bool = False
+    #: Which instance of its app has its turn to restart, while it is not this one's.
     waits_for: str = ""
+    obstacle: str = ""  # what this machine lacks to start a successor, while a restart is due
+    predecessor_on: str = ""  # the other branch whose worker has to end before this one starts
+    to_end: frozenset[int] = frozenset()  # earlier workers whose tasks are to be dropped, by pid
     leaving: tuple[ProcessStatus, ...] = ()  # the processes of ``Memory.leaving``
     #: How long its tasks have from now on if it is to stop, if somebody has just said so.
     stop_within_s: float | None = None
@@ -160,6 +164,7 @@ class Memory:
     cpu_s_at_silence: float = 0.0
     stop: Stop | None = None
     leaving: tuple[Leaving, ...] = ()  # the oldest first
+    is_replacing: bool = False  # whether no worker has answered since the last of those left
     queues: frozenset[str] | None = None  # that it consumes from, if known
     limits: tuple[int, int] | None = None  # of its concurrency, if known
     told: Mapping[str, str] = field(default_factory=dict)  # the declarations that it was given

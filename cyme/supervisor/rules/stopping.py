@@ -8,7 +8,8 @@ Laws:
 * what cannot finish is not waited for: a paused worker, and one that has nothing to finish, does
   nothing and does not end;
 * a worker that is to run again, and has given up its queues and its name on the broker, is no
-  longer in the way: its successor starts while it finishes its tasks.
+  longer in the way: its successor starts while it finishes its tasks, unless the restart order
+  is ``stop-first`` (``cyme.models.restart_order``).
 """
 
 from __future__ import annotations
@@ -103,7 +104,11 @@ def leaving(case: Situation, memory: Memory) -> Decision:
         if why:
             actions.append(Signal(stop.signal, worker.process))
             events.append(PendingEvent("instance.finishing", f"{who}: {why}"))
-    return Decision(replace(memory, leaving=tuple(kept)), tuple(actions), tuple(events))
+    memory = replace(memory, leaving=tuple(kept))
+    if not kept and memory.is_replacing and memory.state is InstanceState.BACKOFF:
+        # Its successor may have failed for a port or a lock that is free now.
+        memory = replace(memory, record=replace(memory.record, delays=0, retry_at=case.now))
+    return Decision(memory, tuple(actions), tuple(events))
 
 
 def _limit_s(case: Situation) -> float:
@@ -131,6 +136,8 @@ def _limit_told(limit_s: float, tasks: RunningTasks | None) -> str:
 def _next(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> tuple[Stop, str]:
     """Return a stop as it goes on, and why a firmer signal is due; empty while none is."""
     within_s = case.observed.stop_within_s
+    if process_status is not None and not case.observed.to_end.isdisjoint(process_status.pids[:1]):
+        within_s = 0.0
     if within_s is not None and stop.signal == "TERM":
         stop = replace(stop, limit_s=within_s, deadline=case.now + within_s)
     deadline = stop.since + _limit_s(case) if stop.deadline is None else stop.deadline
@@ -187,6 +194,7 @@ def _leave(case: Situation, memory: Memory, stop: Stop) -> Decision:
     left = replace(
         returning(case, memory.without_process()),
         leaving=(*memory.leaving, Leaving(process, stop)),
+        is_replacing=True,
     )
     return Decision(left, (Leave(process),), (PendingEvent("instance.finishing", why),))
 

@@ -24,6 +24,7 @@ import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
 import { editWorker } from "../../worker-edit.js";
 import { canGrow, fieldsOf, shownValue } from "../../worker-fields.js";
+import { earlierWorkers } from "./earlier.js";
 
 const EVENTS_SHOWN_MAX = 100;
 const NOT_FOUND = 404;
@@ -46,6 +47,7 @@ class InstanceScreen {
     this.context = context;
     this.name = name;
     this.path = null;
+    this.earlier = earlierWorkers(context, name);
     this.unsubscribe = [
       context.live.instances.subscribe(({ changed, gone }) => {
         if (changed.has(name) || gone.has(name)) this.#draw();
@@ -59,6 +61,7 @@ class InstanceScreen {
 
   close() {
     for (const each of this.unsubscribe) each();
+    this.earlier.close();
   }
 
   get row() {
@@ -142,6 +145,7 @@ class InstanceScreen {
           "div",
           { class: "detail-main" },
           panel({ title: "Now", actions: [this.pinButton] }, this.panels.facts),
+          this.earlier.node,
           panel({ title: "Queues it consumes" }, this.panels.queues),
           panel({ title: "What happened", note: "The latest first.", flush: true }, this.panels.events),
         ),
@@ -219,7 +223,8 @@ class InstanceScreen {
       this.usage.cpu,
       vitals?.cpu === null || vitals?.cpu === undefined ? NOTHING : `${figure(vitals.cpu * 100)} %`,
     );
-    write(this.usage.memory, bytes(vitals?.memory_bytes));
+    const earlier = vitals?.earlier_workers ? `, with ${plural(vitals.earlier_workers, "earlier worker")}` : "";
+    write(this.usage.memory, bytes(vitals?.memory_bytes) + earlier);
     const slots = vitals?.slots ?? null;
     write(this.usage.slots, slots === null ? NOTHING : `${vitals.busy ?? 0} of ${slots}`);
     this.usage.bar.node.hidden = slots === null;

@@ -12,6 +12,7 @@ import { createInstance } from "../../instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
 import { createTable } from "../../table.js";
 import { selectionBar, tally } from "../../table-bars.js";
+import { earlierWorkers } from "./earlier.js";
 import { unmanagedWorkers } from "./unmanaged.js";
 
 const FILTERS = ["state", "app", "branch", "label"];
@@ -40,6 +41,7 @@ class InstanceList {
     this.filters = readFilters(context.query, FILTERS);
     this.table = this.#table();
     this.tally = tally("instance");
+    this.earlier = earlierWorkers(context);
     this.unmanaged = unmanagedWorkers(context);
     this.#build();
     this.#filter();
@@ -56,6 +58,7 @@ class InstanceList {
   close() {
     for (const each of this.unsubscribe) each();
     this.table.destroy();
+    this.earlier.close();
     this.unmanaged.close();
   }
 
@@ -98,6 +101,7 @@ class InstanceList {
       this.states,
       this.trouble,
       this.table.node,
+      this.earlier.node,
       this.unmanaged.node,
       this.bar.node,
     );

@@ -1,0 +1,108 @@
+/* The earlier workers that still finish their tasks, of one instance or of all; hidden while there are none.
+
+   const { node, close } = earlierWorkers(context, instance) */
+
+import { confirm } from "../../dialog.js";
+import { h, keepFocus, refill } from "../../dom.js";
+import { bytes, plural } from "../../format.js";
+import { roleRefusal } from "../../instance-actions.js";
+import { button, link, notice, panel, time } from "../../parts.js";
+import { toast } from "../../toast.js";
+
+const POLL_MS = 3000;
+const QUIET_POLL_MS = 30_000;
+const TASKS_SHOWN_MAX = 10;
+
+/** Events after which there may be a new earlier worker. */
+const NEWS = new Set(["instance.finishing", "instance.moved-away", "instance.stopping"]);
+
+export function earlierWorkers(context, instance = undefined) {
+  const { api, live } = context;
+  const node = h("div", { class: "earlier-workers", hidden: true });
+  let timer = 0;
+  let isClosed = false;
+  const lookIn = (ms) => {
+    clearTimeout(timer);
+    timer = setTimeout(look, ms);
+  };
+  const look = async () => {
+    // If the branch is away the screen says so already, and the last list stays.
+    const path = api.path("cluster", "earlier-workers");
+    const workers = document.hidden ? null : await api.get(path, { query: { instance } }).catch(() => null);
+    if (isClosed) return;
+    if (workers) {
+      node.hidden = !workers.length;
+      // Memory is compared as it is shown, so that a few bytes more do not rebuild the buttons.
+      const shown = workers.map((each) => ({ ...each, memory_bytes: bytes(each.memory_bytes) }));
+      keepFocus(node, () => refill(node, shown, () => view(context, workers, () => lookIn(0))));
+    }
+    lookIn(workers?.length === 0 ? QUIET_POLL_MS : POLL_MS);
+  };
+  const unsubscribe = live.events.subscribe((fresh) => {
+    const isNews = (event) => NEWS.has(event.kind) && [undefined, event.instance].includes(instance);
+    if (node.hidden && fresh.some(isNews)) lookIn(500);
+  });
+  void look();
+  return {
+    node,
+    close() {
+      isClosed = true;
+      clearTimeout(timer);
+      unsubscribe();
+    },
+  };
+}
+
+function view(context, workers, reload) {
+  if (!workers.length) return [];
+  const note = "They take no new tasks, and end when these have finished.";
+  return panel(
+    { title: "Earlier workers", note },
+    workers.map((worker) => row(context, worker, reload)),
+  );
+}
+
+function row(context, worker, reload) {
+  const refusal = worker.is_ending ? "It is being ended." : roleRefusal(context.session);
+  const end = button(worker.is_ending ? "Ending" : "End now", {
+    small: true,
+    disabled: Boolean(refusal),
+    title: refusal,
+    run: () => endWorker(context, worker, reload),
+  });
+  const summary = [
+    "Stopped consuming ",
+    time(worker.since),
+    `. It uses ${bytes(worker.memory_bytes)} and ${worker.task_count === null ? "does not report" : "has"} `,
+    `${tasksOf(worker)}.`,
+  ];
+  const tasks = worker.tasks.slice(0, TASKS_SHOWN_MAX).map((task) => taskItem(context, task));
+  return notice({
+    title: `${worker.instance}, process ${worker.pid} on ${worker.branch}`,
+    body: h("div", {}, h("p", {}, summary), tasks.length ? h("ul", {}, tasks) : null),
+    actions: [end],
+  });
+}
+
+function taskItem({ href }, { uuid, name, began_at }) {
+  return h("li", {}, link(name, href("tasks", uuid)), began_at ? [", began ", time(began_at)] : ", waits for a slot");
+}
+
+function tasksOf({ task_count }) {
+  return task_count === null ? "its tasks" : plural(task_count, "task");
+}
+
+async function endWorker({ api }, worker, reload) {
+  const isSure = await confirm({
+    title: `End process ${worker.pid}?`,
+    body:
+      `This drops ${tasksOf(worker)}. A task runs again only if it is acknowledged late. ` +
+      `The present worker of ${worker.instance} goes on.`,
+    action: "End it",
+    danger: true,
+  });
+  if (!isSure) return;
+  await api.delete(api.path("cluster", "earlier-workers", worker.instance), { query: { pid: worker.pid } });
+  toast(`The earlier worker of ${worker.instance} is ending`);
+  reload();
+}

@@ -1,0 +1,85 @@
+"""Use cases of earlier workers, which finish their tasks after a restart, a move or a deletion.
+
+Any branch may have some of an instance, so all branches are asked.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from cyme.controller.use_cases import UseCases, remote
+from cyme.errors import NotFound
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import BranchId
+from cyme.models.workers import EarlierWorker, TaskHolders
+
+#: All branches together have so long to answer, in seconds.
+GATHER_S: Final = 2.0
+
+#: A branch lists at most so many workers and tasks, so that its answer fits into one message.
+WORKERS_MAX: Final = 1_000
+TASKS_MAX: Final = 2_000
+
+
+class EarlierWorkers(UseCases):
+    def list(self, *, app: str | None = None, instance: str | None = None) -> list[EarlierWorker]:
+        """Return the earlier workers on the branches that answer, the oldest first."""
+        everyone = [self._records.branch_id, *self._owners.others()]
+        found = self._owners.gather(
+            everyone, self.earlier_workers_here, app=app, instance=instance, timeout_s=GATHER_S
+        )
+        workers = [worker for its in found.values() for worker in its]
+        return sorted(workers, key=lambda worker: (worker.since, worker.pid))
+
+    @remote(writes=False)
+    def earlier_workers_here(
+        self, app: str | None, instance: str | None
+    ) -> tuple[EarlierWorker, ...]:
+        workers = sorted(self._supervisor.earlier_workers(), key=lambda worker: worker.since)
+        wanted = [w for w in workers if app in (None, w.app) and instance in (None, w.instance)]
+        share = TASKS_MAX // max(1, len(wanted))
+        return tuple(replace(each, tasks=each.tasks[:share]) for each in wanted[:WORKERS_MAX])
+
+    def end(
+        self, instance: str, *, pid: int | None, caller: Caller, timeout_s: float
+    ) -> tuple[EarlierWorker, ...]:
+        """End the earlier workers of an instance, or one of them, and return them.
+
+        Their tasks are dropped. The present worker of the instance is left alone.
+        """
+        require(caller, Role.OPERATOR, "end workers")
+        if self._records.instance_or_tombstone(instance) is None:
+            raise NotFound.of("instance", instance)
+        deadline = self._deadlines.after(timeout_s)
+        workers = tuple(each for each in self.list(instance=instance) if pid in (None, each.pid))
+        if pid is not None and not workers:
+            raise NotFound.of("earlier worker", str(pid), f"It is not one of {instance!r}.")
+        for worker in workers:
+            self._owners.at(
+                BranchId(worker.branch),
+                self.end_earlier_worker_here,
+                instance=instance,
+                pid=worker.pid,
+                caller=caller,
+                timeout_s=self._deadlines.left_s(deadline),
+            )
+        return workers
+
+    @remote(writes=True)
+    def end_earlier_worker_here(self, instance: str, pid: int, *, caller: Caller) -> None:
+        require(caller, Role.OPERATOR, "end workers")
+        self._controller.branches.check_unfenced()
+        for worker in self.earlier_workers_here(None, instance):
+            if worker.pid == pid:
+                self._supervisor.end_earlier_worker(instance, pid)
+                action = f"the end of its earlier worker, process {pid}, asked"
+                self._writes.record(
+                    "instance.stop-limited", caller, action, app=worker.app, instance=instance
+                )
+
+    @remote(writes=False)
+    def task_holders_here(self, instances: tuple[str, ...]) -> Mapping[str, TaskHolders]:
+        """Return which tasks the workers of some instances may have, for finding lost ones."""
+        return self._supervisor.task_holders(instances)

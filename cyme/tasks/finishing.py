@@ -1,0 +1,103 @@
+"""Reports on the last tasks of a worker that has stopped to consume.
+
+Such a worker answers no remote control. It lists its tasks in ``finishing-<pid>.json`` in the
+directory of its instance instead, where the branch reads them.
+
+Its event loop has ended, too, so nothing keeps its connection to the broker alive or renews it.
+The events of these tasks therefore go over connections of their own.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+import os
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from celery.worker import state
+
+logger = logging.getLogger(__name__)
+
+#: How often the list is compared with the tasks, in seconds.
+PERIOD_S = 0.5
+#: A connection that was idle for longer may have been closed by the broker, in seconds.
+IDLE_S = 5.0
+CONNECT_S = 4.0
+
+
+class FinishingReport:
+    """Keeps the list of tasks current, and sends the events that had to wait for the broker."""
+
+    def __init__(self, worker: Any) -> None:
+        self._path = Path(os.environ["CYME_WORKER"], f"finishing-{os.getpid()}.json")
+        self._app = worker.app
+        self._dispatcher = getattr(worker.consumer, "event_dispatcher", None)
+        self._since = time.time()
+        self._listed: list[dict[str, Any]] | None = None
+
+    def start(self) -> None:
+        self._list_tasks()
+        threading.Thread(target=self._run, name="cyme-finishing", daemon=True).start()
+
+    def send_events_at_once(self) -> None:
+        """Send the events that the event loop had gathered, and each later one by itself."""
+        if self._dispatcher is not None and self._dispatcher.enabled:
+            self._dispatcher.producer = _ReconnectingProducer(self._app)
+            self._dispatcher.buffer_group = frozenset()
+            self._dispatcher.flush()
+
+    def _run(self) -> None:
+        while True:
+            time.sleep(PERIOD_S)
+            try:
+                if getattr(self._dispatcher, "_outbound_buffer", None):
+                    self._dispatcher.flush(groups=False)  # type: ignore[union-attr]
+                self._list_tasks()
+            except RuntimeError:  # a task ended while the tasks were listed
+                continue
+            except Exception:  # the top of a thread; the tasks go on
+                logger.exception("This worker cannot report on its last tasks")
+                return
+
+    def _list_tasks(self) -> None:
+        # The pool also runs the tasks that it has got and not begun.
+        handed = {each for each in state.reserved_requests if each._apply_result is not None}  # noqa: SLF001 - set by the pool
+        requests = sorted({*state.active_requests, *handed}, key=lambda each: str(each.id))
+        tasks = [
+            {"uuid": each.id, "name": each.name, "began_at": each.time_start} for each in requests
+        ]
+        if tasks == self._listed:
+            return
+        new = self._path.with_suffix(".new")
+        try:
+            new.write_text(json.dumps({"since": self._since, "tasks": tasks}), encoding="utf-8")
+            new.replace(self._path)
+            self._listed = tasks
+        except OSError:  # the disk is full; no list is better than an outdated one
+            for path in (new, self._path):
+                with suppress(OSError):
+                    path.unlink()
+
+
+class _ReconnectingProducer:
+    """Publishes as kombu's ``Producer`` does, over a connection that has worked a moment ago."""
+
+    def __init__(self, app: Any) -> None:
+        self._app = app
+        self._producer: Any = None
+        self._used_at = -IDLE_S
+
+    def publish(self, body: Any, **options: Any) -> None:
+        producer, self._producer = self._producer, None
+        if producer is None or time.monotonic() - self._used_at > IDLE_S:
+            if producer is not None:
+                producer.connection.collect()
+            connection = self._app.connection_for_write(connect_timeout=CONNECT_S)
+            connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
+            producer = connection.Producer(auto_declare=False)
+        producer.publish(body, **options)
+        self._producer, self._used_at = producer, time.monotonic()
