@@ -96,5 +96,8 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
                 handle_preload_options(lambda *_, **__: None)(inner, **inner.params)
     except UsageError as exc:
         # The command turns an error in the application's code into one of its own.
-        raise exc.__context__ or exc from None
+        option = getattr(exc, "param", None)
+        if exc.__context__ is not None and (option is None or option.name == "app"):
+            raise exc.__context__ from None
+        raise UsageError(f"{exc.format_message()} (see the options and CELERY_ variables)") from exc
     return Loaded(outer.obj.app, dict(inner.params))

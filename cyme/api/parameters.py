@@ -20,6 +20,7 @@ from msgspec import inspect as schema
 from cyme.api.inputs import ALIASES
 from cyme.errors import Fault, InvalidRequest, TooLarge
 from cyme.http.problems import Refusal
+from cyme.models.pools import pool_name
 from cyme.models.worker_options import raise_faults, suggestion
 
 BODY_BYTES_MAX = 1024 * 1024
@@ -130,6 +131,8 @@ class Rule:
         return converted
 
     def _from_text(self, text: str) -> object:
+        if self.name == "pool":
+            return pool_name(text)
         if self.is_list and not text.startswith("["):
             return [part.strip() for part in text.split(",") if part.strip()]
         if self.is_list or self.is_map:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Protocol, TypeVar
 
@@ -121,7 +122,9 @@ class KnownApplications:
             return None
         good = self._code.answering_for(source)
         if good is None:
-            return self.known(source)
+            # Most options change no answer, and those that are new can be checked at once.
+            is_new = source.options and self.known(source) is None
+            return self(replace(told, arguments=None)) if is_new else self.known(source)
         return self.known(self._source(good.spec) or source) or good.application
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:

@@ -22,7 +22,16 @@ from cyme.models.records import WorkerSpec
 User = tuple[str, str]
 
 #: The parameters that take part in loading an application.
-_CODE = ("celery_app", "python", "workdir", "env", "broker", "arguments", "extra_config")
+_CODE = (
+    "celery_app",
+    "python",
+    "workdir",
+    "env",
+    "broker",
+    "result_backend",
+    "arguments",
+    "extra_config",
+)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -47,7 +47,21 @@ OWN_APP = "cyme.tasks"
 
 #: Where Celery looks for the URL of its broker before it asks the application.
 BROKER_VARIABLE = "CELERY_BROKER_URL"
-#: Settings that Celery prefers to that variable, and the variables that it prefers to them.
+BACKEND_VARIABLE = "CELERY_RESULT_BACKEND"
+#: With these flags the variables above win over all others; see ``cyme/tasks/bin/celery``.
+SETS_BROKER = {"CYME_SETS_BROKER": "1"}
+SETS_BACKEND = {"CYME_SETS_RESULT_BACKEND": "1"}
+#: Options of Celery that take part in loading an application, as do all that it adds.
+_LOADING_OPTIONS = frozenset({"--config", "--include", "--loader"})
+#: Options that Cyme gives unless the environment sets them, and their names there.
+_YIELDING = {
+    "--loglevel": "loglevel",
+    "-E": "task_events",
+    "--without-mingle": "without_mingle",
+    "--without-gossip": "without_gossip",
+    "--heartbeat-interval": "heartbeat_interval",
+}
+#: Settings that Celery prefers to its broker's variable, and the variables that it prefers to them.
 _BY_DIRECTION = {
     "broker_read_url": "CELERY_BROKER_READ_URL",
     "broker_write_url": "CELERY_BROKER_WRITE_URL",
@@ -122,9 +136,10 @@ def effective_spec(
     application = said(told) or Application()
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
     spec = replace(told.over(usual), broker=_broker_of(told, default_broker, application))
-    if told.min_concurrency is None and told.max_concurrency is None and application.concurrency:
-        limit = application.concurrency
-        return replace(spec, min_concurrency=limit, max_concurrency=limit)
+    limits = application.autoscale or (application.concurrency or 0,)
+    if told.min_concurrency is None and told.max_concurrency is None and max(limits):
+        least = max(1, min(limits)) if pool_of(spec).can_autoscale else max(limits)
+        return replace(spec, min_concurrency=least, max_concurrency=max(limits))
     maximum = told.max_concurrency or max(1, told.min_concurrency or 1)
     minimum = told.min_concurrency or (1 if pool_of(spec).can_autoscale else maximum)
     return replace(spec, min_concurrency=minimum, max_concurrency=maximum)
@@ -177,7 +192,9 @@ def source_of(told: WorkerSpec, python: str) -> ApplicationSource | None:
         return None
     env = env_map(told)
     if told.broker is not None:
-        env = {**env, BROKER_VARIABLE: told.broker.url}
+        env = {**env, BROKER_VARIABLE: told.broker.url, **SETS_BROKER}
+    if told.result_backend is not None:
+        env = {**env, BACKEND_VARIABLE: told.result_backend, **SETS_BACKEND}
     settings = settings_told(told.extra_config or "")
     return ApplicationSource(
         celery_app=told.celery_app,
@@ -185,7 +202,25 @@ def source_of(told: WorkerSpec, python: str) -> ApplicationSource | None:
         workdir=told.workdir,
         env=tuple(sorted(env.items())),
         settings=tuple(f"{name}={value}" for name, value in settings),
+        options=_loading_options(told.arguments or ""),
     )
+
+
+def _loading_options(text: str) -> tuple[str, ...]:
+    """Return the options that take part in loading, as the words of a command line."""
+    try:
+        arguments = read_arguments(text)
+    except InvalidRequest:  # a newer Cyme knows more of them; the worker is refused for it
+        return ()
+    words: list[str] = []
+    for name, value in arguments.options:
+        if name not in _LOADING_OPTIONS and name not in arguments.added:
+            continue
+        if value is None:
+            words.append(name)
+        else:
+            words += [f"{name}={value}"] if name.startswith("--") else [name, value]
+    return tuple(words)
 
 
 def direct_queue_of(instance: Instance) -> Queue:
@@ -222,8 +257,11 @@ def pool_of(spec: WorkerSpec) -> Pool:
 def result_backend_of(
     spec: WorkerSpec, default_broker: Broker | None, default_result_backend: str | None
 ) -> str | None:
-    """Return where results of a worker with an effective spec go, None for back to the sender."""
-    if spec.result_backend is not None:
+    """Return where results of queued URLs go for an effective spec, None for back to the sender.
+
+    Only its application can use a result backend that is given by a name, such as ``django-db``.
+    """
+    if spec.result_backend is not None and "://" in spec.result_backend:
         return spec.result_backend
     if spec.broker is None:
         return None
@@ -290,6 +328,7 @@ def launch_of(
         config=tuple(config.items()),
         env={
             **_with_broker(env, spec, application),
+            **(SETS_BACKEND if _sets_backend(spec) else {}),
             **_declarations([queue for queue in consumed if queue.name not in named]),
             **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
             **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
@@ -350,22 +389,28 @@ def _features(
         "--without-mingle": None,
         "--without-gossip": None,
         "--heartbeat-interval": f"{HEARTBEAT_INTERVAL_S}",
-        **given,
     }
+    variables = () if application is None else application.option_variables
+    features = {name: value for name, value in features.items() if _YIELDING[name] not in variables}
+    features.update(given)
     if spec.celery_app is not None and (application is None or application.has_own_tasks):
         # Mind that the user may include modules too.
-        included = given.get("--include")
+        included = given.get("--include") or ",".join(application.included if application else ())
         features["--include"] = f"{included},{OWN_APP}" if included else OWN_APP
     return features
 
 
+def _sets_backend(spec: WorkerSpec) -> bool:
+    # Celery prefers its variable to what the user's application says of its own results.
+    return spec.result_backend is not None or spec.celery_app is None
+
+
 def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
     backend = result_backend_of(spec, defaults.default_broker, defaults.default_result_backend)
-    # Celery prefers its variable to what the user's application says of its own results.
-    is_chosen = spec.result_backend is not None or spec.celery_app is None
+    results = spec.result_backend or backend or RPC_BACKEND
     ours = {
         BROKER_VARIABLE: settled(spec.broker).url if spec.broker is not None else "",
-        "CELERY_RESULT_BACKEND": backend or RPC_BACKEND if is_chosen else "",
+        BACKEND_VARIABLE: results if _sets_backend(spec) else "",
         "CYME_RESULT_BACKEND": backend or RPC_BACKEND,
         "CYME_WEBHOOK_ALLOW": ",".join(defaults.webhook_allow),
     }
@@ -377,12 +422,14 @@ def _with_broker(
 ) -> Mapping[str, str]:
     """Return the variables that give a worker its broker, which takes none if it is its own."""
     broker = env.get(BROKER_VARIABLE)
-    if application is None or broker is None or BROKER_VARIABLE in env_map(spec):
+    if broker is None:
         return env
-    if broker == application.broker_url:
-        return {name: value for name, value in env.items() if name != BROKER_VARIABLE}
+    application = application or Application()
+    if broker == application.broker_url and not application.is_broker_overridden:
+        others = {name: value for name, value in env.items() if name != BROKER_VARIABLE}
+        return {**env_map(spec), **others}
     named = _BY_DIRECTION.keys() & application.said
-    return {**env, **{_BY_DIRECTION[name]: broker for name in named}}
+    return {**env, **{_BY_DIRECTION[name]: broker for name in named}, **SETS_BROKER}
 
 
 def _declarations(queues: Sequence[Queue]) -> Mapping[str, str]:

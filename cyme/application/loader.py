@@ -113,8 +113,8 @@ class ApplicationLoader:
             raise WorkerStartFailed(
                 f"The application {source.celery_app!r} told something that Cyme cannot read: {exc}"
             ) from exc
-        is_told = "CELERY_BROKER_URL" in dict(source.env)
-        if not is_told and (reason := uncontrolled(application.broker_url or "")):
+        reason = uncontrolled(application.broker_url or "")
+        if reason and not application.is_broker_overridden:
             raise WorkerStartFailed(
                 f"The application {source.celery_app!r} cannot run on the broker that it names: "
                 f"{reason}, or set the parameter broker"
@@ -127,11 +127,10 @@ class ApplicationLoader:
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
         workdir = source.workdir or str(self._directory.parent)
         check_place(source.python, workdir)
-        is_told = "told" if "CELERY_BROKER_URL" in dict(source.env) else "asked"
         command = [source.python, str(COMMAND), "--program", _READER, f"{LOAD_TIMEOUT_S}"]
         env = {**self._environment, **dict(source.env)}
         answer, output, status = _run(
-            [*command, source.celery_app, is_told, "--", *source.settings], env=env, workdir=workdir
+            [*command, source.celery_app, *source.arguments], env=env, workdir=workdir
         )
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:
@@ -166,7 +165,7 @@ class ApplicationLoader:
         self._unknown.discard(source)
 
     def _file(self, source: ApplicationSource, suffix: str) -> Path:
-        name = sha256(repr((source, source.env)).encode()).hexdigest()[:16]
+        name = sha256(repr((source, source.env, *source.options)).encode()).hexdigest()[:16]
         return self._directory / f"{source.celery_app.replace(os.sep, '_')}-{name}{suffix}"
 
     def _kept(self, source: ApplicationSource) -> Application | None:

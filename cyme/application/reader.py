@@ -1,7 +1,6 @@
 """Reports the settings of a Celery application; runs in the application's own interpreter.
 
-Its arguments are how many seconds it has, the application as for ``celery -A``, ``told`` where Cyme
-has set the broker in the environment, and the arguments of ``cyme.loading.load``. It writes one
+Its arguments are how many seconds it has, and the arguments of ``cyme.loading.load``. It writes one
 literal of Python to its standard output; what the application prints goes to standard error. If
 loading takes longer, the program ends there with a traceback.
 
@@ -23,7 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from cyme.application.lifecycle import lifecycle_hooks
-from cyme.loading import load
+from cyme.loading import Loaded, load
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.
 ANY_QUEUE = "<queue>"
@@ -38,6 +37,9 @@ ASKED = (
     "worker_direct", "worker_enable_remote_control", "worker_pool", "worker_prefetch_multiplier",
     "worker_proc_alive_timeout", "worker_send_task_events",
 )  # fmt: skip
+
+#: The command ``celery worker`` reads each of its options from a variable that begins so.
+OPTION_PREFIX = "CELERY_WORKER_"
 
 #: Where ``os.environ`` looks for a variable, by the versions of Python.
 OS_FILES = ("<frozen os>", os.__file__)
@@ -74,12 +76,15 @@ def sayable(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
     return told, left_out
 
 
-def broker_url(app: Any, is_told: bool) -> str | None:
+def broker_url(app: Any) -> str | None:
     """Return the URL of the broker that the application names, None if it names none."""
-    if is_told:
-        # Celery would read the variable before the application's settings.
-        os.environ.pop("CELERY_BROKER_URL", None)
-    url = app.conf.broker_read_url
+    url = None
+    if "CYME_SETS_BROKER" in os.environ:
+        # Celery would read these variables before the application's settings.
+        for name in ("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL"):
+            os.environ.pop(name, None)
+        url = os.environ.get("BROKER_URL") or os.environ.get("CELERY_BROKER")
+    url = url or app.conf.broker_read_url
     if not url:
         return None
     if not isinstance(url, str):
@@ -139,9 +144,11 @@ def destinations(app: Any) -> set[str]:
     return {name for name in found if isinstance(name, str)}
 
 
-def queues_of(app: Any) -> dict[str, Any]:
+def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
     """Return what the application declares, consumes from, and would declare of any other name."""
     queues = app.amqp.queues
+    queues.select(options.get("queues"))
+    queues.deselect(options.get("exclude_queues"))
     consumed = [declaration(queue)["name"] for queue in queues.consume_from.values()]
     if queues.create_missing:
         for name in sorted(destinations(app)):
@@ -181,21 +188,61 @@ def number(value: Any, kind: type[Any] = int) -> Any:
 
 
 def options_added(app: Any) -> list[str]:
-    added = app.user_options.get("worker") or ()
+    added = [each for kind in ("worker", "preload") for each in app.user_options.get(kind) or ()]
     spellings = [getattr(each, kind, ()) for each in added for kind in ("opts", "secondary_opts")]
     return sorted(name for names in spellings for name in names)
 
 
-def what_it_says(app: Any, is_told: bool) -> dict[str, Any]:
-    conf = app.conf
+def in_force(loaded: Loaded, option: str) -> Any:
+    """Return an option of the worker from its variable, else from the setting of that name."""
+    if os.environ.get(OPTION_PREFIX + option.upper()):
+        return loaded.options[option]
+    return loaded.app.conf[f"worker_{option}"]
+
+
+def pool_of(app: Any) -> str | None:
+    """Return the name of the pool; the command takes its own default for no choice."""
+    chosen = os.environ.get(f"{OPTION_PREFIX}POOL", "")
+    pool = app.conf.worker_pool if chosen in ("", "prefork") else chosen
+    name = pool if isinstance(pool, str) else getattr(pool, "__name__", None)
+    return "prefork" if name == "processes" else name
+
+
+def variables_of(options: dict[str, Any]) -> dict[str, Any]:
+    """Return which options of the worker the environment sets, and the values that Cyme needs."""
+    names = sorted(name for name in options if os.environ.get(OPTION_PREFIX + name.upper()))
+    included = os.environ.get(f"{OPTION_PREFIX}INCLUDE", "")
+    autoscale = options.get("autoscale")
+    return {
+        "option_variables": names,
+        "included": [name for name in included.split(",") if name],
+        "autoscale": list(autoscale) if autoscale else None,
+    }
+
+
+def check_result_backend(app: Any) -> None:
+    """Raise an error if the parameter result_backend names none that the application has."""
+    from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
+
+    name = app.conf.result_backend
+    if "CYME_SETS_RESULT_BACKEND" in os.environ and "://" not in name:
+        try:
+            by_url(name, app.loader)  # finds its class, and connects to nothing
+        except ImportError as exc:
+            raise LookupError(f"The result backend {name!r} is not installed: {exc}") from exc
+
+
+def what_it_says(loaded: Loaded) -> dict[str, Any]:
+    app, conf, options = loaded.app, loaded.app.conf, loaded.options
+    check_result_backend(app)
     transport, left_out = sayable(conf.broker_transport_options)
     try:
         tls = plain(conf.broker_use_ssl or False)
     except Unsayable:
         tls, left_out = True, [*left_out, "broker_use_ssl"]
-    pool = conf.worker_pool
     return {
-        "broker_url": broker_url(app, is_told),
+        "broker_url": broker_url(app),
+        "is_broker_overridden": "CYME_SETS_BROKER" in os.environ,
         "transport": repr(transport),
         "ssl": repr(tls),
         "login_method": conf.broker_login_method,
@@ -204,9 +251,9 @@ def what_it_says(app: Any, is_told: bool) -> dict[str, Any]:
         "accepts": sorted(str(each) for each in conf.accept_content),
         "control_exchange": conf.control_exchange,
         "event_exchange": conf.event_exchange,
-        "pool": pool if isinstance(pool, str) else getattr(pool, "__name__", None),
-        "concurrency": number(conf.worker_concurrency),
-        "prefetch_multiplier": number(conf.worker_prefetch_multiplier),
+        "pool": pool_of(app),
+        "concurrency": number(in_force(loaded, "concurrency")),
+        "prefetch_multiplier": number(in_force(loaded, "prefetch_multiplier")),
         "process_start_timeout_s": number(conf.worker_proc_alive_timeout, float),
         "result_backend": conf.result_backend if isinstance(conf.result_backend, str) else None,
         "timezone": str(app.timezone),
@@ -215,7 +262,8 @@ def what_it_says(app: Any, is_told: bool) -> dict[str, Any]:
         "said": [name for name in ASKED if conf.value_set_for(name)],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
-        **queues_of(app),
+        **queues_of(app, options),
+        **variables_of(options),
     }
 
 
@@ -257,7 +305,7 @@ def cause(exc: BaseException) -> BaseException:
     return exc
 
 
-def answer(name: str, told: str, *arguments: str) -> dict[str, Any]:
+def answer(name: str, *arguments: str) -> dict[str, Any]:
     """Return the application's settings, or why it cannot be loaded."""
     began_ns = time.time_ns()
     try:
@@ -266,7 +314,7 @@ def answer(name: str, told: str, *arguments: str) -> dict[str, Any]:
         return {"lacks": exc.name or str(exc)}
     try:
         loaded = load(name, arguments)
-        said = what_it_says(loaded.app, told == "told")
+        said = what_it_says(loaded)
         said["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)

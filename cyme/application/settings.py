@@ -49,7 +49,9 @@ def settings_in_use(
     """Return the settings that the workers of an app run with, unless they are told others."""
     spec = effective_spec(None, app, default_broker, lambda _told: application)
     results = result_backend_of(spec, default_broker, default_result_backend) or "rpc://"
-    if application is not None and app.spec.result_backend is None:
+    if app.spec.result_backend is not None:
+        results = app.spec.result_backend
+    elif application is not None:
         results = application.result_backend or ""
     broker, mine = spec.broker or default_broker, app.spec
     usual = {name: _text(value) for name, value in usual_settings(spec, application).items()}
@@ -77,6 +79,8 @@ def settings_in_use(
             "broker_url": application.broker_url,
             "result_backend": application.result_backend,
             **dict.fromkeys(application.said, True),
+            **{f"worker_{name}": True for name in application.option_variables},
+            **({"worker_concurrency": True} if application.autoscale else {}),
             **dict.fromkeys(usual),
         }
 
@@ -108,6 +112,11 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
         found.append(
             f"Cyme reaches the broker without {', '.join(application.left_out)}, whose values are "
             "objects of Python."
+        )
+    if "beat" in application.option_variables:
+        found.append(
+            "The variable CELERY_WORKER_BEAT is set. If it is true, each worker runs beat and "
+            "sends every periodic task."
         )
     if not application.has_own_tasks:
         found.append("Its workers cannot request queued URLs, as cyme.tasks fails to load there.")

@@ -204,10 +204,7 @@ class Applications(UseCases):
         instances = (None, *self._records.instances_of(app.name))
         every = (self.spec_in_use(instance, app) for instance in instances)
         told = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
-        source = source_of(told, OWN_PYTHON)
-        if source is None or told.result_backend is None:
-            return source
-        return _with_variable(source, "CELERY_RESULT_BACKEND", told.result_backend)
+        return source_of(told, OWN_PYTHON)
 
     def sender_of(self, app: App, timeout_s: float) -> ApplicationSource:
         """Return the application of an app, to be run on this machine as what sends tasks.

@@ -32,6 +32,13 @@ class ApplicationSource:
     workdir: str | None = None
     env: tuple[tuple[str, str], ...] = field(default=(), repr=False)
     settings: tuple[str, ...] = ()  # Celery settings that Cyme was told, ``name=value``
+    #: Those options of the worker that take part in loading, as the words of a command line.
+    options: tuple[str, ...] = field(default=(), repr=False)
+
+    @property
+    def arguments(self) -> tuple[str, ...]:
+        """The arguments for ``cyme.loading.load``."""
+        return (*self.options, "--", *self.settings)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -89,6 +96,12 @@ class Application:
     has_own_tasks: bool = True  # whether ``cyme.tasks`` can be imported beside it
     #: Its source files and when they changed, in nanoseconds since 1970.
     files: tuple[tuple[str, int], ...] = field(default=(), repr=False, compare=False)
+    #: Whether it was loaded with the broker of the parameter; ``broker_url`` is its own even so.
+    is_broker_overridden: bool = False
+    #: The options of ``celery worker`` that its environment sets, such as ``loglevel``.
+    option_variables: tuple[str, ...] = ()
+    included: tuple[str, ...] = ()  # the modules in ``CELERY_WORKER_INCLUDE``
+    autoscale: tuple[int, ...] = ()  # the maximum and the minimum in ``CELERY_WORKER_AUTOSCALE``
 
     @property
     def broker(self) -> Broker | None:
@@ -137,6 +150,10 @@ def application_of(told: Mapping[str, Any]) -> Application:
         worker_options=tuple(told["worker_options"]),
         lifecycle_hooks=tuple(told.get("lifecycle_hooks", ())),
         tasks=tuple(told["tasks"]),
+        is_broker_overridden=told.get("is_broker_overridden", False),
+        option_variables=tuple(told.get("option_variables", ())),
+        included=tuple(told.get("included", ())),
+        autoscale=tuple(told.get("autoscale") or ()),
         has_own_tasks=told["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in told["files"]),
     )

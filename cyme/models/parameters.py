@@ -65,13 +65,15 @@ SAFE_URL_OPTIONS = frozenset({
 })  # fmt: skip
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
-_CELERY_APP = re.compile(r"[A-Za-z_]\w*(\.[A-Za-z_]\w*)*(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
+#: Celery imports a module by any name, such as ``celery-worker``.
+_DOTTED = r"\w[\w-]*(\.\w[\w-]*)*"
+_SYMBOL = re.compile(rf"{_DOTTED}(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
 
-_MANAGED_VARIABLES = {
-    "CELERY_BROKER_URL": "use the parameter broker",
-    "CELERY_BROKER_READ_URL": "use the parameter broker",
-    "CELERY_BROKER_WRITE_URL": "use the parameter broker",
-    "CELERY_RESULT_BACKEND": "use the parameter result_backend",
+_CONNECTION_VARIABLES = {
+    "CELERY_BROKER_URL": "broker",
+    "CELERY_BROKER_READ_URL": "broker",
+    "CELERY_BROKER_WRITE_URL": "broker",
+    "CELERY_RESULT_BACKEND": "result_backend",
 }
 
 
@@ -104,6 +106,8 @@ def check_spec(
         check_options(spec, application)
     except InvalidRequest as exc:
         faults += exc.faults
+    if spec.celery_app is None:
+        faults += _faults_without_application(spec)
     if minimum > maximum:
         detail = f"{minimum} is over max_concurrency, {maximum}"
         faults.append(Fault("min_concurrency", detail))
@@ -117,6 +121,19 @@ def check_spec(
         )
         faults.append(Fault("min_concurrency", detail))
     raise_faults(faults)
+
+
+def _faults_without_application(spec: WorkerSpec) -> list[Fault]:
+    """Return the faults of values that only the user's own application can read."""
+    faults = [
+        Fault("env", f"{name} needs a celery_app; without one, use the parameter {parameter}")
+        for name, _ in spec.env or ()
+        if (parameter := _CONNECTION_VARIABLES.get(name))
+    ]
+    if spec.result_backend is not None and "://" not in spec.result_backend:
+        detail = "must be a URL, such as redis://host/1; only a celery_app can look up a name"
+        faults.append(Fault("result_backend", detail))
+    return faults
 
 
 def check_options(spec: WorkerSpec, application: Application | None) -> None:
@@ -218,8 +235,9 @@ def _check_broker(value: object) -> None:
 
 
 def _check_result_backend(value: object) -> None:
-    known = SAFE_BACKEND_SCHEMES | OTHER_BACKEND_SCHEMES
-    _check_urls(_text(value, URL_CHARS_MAX), known, "a result backend")
+    text = _text(value, URL_CHARS_MAX)
+    if _SYMBOL.match(text) is None:  # else a name or a class, which the application looks up
+        _check_urls(text, SAFE_BACKEND_SCHEMES | OTHER_BACKEND_SCHEMES, "a result backend")
 
 
 def _check_urls(text: str, known: frozenset[str], what: str) -> None:
@@ -251,7 +269,7 @@ def _check_switch(value: object) -> None:
 
 
 def _check_celery_app(value: object) -> None:
-    if _CELERY_APP.match(_text(value, TEXT_CHARS_MAX)) is None:
+    if _SYMBOL.match(_text(value, TEXT_CHARS_MAX)) is None:
         raise _fault("must be a module, or module:attribute, such as proj.celery:app")
 
 
@@ -274,8 +292,6 @@ def _check_env(value: object) -> None:
             raise _fault(f"{name!r} is not a name for a variable: use letters, digits and '_'")
         if any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
             raise _fault(f"the value of {name} holds a character that no variable can hold")
-        if name in _MANAGED_VARIABLES:
-            raise _fault(f"{name} cannot be set here: {_MANAGED_VARIABLES[name]} instead")
         if name.startswith("CYME_"):
             raise _fault(f"{name} cannot be set here: CYME_ is kept for Cyme itself")
 

@@ -34,6 +34,8 @@ _ALL = (
     Pool("gevent", "gevent", True, 100_000, answers_when_busy=False, runs_greenlets=True),
     Pool("eventlet", "eventlet", True, 100_000, answers_when_busy=False, runs_greenlets=True),
     Pool("solo", "solo", can_autoscale=False, concurrency_max=1, answers_when_busy=False),
+    # The class in the variable CELERY_CUSTOM_WORKER_POOL, which need not be able to grow.
+    Pool("custom", "custom", can_autoscale=False, concurrency_max=100_000),
 )
 
 #: A solo worker sends no heartbeat while a task runs. RabbitMQ ends its connection after some
@@ -44,6 +46,12 @@ POOLS = {pool.name: pool for pool in _ALL}
 
 #: Pools for which Celery patches the standard library, if it is told of them by an option.
 PATCHING_POOLS = frozenset({"eventlet", "gevent"})
+
+
+def pool_name(text: str) -> str:
+    """Return Cyme's name for a pool that is written in capitals, or by Celery's other name."""
+    name = text.strip().lower()
+    return "prefork" if name == "processes" else name
 
 
 def settings_of(pool: Pool) -> Mapping[str, str]:

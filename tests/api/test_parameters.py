@@ -66,7 +66,7 @@ def test_tells_all_faults_at_once():
     found = faults_of(INSTANCE, ("prot", "1"), ("pool", "x"), ("max_concurrency", "x"))
     assert list(found) == ["prot", "pool", "max_concurrency"]
     assert found["prot"] == "is not known; did you mean port?"
-    assert found["pool"] == "must be one of prefork, threads, gevent, eventlet, solo"
+    assert found["pool"] == "must be one of prefork, threads, gevent, eventlet, solo, custom"
     (detail,) = faults_of(INSTANCE, ("z" * 1_000_000, "1")).values()
     assert "there are arguments, branch" in detail
 

@@ -121,7 +121,7 @@ def test_a_project_may_have_any_name(project, name, path):
 
 
 def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
-    env = (("CELERY_BROKER_URL", "amqp://told"),)
+    env = (("CELERY_BROKER_URL", "amqp://told"), ("CYME_SETS_BROKER", "1"))
     told = source(project, env=env, settings=("worker_concurrency=(int)9",))
     said = applications(project).load(told)
     assert (said.broker_url, said.concurrency) == ("redis://:pw@127.0.0.1:1/0", 9)
@@ -252,7 +252,7 @@ def test_a_broker_without_remote_control_is_refused_unless_cyme_was_told_another
     with pytest.raises(WorkerStartFailed, match="set the parameter broker") as caught:
         applications(project).load(source(project))
     assert "s3cret" not in str(caught.value)
-    env = (("CELERY_BROKER_URL", "redis://127.0.0.1:1/0"),)
+    env = (("CELERY_BROKER_URL", "redis://127.0.0.1:1/0"), ("CYME_SETS_BROKER", "1"))
     assert applications(project).load(source(project, env=env)).celery
 
 

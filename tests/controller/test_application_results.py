@@ -55,6 +55,8 @@ def test_what_cyme_was_told_of_broker_backend_and_settings_goes_along(town):
         "A": "1",
         "CELERY_BROKER_URL": "amqp://b//",
         "CELERY_RESULT_BACKEND": "db+sqlite:///r",
+        "CYME_SETS_BROKER": "1",
+        "CYME_SETS_RESULT_BACKEND": "1",
     }
     assert source.settings == ("task_acks_late=(bool)true",)
     assert "amqp" not in repr(source)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from typing import Any
 
 import pytest
@@ -225,9 +226,60 @@ def test_what_cyme_was_told_goes_into_the_loading():
     )
     source = source_of(told, "/p")
     assert (source.celery_app, source.workdir, source.python) == ("shop", "/srv", "/venv/python")
-    assert dict(source.env) == {"A": "1", "CELERY_BROKER_URL": records.BROKER.url}
+    assert dict(source.env) == {
+        "A": "1",
+        "CELERY_BROKER_URL": records.BROKER.url,
+        "CYME_SETS_BROKER": "1",
+    }
     assert source.settings == ("task_acks_late=(bool)true",)
     assert records.BROKER.url not in repr(source)
     assert source_of(WorkerSpec(), "/p") is None
     odd = source_of(WorkerSpec(celery_app="a", extra_config="of_a_newer_release=1"), "/p")
     assert (odd.settings, odd.python) == ((), "/p")
+
+
+@pytest.mark.parametrize(
+    ("arguments", "options"),
+    [
+        ("-l DEBUG --time-limit=3", ()),
+        (
+            "--ini dev.ini -Z eu --loud -I extra",
+            ("--ini=dev.ini", "-Z", "eu", "--loud", "--include=extra"),
+        ),
+        ("--time-limit=of-a-newer-release", ()),
+    ],
+)
+def test_only_options_that_affect_loading_are_part_of_the_source(arguments, options):
+    source = source_of(WorkerSpec(celery_app="a", arguments=arguments), "/p")
+    assert source.arguments == (*options, "--")
+
+
+def test_options_in_the_environment_win_over_the_defaults_and_not_over_arguments():
+    application = replace(
+        SHOP, option_variables=("heartbeat_interval", "loglevel"), included=("extra",)
+    )
+    options = dict(launched(application, arguments="--heartbeat-interval=5").options)
+    assert "--loglevel" not in options
+    assert (options["--heartbeat-interval"], options["--include"]) == ("5", "extra,cyme.tasks")
+
+
+@pytest.mark.parametrize(("pool", "limits"), [("prefork", (1, 8)), ("threads", (8, 8))])
+def test_autoscale_in_the_environment_gives_the_limits(pool, limits):
+    application = replace(SHOP, pool=pool, autoscale=(8, 0), concurrency=3)
+    app = records.app(celery_app="shop")
+    spec = effective_spec(None, app, DEFAULT, lambda _: application)
+    assert (spec.min_concurrency, spec.max_concurrency) == limits
+
+
+def test_the_broker_of_the_parameter_wins_over_variables_even_if_the_application_names_it():
+    application = replace(SHOP, is_broker_overridden=True)
+    env = launched(application, broker=Broker(SHOP.broker_url)).env
+    assert (env["CELERY_BROKER_URL"], env["CYME_SETS_BROKER"]) == (SHOP.broker_url, "1")
+    own = launched(SHOP, env=(("CELERY_BROKER_URL", SHOP.broker_url),)).env
+    assert (own["CELERY_BROKER_URL"], "CYME_SETS_BROKER" in own) == (SHOP.broker_url, False)
+
+
+def test_a_result_backend_by_name_is_for_the_application_alone():
+    env = launched(SHOP, result_backend="django-db").env
+    assert env["CELERY_RESULT_BACKEND"] == "django-db"
+    assert env["CYME_RESULT_BACKEND"] == SHOP.broker_url

@@ -54,6 +54,8 @@ def test_a_worker_is_started_as_cyme_starts_workers():
         "CELERY_BROKER_URL": records.BROKER.url,
         "CELERY_RESULT_BACKEND": "rpc://",
         "CYME_RESULT_BACKEND": "rpc://",
+        "CYME_SETS_BROKER": "1",
+        "CYME_SETS_RESULT_BACKEND": "1",
     }
     assert launch.workdir is None
 

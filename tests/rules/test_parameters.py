@@ -13,6 +13,7 @@ from cyme.models.parameters import (
     check_spec,
     role_needed,
 )
+from cyme.models.pools import pool_name
 from cyme.models.records import Broker, WorkerSpec
 from tests.rules import records
 
@@ -44,6 +45,10 @@ def _refusal(name, value):
         ("extra_config", "task_acks_late=1"),
         ("is_enabled", False),
         ("celery_app", "proj"),
+        ("celery_app", "celery-worker"),
+        ("result_backend", "django-db"),
+        ("result_backend", "proj.results:Backend"),
+        ("pool", "custom"),
         ("celery_app", "proj.celery:make.app"),
         ("workdir", "/srv/proj dir"),
         ("python", "/opt/venv/bin/python3.12"),
@@ -107,7 +112,7 @@ def test_takes_what_is_right(name, value):
         ("env", {"A=B": "x"}, "not a name for a variable"),
         ("env", {"A": "\0"}, "no variable can hold"),
         ("env", {"A": "\ud800"}, "no variable can hold"),
-        ("env", {"CELERY_BROKER_URL": "x"}, "use the parameter broker"),
+        ("celery_app", "-A", "module:attribute"),
         ("env", {"CYME_WORKER": "x"}, "kept for Cyme"),
         ("env", {f"A{n}": "" for n in range(300)}, "at most 256"),
         ("env", {"A": "x" * 40_000}, "longer than"),
@@ -261,3 +266,16 @@ def test_refuses_or_accepts_anything(changes):
         return
     assert "odd" not in changes
     assert role_needed(changes)[0] in (Role.OPERATOR, Role.ADMIN)
+
+
+@pytest.mark.parametrize(
+    "spec", [{"result_backend": "django-db"}, {"env": (("CELERY_BROKER_URL", "redis://b"),)}]
+)
+def test_some_values_need_an_application_that_reads_them(spec):
+    _together(celery_app="shop", **spec)
+    with pytest.raises(InvalidRequest, match="celery_app"):
+        _together(**spec)
+
+
+def test_a_pool_may_be_spelt_in_other_ways():
+    assert [pool_name(each) for each in ("Gevent ", "processes")] == ["gevent", "prefork"]

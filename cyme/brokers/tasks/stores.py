@@ -45,7 +45,7 @@ def reader_of(place: Broker) -> ApplicationSource:
             "them in a form that runs code when it is read. Use redis:// or rpc:// as "
             "result_backend."
         )
-    env = (("CELERY_RESULT_BACKEND", place.url),)
+    env = (("CELERY_RESULT_BACKEND", place.url), ("CYME_SETS_RESULT_BACKEND", "1"))
     return ApplicationSource(celery_app="cyme.tasks", python=sys.executable, env=env)
 
 

@@ -25,6 +25,7 @@ from cyme.client.fleet.model import (
     without_defaults,
 )
 from cyme.decoding import decoded
+from cyme.models.pools import pool_name
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 
@@ -183,6 +184,10 @@ class _Reader:
     def _plain(self, table: str, key: str, value: Any, wanted: type) -> Any:
         if wanted is float and isinstance(value, str):
             value = seconds_in(value)
+        if wanted in (int, bool) and isinstance(value, str):
+            if (text := self._text(table, key, value)) is None:
+                return None
+            value = _unquoted(text)
         kinds = (int, float) if wanted is float else wanted
         is_right = isinstance(value, kinds) and not (wanted is not bool and isinstance(value, bool))
         if is_right and wanted is list:
@@ -191,7 +196,8 @@ class _Reader:
             self._fault(table, key, f"must be {_WANTED[wanted]}")
             return None
         if isinstance(value, str):
-            return self._text(table, key, value)
+            text = self._text(table, key, value)
+            return pool_name(text) if text and key == "pool" else text
         if wanted is list:
             return sorted(set(value))
         return float(value) if wanted is float else value
@@ -307,6 +313,14 @@ def _key(name: str) -> str:
     from cyme.client.fleet.toml import key_text  # noqa: PLC0415 - for errors and for export
 
     return key_text(name)
+
+
+def _unquoted(text: str) -> object:
+    """Return the number or the flag that a text spells, else the text."""
+    word = text.strip().lower()
+    if re.fullmatch(r"[0-9]{1,18}", word):
+        return int(word)
+    return {"true": True, "false": False}.get(word, text)
 
 
 def _suggestion(name: str, known: Any) -> str:

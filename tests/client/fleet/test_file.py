@@ -236,3 +236,9 @@ def test_an_empty_text_is_as_good_as_none():
     fleet = parse(text, environ={})
     assert fleet.apps["a"].parameters == {"env": {"X": ""}}
     assert fleet.apps["a"].queues == {"q": {}}
+
+
+def test_a_number_or_a_flag_may_stand_in_quotes_and_a_pool_in_capitals():
+    typed = '[apps.x]\npool = "Prefork"\nmax_concurrency = "$MOST"\nis_enabled = "False"\n'
+    plain = '[apps.x]\npool = "prefork"\nmax_concurrency = 4\nis_enabled = false\n'
+    assert parse(typed, environ={"MOST": "4"}) == parse(plain, environ={})

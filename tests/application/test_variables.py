@@ -1,0 +1,170 @@
+"""The variables of the ``celery`` command count as they do without Cyme; parameters count more."""
+
+import json
+import os
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from cyme.application.environment import command_line, inheritable
+from cyme.application.launch import (
+    WorkerDefaults,
+    consumed_queues,
+    effective_spec,
+    launch_of,
+    source_of,
+    told_spec,
+)
+from cyme.application.loader import ApplicationLoader
+from cyme.errors import WorkerStartFailed
+from cyme.models.records import Broker
+from tests.rules import records
+
+OWN, VARIABLE, PARAMETER = (f"redis://127.0.0.1:1/{number}" for number in range(3))
+
+#: Prints what its worker would run with, and ends before the worker connects.
+SHOP = f"""
+import json, os, shutil
+from celery import Celery, signals
+from click import Option
+from kombu import Queue
+
+app = Celery("shop", broker={OWN!r}, backend={OWN!r})
+app.conf.task_queues = [Queue("a"), Queue("b")]
+app.conf.worker_concurrency = 2
+app.user_options["preload"].add(Option(("--site",)))
+
+@signals.user_preload_options.connect
+def configure(options, **_):
+    if options["site"]:
+        app.conf.task_queues = [Queue(options["site"])]
+
+@signals.worker_init.connect
+def report(sender, **_):
+    from celery.apps import worker
+    seen = {{
+        "broker": app.conf.broker_read_url,
+        "backend": app.conf.result_backend,
+        "queues": sorted(set(app.amqp.queues.consume_from) - {{"dq.w1"}}),
+        "most": (sender.options["autoscale"] or [sender.concurrency])[0],
+        "pool": sender.pool_cls.__module__.rpartition(".")[2],
+        "loglevel": sender.loglevel,
+        "extra": "extra" in app.conf.include,
+        "remapped": worker.REMAP_SIGTERM,
+        "python": shutil.which("python"),
+    }}
+    print(json.dumps(seen), flush=True)
+    os._exit(0)
+"""
+USUAL = {
+    "broker": OWN,
+    "backend": OWN,
+    "queues": ["a", "b"],
+    "most": 2,
+    "pool": "prefork",
+    "loglevel": 20,
+    "extra": False,
+    "remapped": None,
+    "python": str(Path(sys.executable).with_name("python")),
+}
+
+
+def started(project, inherited, **parameters):
+    """Load the application and start its worker as a branch does; return what the worker has."""
+    (project / "shop.py").write_text(SHOP)
+    (project / "extra.py").write_text(
+        "from celery.concurrency.solo import TaskPool as Base\nclass Pool(Base): pass\n"
+    )
+    environment = inheritable({**os.environ, "PATH": os.defpath, **inherited})
+    app = records.app(broker=None, celery_app="shop", workdir=str(project))
+    instance = records.instance(**parameters)
+    source = source_of(told_spec(instance, app), sys.executable)
+    application = ApplicationLoader(project / "kept", environment).load(source)
+    spec = effective_spec(instance, app, None, lambda _: application)
+    queues = consumed_queues(instance, [], application)
+    defaults = WorkerDefaults(branch="b1", python=sys.executable)
+    launch = launch_of(instance, spec, queues, defaults, application)
+    ended = subprocess.run(
+        command_line(launch, project),
+        env={**environment, **launch.env},
+        cwd=project,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
+    assert ended.stdout, ended.stderr
+    seen = json.loads(ended.stdout)
+    assert seen["broker"] == spec.broker.url, "the branch looks for the worker where it is"
+    return seen
+
+
+@pytest.mark.parametrize("is_inherited", [False, True])
+def test_variables_win_over_the_settings(tmp_path, is_inherited):
+    variables = {
+        "BROKER_URL": VARIABLE,
+        "CELERY_BROKER_URL": PARAMETER,
+        "RESULT_BACKEND": VARIABLE,
+        "CELERY_WORKER_QUEUES": "b,c",
+        "CELERY_WORKER_CONCURRENCY": "7",
+        "CELERY_WORKER_POOL": "threads",
+        "CELERY_WORKER_LOGLEVEL": "error",
+        "CELERY_WORKER_INCLUDE": "extra",
+        "CELERY_WORKER_DETACH": "1",
+        "REMAP_SIGTERM": "SIGQUIT",
+    }
+    inherited, env = (variables, None) if is_inherited else ({}, tuple(variables.items()))
+    assert started(tmp_path, inherited, env=env) == {
+        **USUAL,
+        "broker": VARIABLE,
+        "backend": VARIABLE,
+        "queues": ["b", "c"],
+        "most": 7,
+        "pool": "thread",
+        "loglevel": 40,
+        "extra": True,
+    }
+
+
+@pytest.mark.parametrize(
+    ("inherited", "parameters", "differences"),
+    [
+        (
+            {
+                "BROKER_URL": VARIABLE,
+                "RESULT_BACKEND": VARIABLE,
+                "CELERY_BROKER_READ_URL": VARIABLE,
+            },
+            {"broker": Broker(PARAMETER), "result_backend": "rpc"},
+            {"broker": PARAMETER, "backend": "rpc"},
+        ),
+        ({"CELERY_BROKER_URL": VARIABLE}, {"broker": Broker(OWN)}, {}),
+        (
+            {"CELERY_WORKER_AUTOSCALE": "6,3", "CELERY_WORKER_EXCLUDE_QUEUES": "a"},
+            {},
+            {"most": 6, "queues": ["b"]},
+        ),
+        (
+            {"CELERY_WORKER_AUTOSCALE": "6,3", "CELERY_CUSTOM_WORKER_POOL": "extra:Pool"},
+            {"pool": "custom", "max_concurrency": 4},
+            {"most": 4, "pool": "extra"},
+        ),
+        ({}, {"arguments": "--site=eu"}, {"queues": ["eu"]}),
+    ],
+)
+def test_parameters_win_over_variables(tmp_path, inherited, parameters, differences):
+    assert started(tmp_path, inherited, **parameters) == {**USUAL, **differences}
+
+
+@pytest.mark.parametrize(
+    ("inherited", "parameters", "reason"),
+    [
+        ({"CELERY_WORKER_TIME_LIMIT": "soon"}, {}, "--time-limit.*'soon'.*CELERY_ variables"),
+        ({}, {"result_backend": "django-bd"}, "result backend 'django-bd' is not installed"),
+    ],
+)
+def test_a_value_that_celery_refuses_is_named(tmp_path, inherited, parameters, reason):
+    with pytest.raises(WorkerStartFailed, match=reason):
+        started(tmp_path, inherited, **parameters)
