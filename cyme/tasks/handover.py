@@ -25,7 +25,9 @@ from typing import Any
 from celery import bootsteps
 from celery.worker import state
 
+from cyme.tasks.deliveries import queue_of
 from cyme.tasks.finishing import FinishingReport
+from cyme.tasks.rabbitmq import give_back
 
 logger = logging.getLogger(__name__)
 
@@ -43,13 +45,14 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
         """Give back the tasks that the worker has not begun; called first as it stops."""
         try:
             waiting = list(_waiting())
+            messages = [(each.message, queue_of(worker.consumer, each.message)) for each in waiting]
             # Else the broker would give them to this very worker again.
             worker.consumer.task_consumer.cancel()
             _end_poll(worker.consumer.task_consumer.channel)
             for request in waiting:
-                # The request's own reject waits for an event loop that does not run any more.
-                request.message.requeue()
                 request.acknowledged = True
+            # The request's own reject waits for an event loop that does not run any more.
+            give_back(worker.app, messages)
         except Exception:  # they are given back as the connection closes, at the latest
             logger.exception("The tasks that this worker has not begun are not given back yet")
 

@@ -1,5 +1,6 @@
 """Real workers on quorum queues, and what RabbitMQ means by 404."""
 
+import signal
 from contextlib import contextmanager
 
 import pytest
@@ -103,6 +104,17 @@ def test_a_running_worker_takes_on_a_quorum_queue_and_keeps_its_connection(
             send(rabbitmq_url, each, each)
             has_logged(worker, f"ran {each}")
         assert worker.log.read_text().count("Connected to") == 1
+
+
+def test_restarts_use_up_no_deliveries_of_a_task_that_waits(rabbitmq_url, connection, tmp_path):
+    name = quorum(connection, delivery_limit=1)
+    send(rabbitmq_url, name, "later", countdown=600, compression="gzip")
+    for _ in range(3):
+        with worker_of(rabbitmq_url, tmp_path, name) as worker:
+            has_logged(worker, "received")
+            worker.process.send_signal(signal.SIGTERM)
+            eventually(lambda: connection.channel().queue_declare(name, passive=True).message_count)
+    assert eventually(Queue(name)(connection).get).decode()[0] == ["later"]
 
 
 def test_a_queue_whose_node_is_down_is_not_missing(connection, monkeypatch):
