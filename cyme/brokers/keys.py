@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from ast import literal_eval
+from collections.abc import Callable
 
 from cyme.models.records import Broker, BrokerOptions
 from cyme.urls import parts_of
@@ -21,10 +22,14 @@ def broker_key(broker: Broker) -> str:
 Access = tuple[str, BrokerOptions]
 
 
-def queues_at(access: Access) -> tuple[str, str]:
-    """Return what decides which queue is meant by a name."""
+def queues_at(access: Access, place_of: Callable[[str], str] = str) -> tuple[str, str]:
+    """Return what decides which queue is meant by a name.
+
+    Args:
+        place_of: Returns one key for all host names of a broker.
+    """
     key, options = access
-    return key, repr(literal_eval(options.transport).get("global_keyprefix", ""))
+    return place_of(key), repr(literal_eval(options.transport).get("global_keyprefix", ""))
 
 
 def shares_queues(one: Broker, other: Broker) -> bool:

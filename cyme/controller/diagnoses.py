@@ -156,6 +156,7 @@ class Diagnoses(UseCases):
         Without ``queues`` it is all of them. Who asks may mean some instances, or a task's id.
         """
         wanted = None if queues is None else frozenset(queues)
+        key = self._records.place_of(key)
         known = [each for each in self._places(wanted, instances) if each.key == key]
         # The other apps on the broker may take tasks from these queues, or own queues alike.
         others = [
@@ -289,7 +290,7 @@ class Diagnoses(UseCases):
             names = known.queues.keys() | {direct_queue(name) for name in known.consumers}
             if queues is None or not queues.isdisjoint(names):
                 asked = Asked(
-                    key=access[0],
+                    key=self._records.place_of(access[0]),
                     broker=brokers[access],
                     there=known,
                     queues=None if queues is None else queues & names,
@@ -311,12 +312,12 @@ class Diagnoses(UseCases):
         brokers: Mapping[Access, Broker],
     ) -> tuple[str, ...]:
         """Return the workers of the queue's apps that consume from it on another broker."""
-        apps = there[here].queues[queue]
+        apps, place_of = there[here].queues[queue], self._records.place_of
         instances = (
             (brokers[access].masked_url, self._records.instance(name))
             for access, known in there.items()
             for name, consumed in known.consumers.items()
-            if access != here and queue in consumed
+            if queue in consumed and queues_at(access, place_of) != queues_at(here, place_of)
         )
         return tuple(
             f"{instance.name} on {url}"

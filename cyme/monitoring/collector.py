@@ -2,12 +2,14 @@
 
 Every branch judges by itself, again and again, as branches and records come and go. A ledger
 outlives the listener for an hour, so that nothing is forgotten when another branch takes over.
+All host names of one broker share a ledger and a listener (``cyme.monitoring.places``).
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 import gevent
@@ -112,6 +114,24 @@ class Collected:
             logger.warning("no events of workers on %s: %s", self.broker.masked_url, reason)
 
 
+class _Ledgers(Mapping[str, TaskLedger]):
+    """The ledgers by their keys. The key of any host name of a broker finds its ledger."""
+
+    def __init__(self, ledgers: Mapping[str, TaskLedger], place_of: Callable[[str], str]) -> None:
+        self._ledgers = ledgers
+        self._place_of = place_of
+
+    def __getitem__(self, key: str) -> TaskLedger:
+        return self._ledgers[self._place_of(key)]
+
+    def __iter__(self) -> Iterator[str]:
+        # A ledger from before its name was known as a second one would be counted twice.
+        return (key for key in self._ledgers if self._place_of(key) == key)
+
+    def __len__(self) -> int:
+        return sum(1 for _ in self)
+
+
 class Collecting(PeriodicTask):
     """Keeps the ledgers of the brokers that this branch collects for.
 
@@ -194,6 +214,7 @@ class Collecting(PeriodicTask):
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
+        key = self._records.place_of(key)
         found = (self._members.info(branch) for branch in self._members.ids())
         branches = [info for info in found if info is not None]
         return leader_of(key, branches, self._owners.get(key, frozenset()))
@@ -217,13 +238,15 @@ class Collecting(PeriodicTask):
         self._refresh()
         now = self._clock.monotonic()
         mine: dict[_Source, Broker] = {}
-        for (key, _), broker in self._brokers.items():
+        for (key, _), broker in self._by_place():
             branch = self._leader(key)
             if branch is not None:
                 self._seen_collecting[branch] = now
             source = (key, heard_at(broker))
             # What an application says may be needed to reach the broker at all.
-            is_better = source not in mine or mine[source].options == PLAIN
+            is_better = source not in mine or (
+                mine[source].options == PLAIN and broker_key(broker) == broker_key(mine[source])
+            )
             if branch == self._records.branch_id and is_better:
                 mine[source] = broker
         for source in list(mine)[LISTENERS_MAX:]:
@@ -234,6 +257,27 @@ class Collecting(PeriodicTask):
         for source in mine.keys() - self._listeners.keys():
             self._listen(source, mine[source])
         self._forget(now)
+
+    def _by_place(self) -> Iterator[tuple[Access, Broker]]:
+        """Return the brokers by the keys of their places, those with the place's own name first.
+
+        On RabbitMQ the URL lists the other names too, so that a node may be down.
+        """
+        place_of = self._records.place_of
+        others = [
+            ((place_of(key), options), broker)
+            for (key, options), broker in self._brokers.items()
+            if place_of(key) != key
+        ]
+        for access, broker in self._brokers.items():
+            if place_of(access[0]) == access[0]:
+                urls = sorted(
+                    its.url
+                    for (key, _), its in others
+                    if key == access[0] and its.is_amqp and _login_of(its) == _login_of(broker)
+                )
+                yield access, replace(broker, url=";".join([broker.url, *urls]))
+        yield from others
 
     def _listen(self, source: _Source, broker: Broker) -> None:
         collected = self._collected.setdefault(
@@ -269,7 +313,8 @@ class Collecting(PeriodicTask):
     # --- what is known --------------------------------------------------------------------------
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
-        return {key: each.ledger for key, each in self._collected.items()}
+        ledgers = {key: each.ledger for key, each in self._collected.items()}
+        return _Ledgers(ledgers, self._records.place_of)
 
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
@@ -277,5 +322,10 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Enter what did not come from the broker, if this branch has a ledger for that."""
-        if key in self._collected:
-            self._collected[key].take([event])
+        if collected := self._collected.get(self._records.place_of(key)):
+            collected.take([event])
+
+
+def _login_of(broker: Broker) -> tuple[object, ...]:
+    """Return what all URLs of a list share; each has its own user and password."""
+    return broker.scheme, broker.options.ssl, broker.options.login_method

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
@@ -94,13 +94,15 @@ def queues_by_broker(
     }
 
 
-def with_all_consumers(plans: Mapping[Access, BrokerQueues]) -> Mapping[Access, BrokerQueues]:
+def with_all_consumers(
+    plans: Mapping[Access, BrokerQueues], place_of: Callable[[str], str] = str
+) -> Mapping[Access, BrokerQueues]:
     """Return plans with all consumers of the same queues, however they reach the broker."""
     consumers: defaultdict[tuple[str, str], dict[str, frozenset[str]]] = defaultdict(dict)
     for access, plan in plans.items():
-        consumers[queues_at(access)].update(plan.consumers)
+        consumers[queues_at(access, place_of)].update(plan.consumers)
     return {
-        access: replace(plan, consumers=consumers[queues_at(access)])
+        access: replace(plan, consumers=consumers[queues_at(access, place_of)])
         for access, plan in plans.items()
     }
 

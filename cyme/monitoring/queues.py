@@ -115,7 +115,8 @@ class QueueMonitor(PeriodicTask):
         brokers, _ = brokers_in_use(apps, instances, self._default_broker, said)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
         queues = with_all_consumers(
-            queues_by_broker(apps, declared, instances, self._default_broker, said)
+            queues_by_broker(apps, declared, instances, self._default_broker, said),
+            self._records.place_of,
         )
         filled = (access for access, plan in queues.items() if plan.queues)
         mine = [access for access in filled if self._leads(brokers[access])][:BROKERS_MAX]

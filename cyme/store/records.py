@@ -91,6 +91,8 @@ class RecordStore(RecordIndex):
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_TOLD_PERIOD_S)
         self.loaded = False
         self.said: Said = nothing_said  # what the applications say that the records name
+        #: Returns the same key for all keys of brokers that lead to one place.
+        self.place_of: Callable[[str], str] = str
 
     def load(self) -> None:
         self.apply(self._store.load())

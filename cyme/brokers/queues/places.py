@@ -1,0 +1,81 @@
+"""Asks brokers whether different host names lead to one virtual host or database."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from typing import Any, Final
+from uuid import uuid4
+
+from amqp.exceptions import NotFound
+
+from cyme.brokers.connection.calls import answering
+from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.errors import BrokerUnavailable
+from cyme.models.records import Broker
+
+logger = logging.getLogger(__name__)
+
+#: Each broker has so long to answer, in seconds.
+ANSWER_S: Final = 5.0
+
+#: The broker deletes a marker after this time if its branch could not, in milliseconds.
+MARKER_MS: Final = 60_000
+
+
+def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker, str]:
+    """Return a word for each broker that answers; it is the same for URLs of one place.
+
+    The brokers are of one kind, and have virtual hosts or databases of one name.
+    """
+    name = f"cyme-{branch_id}-places"
+    found: dict[Broker, str] = {}
+    markers: dict[str, object] = {}
+    with ExitStack() as stack:
+        for broker in brokers:
+            try:
+                with answering(broker, ANSWER_S):
+                    connection = connection_to(broker, name)
+                    made: list[str] = []
+                    stack.callback(_leave, connection, made)
+                    connect(connection)
+                    if broker.is_amqp:
+                        found[broker] = _marker_at(connection, name, markers, made)
+                    else:
+                        found[broker] = connection.default_channel.client.info("server")["run_id"]
+            except BrokerUnavailable as exc:
+                logger.debug("the place of a broker is not known: %s", exc.detail)
+    return found
+
+
+def _marker_at(connection: Any, name: str, markers: dict[str, object], made: list[str]) -> str:
+    """Return the marker queue that an earlier connection left here, or leave a new one.
+
+    Args:
+        markers: The name of the RabbitMQ cluster of each marker. That name alone proves nothing,
+            since separate containers often have the same.
+    """
+    cluster = connection.connection.server_properties.get("cluster_name")
+    channel = connection.default_channel
+    for marker in [each for each, its in markers.items() if its == cluster]:
+        try:
+            channel.queue_declare(marker, passive=True)
+        except NotFound:
+            continue
+        return marker
+    # Named as the queue for events, so that the same permissions do. Durable for RabbitMQ 4.3.
+    marker = f"celeryev.{name}.{uuid4().hex[:8]}"
+    arguments = {"x-queue-type": "classic", "x-expires": MARKER_MS}
+    channel.queue_declare(marker, durable=True, auto_delete=False, arguments=arguments)
+    markers[marker] = cluster
+    made.append(marker)
+    return marker
+
+
+def _leave(connection: Any, markers: Sequence[str]) -> None:
+    def delete() -> None:
+        for marker in markers:
+            connection.default_channel.queue_delete(marker)
+
+    leave(connection, LEAVE_S, delete)

@@ -1,0 +1,127 @@
+"""Knows which host names lead to the same place: a virtual host, or a database of Redis.
+
+All of these names lead to the same events and queues, which must be counted once. A place goes by
+the key of one of its names. Each branch asks the brokers for itself, and only about names that
+could be the same place.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final
+
+from cyme.brokers.connection.connections import REDIS_SCHEMES
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.clock import Clock
+from cyme.models.records import App, Broker, Instance, Record
+from cyme.monitoring.leader import brokers_in_use
+from cyme.store.records import RecordStore
+
+#: The names in use are looked at so often, in seconds; an application may name a new one.
+LOOK_S: Final = 1.0
+SETTLE_S: Final = 0.1
+
+#: Brokers are asked again after this time, and sooner if one did not answer, in seconds.
+AGAIN_S: Final = 300.0
+UNANSWERED_S: Final = 20.0
+
+#: Names of one kind and virtual host that are compared.
+NAMES_MAX: Final = 64
+
+_LOOPBACK: Final = ("localhost", "127.", "::1")
+
+
+class Places(PeriodicTask):
+    """Keeps the place of each broker's key.
+
+    Args:
+        identify: Returns a word for each broker that answers, the same for those of one place.
+    """
+
+    def __init__(
+        self,
+        *,
+        identify: Callable[[Sequence[Broker]], Mapping[Broker, str]],
+        records: RecordStore,
+        clock: Clock,
+        default_broker: Broker,
+    ) -> None:
+        super().__init__(
+            self.look, period_s=LOOK_S, what="comparing brokers", is_due=True, gather_s=SETTLE_S
+        )
+        self._identify = identify
+        self._records = records
+        self._clock = clock
+        self._default_broker = default_broker
+        self._said: list[object] | None = None  # None after records have changed
+        self._brokers: Mapping[str, Broker] = {}
+        self._ask_at = 0.0
+        self._groups: Sequence[frozenset[str]] = ()
+        self._owned: frozenset[str] = frozenset()
+        self._places: Mapping[str, str] = {}
+
+    def start(self) -> None:
+        self._records.listen(self._on_records)
+        super().start()
+
+    def place_of(self, key: str) -> str:
+        """Return the key under which the place of a broker's key is known; never waits."""
+        return self._places.get(key, key)
+
+    def _on_records(self, records: Sequence[Record], _here: bool) -> None:
+        if any(isinstance(record, App | Instance) for record in records):
+            self._said = None
+            self.wake()
+
+    def look(self) -> None:
+        """Ask the brokers if there are new names, or if the last answers are old."""
+        self._refresh()
+        if self._clock.monotonic() >= self._ask_at:
+            self._ask()
+        self._places = {
+            key: min(used, key=self._rank)
+            for group in self._groups
+            for used in [group & self._brokers.keys()]
+            for key in used
+        }
+
+    def _refresh(self) -> None:
+        apps, said = self._records.apps(), self._records.said
+        known: list[object] = [said(app.spec) for app in apps if app.spec.celery_app]
+        if self._said is not None and list(map(id, known)) == list(map(id, self._said)):
+            return
+        self._said = known
+        in_use, owners = brokers_in_use(apps, self._records.instances(), self._default_broker, said)
+        brokers = {key: broker for (key, _), broker in in_use.items()}
+        if brokers != self._brokers:
+            self._ask_at = 0.0
+        self._brokers, self._owned = brokers, frozenset(owners)
+
+    def _ask(self) -> None:
+        alike: defaultdict[tuple[bool, object], dict[Broker, str]] = defaultdict(dict)
+        for key, broker in sorted(self._brokers.items()):
+            if broker.is_amqp or broker.scheme in REDIS_SCHEMES:
+                alike[broker.is_amqp, broker.virtual_host][broker] = key
+        groups: list[frozenset[str]] = []
+        pause_s = AGAIN_S
+        for keys in (each for each in alike.values() if len(each) > 1):
+            words = self._identify(list(keys)[:NAMES_MAX])
+            silent = {key for broker, key in keys.items() if broker not in words}
+            pause_s = UNANSWERED_S if silent else pause_s
+            for word in set(words.values()):
+                group = frozenset(keys[broker] for broker in words if words[broker] == word)
+                # A node that is down stays in its cluster.
+                before = [each & silent for each in self._groups if not each.isdisjoint(group)]
+                groups.append(group.union(*before))
+                silent -= groups[-1]
+            groups += [each for each in self._groups if each <= silent]
+        self._groups, self._ask_at = groups, self._clock.monotonic() + pause_s
+
+    def _rank(self, key: str) -> tuple[bool, bool, str]:
+        """Order the names of a place so that the branch that leads the first can reach them all.
+
+        That branch owns a worker there. Only branches on the broker's machine reach ``localhost``.
+        """
+        is_local = (self._brokers[key].hostname or "localhost").startswith(_LOOPBACK)
+        return key not in self._owned, not is_local, key

@@ -1,0 +1,34 @@
+"""Real brokers say which of their names lead to one place."""
+
+import pytest
+from redis import Redis
+
+from cyme.brokers.queues.places import identify_places
+from cyme.models.records import Broker
+from tests import servers
+from tests.own_servers import answers, free_port, redis_server
+from tests.waiting import eventually
+
+
+def test_two_names_of_a_broker_are_one_place_and_a_silent_one_is_left_out(url, proxy):
+    direct, proxied = Broker(url), Broker(proxy.url)
+    away = Broker(f"{direct.scheme}://127.0.0.1:{free_port()}/0")
+    words = identify_places("b1", [direct, away, proxied])
+    assert words.keys() == {direct, proxied}
+    assert words[direct] == words[proxied]
+
+
+@pytest.mark.rabbitmq
+def test_the_name_of_a_cluster_of_rabbitmq_does_not_make_one_place(rabbitmq_url):
+    with servers.rabbitmq() as other:
+        words = identify_places("b1", [Broker(rabbitmq_url), Broker(other)])
+    assert len(set(words.values())) == len({rabbitmq_url, other})
+
+
+@pytest.mark.redis
+def test_two_servers_of_redis_are_two_places(redis_url, tmp_path):
+    port = free_port()
+    with redis_server(tmp_path, port=port), Redis(port=port) as client:
+        eventually(lambda: answers(client))
+        words = identify_places("b1", [Broker(redis_url), Broker(f"redis://127.0.0.1:{port}/0")])
+    assert len(set(words.values())) == 2
