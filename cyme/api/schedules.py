@@ -19,6 +19,7 @@ from cyme.controller.beat_schedules import READ_S
 from cyme.controller.schedule_runs import PastRun
 from cyme.models.access import Role
 from cyme.models.names import NAME_CHARS_MAX
+from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
 
 ScheduleNames = Annotated[
@@ -61,7 +62,8 @@ class PastRunReply(Struct, frozen=True, kw_only=True):
 class ScheduleReply(Struct, frozen=True, kw_only=True):
     """A schedule; its arguments are shown to operators.
 
-    ``source`` is what it follows: ``application``, ``django`` or nothing.
+    ``source`` is what it follows: ``application``, ``django`` or nothing. ``hook`` names the code
+    of the application that takes part in sending; if there is any, the application sends each run.
     """
 
     app: str
@@ -81,6 +83,7 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
     overlap: str
     is_enabled: bool
     source: str
+    hook: str
     next_runs: Sequence[NextRunReply]
     last_runs: Sequence[PastRunReply]
 
@@ -88,7 +91,8 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
 class TakenOverReply(Struct, frozen=True, kw_only=True):
     """What became of an entry of beat: created, changed, deleted, kept or refused.
 
-    ``missed`` is a run that was due after beat had stopped, and is sent now.
+    ``missed`` is a run that was due after beat had stopped, and is sent now. ``why`` says why an
+    entry is refused, or why the application sends each of its runs.
     """
 
     entry: str
@@ -220,6 +224,7 @@ class SchedulesResource(Resource):
             kwargs=kwargs if is_shown else None,
             expires=schedule.expires_s,
             every=schedule.every_s,
+            hook=plan_of(schedule.message).hook,
             next_runs=self._service.schedule_runs.next(schedule, next_runs),
             last_runs=[_past_run(each) for each in last],
         )

@@ -23,6 +23,7 @@ from typing import Any
 
 from cyme.application.lifecycle import lifecycle_hooks
 from cyme.loading import Loaded, load
+from cyme.zone_names import name_of_zone
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.
 ANY_QUEUE = "<queue>"
@@ -256,7 +257,7 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
         "prefetch_multiplier": number(in_force(loaded, "prefetch_multiplier")),
         "process_start_timeout_s": number(conf.worker_proc_alive_timeout, float),
         "result_backend": conf.result_backend if isinstance(conf.result_backend, str) else None,
-        "timezone": str(app.timezone),
+        "timezone": name_of_zone(app.timezone),
         "acks_late": bool(conf.task_acks_late),
         "is_direct": bool(conf.worker_direct),
         "said": [name for name in ASKED if conf.value_set_for(name)],

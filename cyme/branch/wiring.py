@@ -28,6 +28,7 @@ from cyme.branch.default_broker import why_silent
 from cyme.branch.directory import CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
+from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
 from cyme.brokers.control.surveys import CelerySurveys
@@ -142,10 +143,14 @@ def start_branch(
 def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Parts:
     settings, records, clock = base.settings, base.records, base.clock
     branch_id, default_broker = base.branch_id, base.default.broker
-    gateway = CeleryTaskGateway(branch_id, base.database, clock, environment=worker_environment())
+
+    def serialize(body: object, broker: Broker) -> Serialized:
+        return controller.own_serializers.serialize(body, broker)  # it is made below
+
+    gateway = CeleryTaskGateway(branch_id, base.database, clock, worker_environment(), serialize)
     base.lifetimes.run(gateway)
     brokers = Brokers(
-        partial(CeleryControl, branch_id=branch_id),
+        partial(CeleryControl, branch_id=branch_id, serialize=serialize),
         clock,
         base.journal,
         interval_s=settings.sup_interval_s,
@@ -159,7 +164,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def leads(broker: Broker) -> bool:
         return controller.telemetry.collecting.leader(broker) == branch_id
 
-    inspections = CeleryInspections(branch_id)
+    inspections = CeleryInspections(branch_id, serialize)
     queues = QueueMonitor(
         probe_of=partial(KombuProbe, branch_id=branch_id),
         records=records,
@@ -223,7 +228,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         learning=known,
         task_history=history,
         inspections=inspections,
-        surveys=CelerySurveys(branch_id),
+        surveys=CelerySurveys(branch_id, serialize),
         read_stacks=read_stacks,
     )
     controller = Controller(parts)
@@ -235,6 +240,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         clock=clock,
         leads=controller.leads_events_of,
         find=controller.telemetry.seen,
+        task_of=controller.application_runs.task_of,
         queues=queues.known,
     )
     scheduler = Scheduler(
@@ -246,6 +252,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         default_broker=default_broker,
         overlapping=controller.schedule_runs.overlapping,
         on_sent=controller.schedule_runs.note_sent,
+        applications=controller.application_runs,
     )
     return _Parts(brokers, supervisor, queues, alerts, controller, diagnoses, runs, scheduler)
 

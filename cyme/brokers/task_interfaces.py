@@ -7,9 +7,17 @@ from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cyme.brokers.connection.serializers import Serialized
 from cyme.greenlets.part import Part
 from cyme.models.application import ApplicationSource
-from cyme.models.prepared_tasks import BeatSchedule, Preparation, PreparedTask
+from cyme.models.prepared_tasks import (
+    AppCode,
+    BeatSchedule,
+    Preparation,
+    PreparedTask,
+    RunRequest,
+    Sending,
+)
 from cyme.models.records import Broker, Queue
 from cyme.models.task_events import TaskEvent, WorkerEvent
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskRequest, WebhookRequest
@@ -132,11 +140,38 @@ class TaskGateway(Protocol):
 
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float
-    ) -> None:
-        """Have an application send a task of its own, as its settings and the task's say.
+    ) -> Sending:
+        """Have an application call ``apply_async`` of a task once, and return what came of it.
 
         Raises:
             InvalidRequest: It has no such task, or the task does not take such arguments.
+        """
+
+    def load_run_sender(self, code: AppCode, *, is_to_be_current: bool, timeout_s: float) -> None:
+        """Have the interpreter run that sends an app's runs; it ends a minute after its last use.
+
+        Args:
+            is_to_be_current: Whether new code replaces it. Code that does not load never does.
+
+        Raises:
+            BrokerUnavailable: None runs, and the application cannot be loaded.
+        """
+
+    def send_run(self, code: AppCode, run: RunRequest, *, timeout_s: float) -> Sending:
+        """Have that interpreter send a run, once.
+
+        Raises:
+            BrokerUnavailable: It cannot be loaded, or gave no answer. The run may have been sent.
+        """
+
+    def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
+        """Serialize a body, given as JSON, with a serializer of an application's own.
+
+        The application stays loaded for that, as for ``send_run``.
+
+        Raises:
+            NotSupported: It has none that it accepts, or that one fails.
+            BrokerUnavailable: It cannot be loaded.
         """
 
     def prepare(
@@ -169,8 +204,8 @@ class TaskGateway(Protocol):
         Args:
             known: The version that was told last; empty for none.
             is_new: Whether the code may have changed: it is loaded anew, and all of it told.
-            is_dry_run: Whether the tables of django-celery-beat stay as they are; else what has
-                changed in the code is written there, as beat does when it starts.
+            is_dry_run: Whether nothing is changed. Else queues are declared, and changes of the
+                code are written into the tables of django-celery-beat, as by beat.
         """
 
     def note_beat_runs(

@@ -72,6 +72,7 @@ class Schedule(Model):
     overlap: Field[str] = Field("Whether runs may overlap: ``allow``, ``skip``.")
     is_enabled: Field[bool] = Field("Whether it runs; False while it is paused.")
     source: Field[str] = Field("What it follows, ``application``; mostly empty.")
+    hook: Field[str] = Field("Why the application sends each run itself; mostly empty.")
     next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the first first.", _next_runs)
     last_runs: Field[tuple[PastRun, ...]] = Field("The last runs, the latest first.", _past_runs)
 

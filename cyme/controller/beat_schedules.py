@@ -8,7 +8,6 @@ tables when each ran last, as beat did, for those who look there.
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -17,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
 from cyme.models.access import Caller, Role, require
-from cyme.models.prepared_tasks import BeatSchedule
+from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Record
 from cyme.scheduler.beat_entries import missed_run, names_of, schedule_of
 from cyme.scheduler.timetable import LATE_S_MAX, last_due
@@ -46,9 +45,6 @@ TOLD_MAX: Final = 100
 #: Who changes schedules where their application does.
 FOLLOWING: Final = Caller(Role.OPERATOR, "the application")
 
-#: The header by which django-celery-beat tells the row that a task is from.
-_ROW_HEADER: Final = "periodic_task_name"
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakenOver:
@@ -57,7 +53,7 @@ class TakenOver:
     entry: str  # as the application names it
     name: str
     done: str  # ``created``, ``changed``, ``deleted``, ``kept`` or ``refused``
-    why: str = ""
+    why: str = ""  # why it is refused, or why the application sends each run itself
     #: When a run was due last that beat did not send any more; it is sent now. None for none.
     missed: float | None = None
 
@@ -211,7 +207,9 @@ class BeatSchedules(UseCases):
                 continue  # one that was sent until now is among those that are gone
             before.pop(name, None)
             done = "kept" if after is known else "created" if known is None else "changed"
-            taken.append(TakenOver(entry=entry.name, name=name, done=done, missed=missed))
+            hook = plan_of(after.message).hook
+            why = f"the application sends each run: {hook}" if hook else ""
+            taken.append(TakenOver(entry=entry.name, name=name, done=done, why=why, missed=missed))
             if after is not known:
                 records.append(after if known is None else self._writes.next_version(after))
         gone = [each for each in before.values() if each.source]
@@ -232,7 +230,7 @@ class BeatSchedules(UseCases):
         for each in self._records.schedules_of(app.name):
             due = last_due(each, now, 1) if each.source == "django" else []
             if due and due[0] > noted_at:
-                row = json.loads(each.message or "{}").get("headers", {}).get(_ROW_HEADER)
+                row = row_of(each.message)
                 ran |= {row: due[0]} if row else {}  # those that stand in the code have none
         if ran:
             source = self._controller.applications.sender_of(app, timeout_s)

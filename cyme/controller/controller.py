@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from cyme.controller.application_runs import ApplicationRuns
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
 from cyme.controller.beat_schedules import BeatSchedules
@@ -21,6 +22,7 @@ from cyme.controller.leftovers import Leftovers
 from cyme.controller.logs import Logs
 from cyme.controller.lookup import Lookup
 from cyme.controller.moves import Moves
+from cyme.controller.own_serializers import OwnSerializers
 from cyme.controller.owner_calls import OwnerCalls
 from cyme.controller.queues import Queues
 from cyme.controller.running_tasks import RunningTasks
@@ -94,6 +96,7 @@ class Controller:
             records=records, journal=parts.journal, clock=clock, deadlines=self.deadlines
         )
         self.cancelled = parts.cancelled_tasks or CancelledTasks(None, clock)
+        self.application_runs = ApplicationRuns(self)
         self.applications = Applications(self)
         self.apps = Apps(self)
         self.beat_schedules = BeatSchedules(self)
@@ -108,6 +111,7 @@ class Controller:
         self.leftovers = Leftovers(self)
         self.logs = Logs(self)
         self.moves = Moves(self)
+        self.own_serializers = OwnSerializers(self)
         self.queues = Queues(self)
         self.running_tasks = RunningTasks(self)
         self.schedule_runs = ScheduleRuns(self)
@@ -129,6 +133,8 @@ class Controller:
     def stop(self, timeout_s: float) -> None:
         """Wait for asynchronous writes that are under way, at most ``timeout_s`` seconds."""
         self.draining.stop()
+        self.own_serializers.stop(timeout_s)
+        self.application_runs.stop(timeout_s)
         self.task_retries.stop(timeout_s)
         self.background.stop(timeout_s)
         self.feed.stop(timeout_s)

@@ -5,7 +5,6 @@ Nothing of a run is kept but its task: when it was due is worked out, and its id
 
 from __future__ import annotations
 
-import json
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
@@ -16,6 +15,7 @@ from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.models.inspection import TASKS_MAX
+from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
@@ -161,7 +161,7 @@ class ScheduleRuns(UseCases):
 
 def queue_of(schedule: Schedule) -> str:
     """Return the queue that runs go to, as the application may say; empty if that is not known."""
-    if schedule.queue is not None or schedule.message is None:
-        return schedule.queue or ""
-    message = json.loads(schedule.message)
+    if schedule.queue is not None:
+        return schedule.queue
+    message = fields_of(schedule.message) or {}
     return "" if message.get("exchange") else str(message.get("routing_key", ""))

@@ -1,7 +1,8 @@
 """Use cases of schedules: periodic tasks of an app, known to all branches.
 
 Who sends their runs is the matter of ``cyme.scheduler``. Here each is written down as the message
-that its application would send, so that any branch can send it without the application.
+that its application would send, so that any branch can send it without the application. If the
+application's own code takes part in sending, ``application_runs`` has it send each run.
 """
 
 from __future__ import annotations
@@ -13,15 +14,17 @@ from uuid import uuid4
 
 from cyme.controller.results import Written
 from cyme.controller.schedule_runs import queue_of
+from cyme.controller.task_sending import id_of
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, InvalidRequest, NotFound, NotSupported, TooLarge
+from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
-from cyme.models.prepared_tasks import Preparation, is_same, prepared_task_of
+from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
 from cyme.models.records import App, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
 from cyme.scheduler.changes import changed_schedule
+from cyme.scheduler.stored_messages import with_message
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
 
@@ -134,6 +137,11 @@ class Schedules(UseCases):
                 raise InvalidRequest.of(
                     "task" if told.parameter == "name" else told.parameter, told.why
                 )
+            if fields_of(told.message) is None:  # a branch of an earlier version has sent it
+                raise Conflict(
+                    f"The application wrote no message for {schedule.task!r}. Upgrade the "
+                    "branches that have its code, and try again."
+                )
             message = told.message
         if len(message) > MESSAGE_CHARS_MAX:
             raise InvalidRequest.of("args", "makes a message that is too large to be kept")
@@ -155,13 +163,13 @@ class Schedules(UseCases):
         deadline = self._deadlines.after(timeout_s)
         told = self.prepare_tasks_here(app, tuple(map(_request, own)), timeout_s=timeout_s)
         with self._writes.holding_app(app.name, deadline, alone=True):
-            changed = [
-                self._writes.next_version(each, message=new.message)
+            now = self._clock.wall()
+            renewed = [
+                (each, with_message(each, new.message, now))
                 for each, new in zip(own, told, strict=True)
-                if new.message is not None
-                and not is_same(each.message, new.message)
-                and self._records.schedule(app.name, each.name) is each
+                if new.message is not None and self._records.schedule(app.name, each.name) is each
             ]
+            changed = [self._writes.next_version(new) for old, new in renewed if new is not old]
             if changed:
                 self._writes.commit(changed, deadline)
 
@@ -186,18 +194,17 @@ class Schedules(UseCases):
     def run_now(self, app: str, name: str, *, caller: Caller, timeout_s: float) -> str:
         """Send the task of a schedule once more, now, and return its id.
 
-        It is sent as its runs are, so that needs no application.
+        It is sent as its runs are: from the stored message, or by the application.
+
+        Raises:
+            Conflict: The application sent nothing.
         """
         require(caller, Role.OPERATOR, "run schedules")
-        schedule = self.get(app, name)
-        if schedule.message is None:
-            raise NotSupported(f"It is not known how the app {app!r} sends {schedule.task!r}.")
-        now, uuid = self._clock.wall(), str(uuid4())
-        task = prepared_task_of(schedule.message).as_run(
-            uuid, schedule=f"{app}/{name}", due=now, expires_s=schedule.expires_s, now=now
-        )
-        broker = self._find.broker_of(self._find.app(app))
-        self._gateway.send_prepared(task, broker=broker, timeout_s=timeout_s)
+        schedule, record = self.get(app, name), self._find.app(app)
+        runs = self._controller.application_runs
+        send = runs.send_by_application if plan_of(schedule.message).hook else runs.send_stored
+        sending = send(record, schedule, str(uuid4()), self._clock.wall(), timeout_s)
+        uuid, broker = id_of(sending, schedule.task), self._find.broker_of(record)
         self._telemetry.note_sent(
             broker, uuid=uuid, name=schedule.task, app=app, queue=queue_of(schedule), url=""
         )

@@ -5,13 +5,15 @@ from __future__ import annotations
 import difflib
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from cyme.controller.use_cases import UseCases, remote
-from cyme.errors import InvalidRequest
+from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
+from cyme.models.prepared_tasks import Sending
 from cyme.models.records import App
 from cyme.models.tasks import TaskRequest
 
@@ -24,6 +26,13 @@ PROPOSED_MAX = 3
 #: So many tasks have an event of their own at once, and then so many a second.
 RECORDED_AT_ONCE = 50
 RECORDED_PER_S = 0.1
+
+
+def id_of(sending: Sending, task: str) -> str:
+    """Return the id of a task that the application was to send, or raise ``Conflict``."""
+    if not sending.id:
+        raise Conflict(f"The application did not send {task}: {sending.why.rstrip('.')}.")
+    return sending.id
 
 
 class TaskSending(UseCases):
@@ -53,6 +62,9 @@ class TaskSending(UseCases):
         What the application says of the task holds: its route, serializer, priority and limits. A
         ``queue`` must be named for an app that runs no application of its own. ``eta`` and
         ``expires`` are seconds since 1970 UTC.
+
+        Raises:
+            Conflict: The application sent nothing, for example because the task waits already.
         """
         require(caller, Role.OPERATOR, "send tasks")
         if countdown_s is not None and eta is not None:
@@ -77,16 +89,29 @@ class TaskSending(UseCases):
             self._check_name(record, name, timeout_s)
             if queue is not None:
                 self._find.destination(app, queue)  # else a slip of the hand would make one
-            self._controller.applications.at(
-                record, self.send_task_here, request=request, timeout_s=timeout_s
-            )
+            request = replace(request, id=self._send_by_application(record, request, timeout_s))
         self._record(app, request, caller)
         return request.id
 
+    def _send_by_application(self, app: App, request: TaskRequest, timeout_s: float) -> str:
+        """Return the id of the task that the application has sent."""
+        at = self._controller.applications.at
+        try:
+            return at(app, self.apply_task_here, request=request, timeout_s=timeout_s)
+        except NotSupported:  # a branch of an earlier version, which has sent nothing yet
+            at(app, self.send_task_here, request=request, timeout_s=timeout_s)
+            return request.id
+
+    @remote(writes=True)
+    def apply_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> str:
+        source = self._controller.applications.sender_of(app, timeout_s)
+        sending = self._gateway.send_by_application(source, request, timeout_s=timeout_s)
+        return id_of(sending, request.name)
+
     @remote(writes=True)
     def send_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> None:
-        source = self._controller.applications.sender_of(app, timeout_s)
-        self._gateway.send_by_application(source, request, timeout_s=timeout_s)
+        """Serve branches of earlier versions, which expect no id."""
+        self.apply_task_here(app, request, timeout_s=timeout_s)
 
     def _record(self, app: str, request: TaskRequest, caller: Caller) -> None:
         """Record who sent a task; a program that sends thousands does not fill the event log."""

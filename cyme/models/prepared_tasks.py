@@ -3,7 +3,9 @@
 Laws:
 
 * the body goes out as it was written, byte for byte;
-* what each run has of its own stands in its headers: its id, when it is due, when it expires.
+* what each run has of its own stands in its headers: its id, when it is due, when it expires;
+* where code of the application takes part in sending, the message has a plan that says so. The
+  application then sends each run, and the message serves only branches that know no plans.
 """
 
 from __future__ import annotations
@@ -11,11 +13,13 @@ from __future__ import annotations
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any, Final
 
-from cyme.models.tasks import SENT_AT_HEADER
+from cyme.models.application import ApplicationSource
+from cyme.models.tasks import SENT_AT_HEADER, TaskRequest
 
 #: The header that tells when a run of a schedule was due, seconds since 1970 UTC. What runs inside
 #: workers takes a run with this header once.
@@ -25,6 +29,33 @@ SCHEDULE_HEADER: Final = "cyme_schedule"
 #: The header that tells how long after it is sent a worker may begin a task at the earliest, in
 #: seconds. It is no field of the message, so that branches of earlier versions read that, too.
 COUNTDOWN_HEADER: Final = "cyme_countdown"
+#: The header that has a ``Plan`` as JSON. Branches of earlier versions would drop a new field of a
+#: schedule, but they pass its message on whole.
+PLAN_HEADER: Final = "cyme_plan"
+
+#: The header by which django-celery-beat names the row that a task is from.
+_ROW_HEADER: Final = "periodic_task_name"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Plan:
+    """How the runs of a schedule are sent, as its application's code and settings demand."""
+
+    #: The code of the application that takes part in sending, in words. Empty for none: a branch
+    #: then sends the stored message.
+    hook: str = ""
+    may_lock: bool = False  # whether the task's class overrides ``apply_async``
+    #: Runs that are due until then get the stored message all the same, seconds since 1970 UTC.
+    stored_until: float = 0.0
+    entry: str = ""  # its key in ``beat_schedule``
+    row: str = ""  # the name of its row in the tables of django-celery-beat
+    options: str = field(default="", repr=False)  # of ``apply_async`` as JSON, if there is no entry
+    is_relative: bool = False  # whether its interval is rounded to the clock, as by beat
+    #: A run that is later than that is left out (``beat_cron_starting_deadline``), in seconds.
+    deadline_s: float | None = None
+
+
+NO_PLAN: Final = Plan()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -71,9 +102,10 @@ class PreparedTask:
         }
         if countdown_s := self.headers.get(COUNTDOWN_HEADER):
             own["eta"] = datetime.fromtimestamp(now + countdown_s, UTC).isoformat()
+        stored = {name: each for name, each in self.headers.items() if name != PLAN_HEADER}
         return replace(
             self,
-            headers={**self.headers, **own},
+            headers={**stored, **own},
             properties={**self.properties, "correlation_id": task_id},
         )
 
@@ -92,20 +124,60 @@ def countdown_of(text: str | None) -> float:
 
 def is_same(one: str | None, other: str | None) -> bool:
     """Tell whether two messages are one but for what differs each time that it is written."""
-    if one is None or other is None:
-        return one == other
-    return _lasting(one) == _lasting(other)
+    return _lasting(one) == _lasting(other) and plan_of(one) == plan_of(other)
 
 
-def _lasting(text: str) -> dict[str, Any]:
-    told: dict[str, Any] = json.loads(text)
-    for part, fleeting in _FLEETING.items():
-        told[part] = {name: each for name, each in told[part].items() if name not in fleeting}
-    return told
+def _lasting(text: str | None) -> dict[str, Any] | None:
+    message = fields_of(text)
+    if message is not None:
+        for part, fleeting in _FLEETING.items():
+            kept = message[part].items()
+            message[part] = {name: each for name, each in kept if name not in fleeting}
+    return message
+
+
+def fields_of(text: str | None) -> dict[str, Any] | None:
+    """Return the fields of a stored message; None for none.
+
+    Earlier versions stored ``null`` or ``{"sent": ""}`` where a task's class had sent nothing.
+    """
+    message = json.loads(text or "null")
+    return message if isinstance(message, dict) and "headers" in message else None
+
+
+def has_body(text: str | None) -> bool:
+    """Tell whether a stored message can be published as it is."""
+    return (fields_of(text) or {}).get("body") is not None
+
+
+def has_plan(text: str | None) -> bool:
+    return plan_of(text) is not NO_PLAN
+
+
+@lru_cache(maxsize=16_384)
+def plan_of(text: str | None) -> Plan:
+    """Return the plan of a stored message; ``NO_PLAN`` if an earlier version wrote it."""
+    headers = (fields_of(text) or {}).get("headers", {})
+    if PLAN_HEADER not in headers:
+        return NO_PLAN
+    known = {each.name for each in fields(Plan)}  # a later version may write more
+    written = json.loads(headers[PLAN_HEADER])
+    return Plan(**{name: each for name, each in written.items() if name in known})
+
+
+def with_plan(text: str, plan: Plan) -> str:
+    message = json.loads(text)
+    message["headers"][PLAN_HEADER] = json.dumps(asdict(plan), sort_keys=True)
+    return json.dumps(message)
+
+
+def row_of(text: str | None) -> str:
+    """Return the row of django-celery-beat that a message is from; empty for none."""
+    return plan_of(text).row or (fields_of(text) or {}).get("headers", {}).get(_ROW_HEADER, "")
 
 
 _FLEETING: Final = {
-    "headers": frozenset({"id", "root_id", "origin", "expires", SENT_AT_HEADER}),
+    "headers": frozenset({"id", "root_id", "origin", "expires", SENT_AT_HEADER, PLAN_HEADER}),
     "properties": frozenset({"correlation_id", "reply_to"}),
 }
 
@@ -118,6 +190,35 @@ class Preparation:
     message: str | None = field(default=None, repr=False)
     parameter: str = ""  # the parameter that it refuses, and why
     why: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class AppCode:
+    """The application of an app, as this machine has it."""
+
+    app: str
+    source: ApplicationSource
+    version: int  # changes when one of its files does
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RunRequest:
+    """A run that its application is to send; ``entry``, ``options`` as of ``Plan``."""
+
+    task: TaskRequest
+    headers: str  # those that the run has of its own, as JSON
+    entry: str = ""
+    options: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Sending:
+    """What came of one call of a task's ``apply_async``."""
+
+    id: str = ""  # of the task that was published; empty for none
+    why: str = ""  # why none was
+    is_declined: bool = False  # whether a hook decided so; else it is a failure
+    parameter: str = ""  # of the request, where that is at fault: ``name`` or ``args``
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -165,6 +266,12 @@ def beat_schedule_of(told: Mapping[str, Any]) -> BeatSchedule:
 
 
 def prepared_task_of(text: str) -> PreparedTask:
-    """Read what ``as_text`` or an application's interpreter wrote."""
-    told = json.loads(text)
-    return PreparedTask(**{**told, "body": b64decode(told["body"])})
+    """Read what ``as_text`` or an application's interpreter wrote.
+
+    Raises:
+        ValueError: It has no body.
+    """
+    message = fields_of(text)
+    if message is None or message.get("body") is None:
+        raise ValueError("the application has not written one")
+    return PreparedTask(**{**message, "body": b64decode(message["body"])})

@@ -17,11 +17,12 @@ from typing import Any, Final
 
 from cyme.errors import InvalidRequest
 from cyme.models.names import NAME_CHARS_MAX
-from cyme.models.prepared_tasks import BeatEntry, is_same
+from cyme.models.prepared_tasks import BeatEntry, plan_of
 from cyme.models.records import Schedule, ScheduleName
 from cyme.scheduler.changes import TIMES, earlier_runs, is_retimed
 from cyme.scheduler.recurrence import Recurrence, recurrence_of
-from cyme.scheduler.timetable import last_run, recurrence
+from cyme.scheduler.stored_messages import with_message
+from cyme.scheduler.timetable import is_past_deadline, last_run, recurrence
 from cyme.scheduler.zones import zone_named
 
 #: What an entry says of a schedule.
@@ -55,10 +56,7 @@ def schedule_of(
     is_enabled = before.is_enabled if is_heeded else entry.is_enabled
     is_enabled = is_enabled and not _expires_first(entry, before, now)
     after = replace(before, is_enabled=is_enabled, source=source, **said)
-    if after == before and is_same(before.message, entry.message):
-        after = before
-    else:
-        after = replace(after, message=entry.message)
+    after = with_message(before if after == before else after, entry.message, now)
     is_timed_anew = is_retimed(before, after)
     if not is_timed_anew and max(entry.starts_at or 0.0, before.since) <= now:
         return after
@@ -76,7 +74,7 @@ def _timed(
     earlier = earlier_runs(before, now)
     since = now if entry.since is None else max(entry.since, *earlier[:1], 0.0)
     after = replace(after, since=since, earlier=earlier)
-    missed = missed_run(after, now) if is_followed else None
+    missed = _last_unsent(after, now) if is_followed else None
     return after if missed is None else replace(after, since=missed)
 
 
@@ -105,6 +103,7 @@ def _times_of(entry: BeatEntry, anchor: float) -> Recurrence:
         at=entry.at,
         timezone=entry.timezone,
         anchor=anchor,
+        is_relative=plan_of(entry.message).is_relative,
     )
 
 
@@ -119,7 +118,12 @@ def _dated(entry: BeatEntry) -> BeatEntry:
 
 
 def missed_run(schedule: Schedule, now: float) -> float | None:
-    """Return when a run was due last that beat did not send, None for none."""
+    """Return when the run was due that beat did not send and Cyme makes up for; None for none."""
+    due = _last_unsent(schedule, now)
+    return None if due is None or is_past_deadline(schedule, due, now) else due
+
+
+def _last_unsent(schedule: Schedule, now: float) -> float | None:
     times = recurrence(schedule)
     due = times.after(schedule.since) if schedule.is_enabled else None
     return None if due is None or due > now else last_run(times, now)

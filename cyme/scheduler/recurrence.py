@@ -5,13 +5,15 @@
 - ``at`` is one run.
 - Runs of ``every`` lie at whole multiples after the anchor, so no error adds up, and all branches
   come to the same moments.
+- A *relative* interval of beat is rounded down to the minute, the hour or midnight: to the largest
+  of these units that it lasts. So are its runs.
 """
 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
-from datetime import UTC, datetime, tzinfo
+from datetime import UTC, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 from math import floor
 from typing import Final
@@ -23,6 +25,10 @@ from cyme.scheduler.zones import comes_twice, latest_shown, moment_of, zone_name
 
 EVERY_S_MIN: Final = 0.1
 EVERY_S_MAX: Final = 366 * 86400.0
+
+_MINUTE_S: Final = 60
+_HOUR_S: Final = 3600
+_DAY_S: Final = 86400
 
 
 class Recurrence(ABC):
@@ -46,6 +52,7 @@ def recurrence_of(
     at: str | None = None,
     timezone: str = "UTC",
     anchor: float = 0.0,
+    is_relative: bool = False,
 ) -> Recurrence:
     """Return when a task runs, or raise ``InvalidRequest``; one object for the same arguments.
 
@@ -56,13 +63,15 @@ def recurrence_of(
         at: A time, for one run: ``2026-12-24 18:00``; with a zone of its own or without.
         timezone: The name of the zone that ``cron`` and ``at`` mean.
         anchor: Runs of ``every`` are counted from this moment, seconds since 1970 UTC.
+        is_relative: Whether ``every`` is rounded to the clock of the zone.
     """
     zone = zone_named(timezone)
     match cron, every, solar, at:
         case str(), None, None, None:
             return _ByClock(read_crontab(cron), zone)
         case None, float() | int(), None, None:
-            return _Every(_checked(every), anchor)
+            seconds = _checked(every)
+            return _rounded(seconds, anchor, zone) if is_relative else _Every(seconds, anchor)
         case None, None, str(), None:
             return _BySun(read_sun_event(solar))
         case None, None, None, str():
@@ -102,6 +111,33 @@ class _Every(Recurrence):
         while (run := self.anchor + number * self.seconds) <= moment:
             number += 1
         return run
+
+
+@dataclass(frozen=True, slots=True)
+class _EveryDays(Recurrence):
+    """Runs at midnight, which is 23 or 25 hours after the last one when the clock changes."""
+
+    days: int
+    first: datetime  # by the clock of the zone
+    zone: tzinfo
+
+    def after(self, moment: float) -> float | None:
+        number = max(0, (latest_shown(self.zone, moment) - self.first).days // self.days + 1)
+        return moment_of(self.zone, self.first + timedelta(days=number * self.days))
+
+
+def _rounded(seconds: float, anchor: float, zone: tzinfo) -> Recurrence:
+    """Return the runs of a relative interval, of which the one before the first was at a moment."""
+    if seconds < _MINUTE_S:
+        return _Every(seconds, anchor)
+    if seconds >= _DAY_S:
+        end = latest_shown(zone, anchor) + timedelta(seconds=seconds)
+        return _EveryDays(int(seconds // _DAY_S), datetime.combine(end, time()), zone)
+    unit_s = _HOUR_S if seconds >= _HOUR_S else _MINUTE_S
+    end = datetime.fromtimestamp(anchor + seconds, zone)
+    first = floor(anchor + seconds) - (end.minute * _MINUTE_S + end.second) % unit_s
+    step_s = seconds - seconds % unit_s
+    return _Every(step_s, float(first - step_s))
 
 
 @dataclass(frozen=True, slots=True)

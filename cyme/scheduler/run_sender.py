@@ -16,6 +16,7 @@ from cyme.models.clock import Clock
 from cyme.models.moments import Moments, schedule_key
 from cyme.models.prepared_tasks import PreparedTask, prepared_task_of
 from cyme.models.records import AppName, Broker, Schedule
+from cyme.scheduler.application_sender import ApplicationSender, HandedRun
 from cyme.scheduler.timetable import LATE_S_MAX, Run, Timetable
 from cyme.scheduler.unsent import UnsentRuns
 
@@ -51,6 +52,7 @@ class SenderParts:
     Attributes:
         overlapping: Returns the ids of the runs whose previous run is known to go on.
         on_sent: Is called with the runs that were sent.
+        applications: Takes the committed runs that only their applications can send.
         sent_until: The moments that this branch has stored last, on any broker, by key.
     """
 
@@ -59,6 +61,7 @@ class SenderParts:
     on_sent: Callable[[Broker, Sequence[Run]], None]
     clock: Clock
     unsent: UnsentRuns
+    applications: ApplicationSender
     sent_until: dict[str, float] = field(default_factory=dict)
 
 
@@ -97,6 +100,7 @@ class RunSender:
 
     def serve(self, apps: Mapping[AppName, ScheduledApp]) -> bool:
         """Send the runs of these apps from now on; return whether the lease is still held."""
+        self._parts.applications.recover(self._moments)
         before, self._apps = self._apps, apps
         for name in before.keys() - apps.keys():
             del self._starts[name]
@@ -149,8 +153,12 @@ class RunSender:
     def _send(self, runs: Sequence[Run], until: float) -> bool:
         """Send runs, and move the moments of all apps to ``until``."""
         ready: list[_Ready] = []
+        handed: list[HandedRun] = []
         for number, run in enumerate(self._without_overlaps(runs), 1):
-            if (task := self._message(run)) is not None:
+            if run.needs_application:
+                app = self._apps[run.schedule.app]
+                handed.append(HandedRun(run, app.broker, app.key))
+            elif (task := self._message(run)) is not None:
                 ready.append(_Ready(run, task))
             if number % A_TURN == 0 and not self._lease.renew():  # which lets others run, too
                 return False
@@ -159,15 +167,19 @@ class RunSender:
             ahead = {self._schedule_key(each.run.schedule): each.run.due for each in some}
             if not self._commit(some, ahead):
                 return False
-        return self._commit(last, {app.key: until for app in self._apps.values()})
+        self._parts.applications.expect(handed, until)
+        return self._commit(last, {app.key: until for app in self._apps.values()}, handed)
 
-    def _commit(self, ready: Sequence[_Ready], moved: Mapping[str, float]) -> bool:
+    def _commit(
+        self, ready: Sequence[_Ready], moved: Mapping[str, float], handed: Sequence[HandedRun] = ()
+    ) -> bool:
         """Have the broker accept runs and moments; return whether the lease is still held."""
         moments = self._moments.advanced(moved)
         outgoing = [Outgoing(each.task, self._broker_of(each.run).options) for each in ready]
         refused = self._lease.send(outgoing, moments)
         if refused is None:
             return False
+        self._parts.applications.hand_over(handed)
         self._moments = moments
         self._parts.sent_until.update({key: moments.of(key) for key in moved})
         sent: defaultdict[Broker, list[Run]] = defaultdict(list)

@@ -61,6 +61,7 @@ class WatchedRun:
     task: SeenTask | None = None
     #: How long after the run was due a worker took it; None if none did.
     delay_s: float | None = None
+    is_declined: bool = False  # whether a hook of the application decided to send nothing
     is_waited_for: bool = False  # whether another run was left out since, as this one had not ended
 
     @property
@@ -82,6 +83,8 @@ class RunWatch(PeriodicTask):
     Args:
         leads: Tells whether it leads the events of the broker of an app.
         find: Returns what is known of a task.
+        task_of: Returns the id of a run's task, which its application may choose; empty where the
+            application declined to send it.
         queues: Returns how the queues do on these brokers.
     """
 
@@ -93,12 +96,14 @@ class RunWatch(PeriodicTask):
         leads: Callable[[App], bool],
         find: Callable[[str], SeenTask | None],
         queues: Callable[[], Iterable[QueueVitals]],
+        task_of: Callable[[str], str] = str,
     ) -> None:
         super().__init__(self.look, period_s=PERIOD_S, what="looking at schedules")
         self._records = records
         self._clock = clock
         self._leads = leads
-        self._find = find
+        self._find: Callable[[str], SeenTask | None] = lambda run: find(task_of(run))
+        self._task_of = task_of
         self._queues = queues
         self._apps: frozenset[str] = frozenset()
         self._began_at = 0.0
@@ -158,7 +163,11 @@ class RunWatch(PeriodicTask):
         if latest is None or latest.since != schedule.since or schedule.app not in self._apps:
             return  # it was deleted, paused or timed anew, or another branch looks at it
         runs = self._judged.get(key_of(schedule), ())
-        if watched.task is None and schedule.overlap == "skip":
+        watched.is_declined = not self._task_of(watched.uuid)
+        if watched.is_declined:
+            if runs and _was_running(runs[-1].task, due):
+                return  # its lock does what it is there for
+        elif watched.task is None and schedule.overlap == "skip":
             if runs and _was_running(runs[-1].task, due):
                 runs[-1].is_waited_for = True
                 return
@@ -204,7 +213,7 @@ class RunWatch(PeriodicTask):
             for each in runs:
                 each.look(self._find)
             last = runs[-1]
-            if why := _why_late(last, queues.get((app, last.queue)), now):
+            if why := _why_declined(runs) or _why_late(last, queues.get((app, last.queue)), now):
                 yield Condition(AlertKey(AlertKind.SCHEDULE_LATE, name, app), why, last.run.due)
             states = [each.task.state for each in runs if each.task is not None]
             if len(states) >= FAILURES_MIN and set(states) == {TaskState.FAILURE}:
@@ -216,9 +225,16 @@ def _was_running(task: SeenTask | None, moment: float) -> bool:
     return task is not None and (task.ended_at is None or task.ended_at > moment)
 
 
+def _why_declined(runs: Sequence[WatchedRun]) -> str:
+    """Name a schedule whose application sends no run though none goes on; else return nothing."""
+    if len(runs) < FAILURES_MIN or not all(each.is_declined for each in runs):
+        return ""
+    return f"its application sent none of the last {len(runs)} runs; a lock may be left over"
+
+
 def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str:
     """Say why a run is late, or holds others up; nothing if neither is known."""
-    if watched.delay_s is not None:
+    if watched.delay_s is not None or watched.is_declined:
         return ""
     if watched.task is None:
         return "its last run was not sent"

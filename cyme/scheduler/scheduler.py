@@ -24,6 +24,7 @@ from cyme.models.cluster import Members
 from cyme.models.moments import app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule
 from cyme.monitoring.leader import brokers_in_use, rank_of
+from cyme.scheduler.application_sender import Applications, ApplicationSender
 from cyme.scheduler.broker_schedules import BrokerSchedules
 from cyme.scheduler.run_sender import ScheduledApp, SenderParts
 from cyme.scheduler.timetable import Run
@@ -59,6 +60,7 @@ class Scheduler(PeriodicTask):
         default_broker: Broker,
         overlapping: Callable[[Sequence[Run]], Collection[str]],
         on_sent: Callable[[Broker, Sequence[Run]], None],
+        applications: Applications,
     ) -> None:
         super().__init__(
             self.judge,
@@ -72,12 +74,17 @@ class Scheduler(PeriodicTask):
         self._lease_of = lease_of
         self._journal = journal
         self._default_broker = default_broker
+        self._applications = applications
+        unsent = UnsentRuns(journal, clock)
         self._parts = SenderParts(
             schedules_of=records.schedules_of,
             overlapping=overlapping,
             on_sent=on_sent,
             clock=clock,
-            unsent=UnsentRuns(journal, clock),
+            unsent=unsent,
+            applications=ApplicationSender(
+                send=applications.send, on_sent=on_sent, unsent=unsent, clock=clock
+            ),
         )
         self._brokers: dict[Access, BrokerSchedules] = {}
         self._apps: Mapping[AppName, Access] = {}
@@ -92,6 +99,7 @@ class Scheduler(PeriodicTask):
         super().stop(timeout_s)
         _stop(self._brokers.values(), timeout_s)
         self._brokers.clear()
+        self._parts.applications.stop(timeout_s)
 
     def held(self) -> Sequence[Broker]:
         """Return the brokers whose lease this branch has."""
@@ -145,6 +153,8 @@ class Scheduler(PeriodicTask):
                     for name, app in its_apps.items()
                 ]
         self._without_lease = without_lease
+        serving = (each for each in self._brokers.values() if each.is_held or each.host)
+        self._applications.keep_loaded([app for each in serving for app in each.apps])
 
     def _assign(
         self, apps: Mapping[AppName, tuple[App, Broker]]

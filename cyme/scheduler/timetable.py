@@ -6,7 +6,8 @@ Laws:
 * runs are returned in the order in which they are due. Where all up to a moment were sent, another
   timetable can begin at that moment: no run comes twice, and none is left out;
 * what is more than ``LATE_S_MAX`` late was missed. The latest missed run of a schedule is made up
-  for, if the schedule says so and no later one is due anyway.
+  for, if the schedule says so and no later one is due anyway;
+* a run that is past its application's starting deadline is left out, as by beat.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from typing import Final
 from uuid import UUID, uuid5
 
 from cyme.errors import InvalidRequest
+from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
 from cyme.scheduler.recurrence import EVERY_S_MIN, Recurrence, recurrence_of
 
@@ -25,6 +27,9 @@ _LONGEST_S: Final = 2.0**31
 
 #: A run that is not sent within so many seconds was missed.
 LATE_S_MAX: Final = 15.0
+
+#: A shorter starting deadline would leave out runs that are sent on time, in seconds.
+DEADLINE_S_MIN: Final = 1.0
 
 _RUNS: Final = UUID("6ad1b8f4-3f6e-4f38-9e0c-6d0a4a1f27c5")
 
@@ -43,7 +48,14 @@ def recurrence(schedule: Schedule) -> Recurrence:
         at=schedule.at,
         timezone=schedule.timezone,
         anchor=schedule.since if schedule.every_s is not None else 0.0,
+        is_relative=plan_of(schedule.message).is_relative,
     )
+
+
+def is_past_deadline(schedule: Schedule, due: float, now: float) -> bool:
+    """Tell whether a run is later than ``beat_cron_starting_deadline`` allows."""
+    deadline_s = plan_of(schedule.message).deadline_s
+    return deadline_s is not None and now - due > max(deadline_s, DEADLINE_S_MIN)
 
 
 def run_id(schedule: Schedule, due: float) -> str:
@@ -62,6 +74,12 @@ class Run:
     @property
     def id(self) -> str:
         return run_id(self.schedule, self.due)
+
+    @property
+    def needs_application(self) -> bool:
+        """Whether the application has to send it; else the stored message is published."""
+        plan = plan_of(self.schedule.message)
+        return bool(plan.hook) and self.due > plan.stored_until
 
 
 @dataclass(slots=True)
@@ -155,7 +173,7 @@ def _sent_now(entry: _Entry, now: float) -> tuple[list[float], float | None]:
         run = runs.after(run)
     if not sent and entry.schedule.missed == "once":
         sent = [last_run(runs, in_time)]
-    return sent, run
+    return [due for due in sent if not is_past_deadline(entry.schedule, due, now)], run
 
 
 def last_due(schedule: Schedule, moment: float, count: int) -> list[float]:

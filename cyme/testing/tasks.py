@@ -11,10 +11,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from uuid import uuid4
 
+from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.task_interfaces import FailedTask
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.application import ApplicationSource
-from cyme.models.prepared_tasks import BeatSchedule, Preparation, PreparedTask
+from cyme.models.prepared_tasks import (
+    AppCode,
+    BeatSchedule,
+    Preparation,
+    PreparedTask,
+    RunRequest,
+    Sending,
+)
 from cyme.models.records import Broker, Queue
 from cyme.models.tasks import PENDING, SendOptions, TaskOutcome, TaskRequest, WebhookRequest
 
@@ -42,6 +50,9 @@ class FakeTaskGateway:
         prepared: Every task that was sent as it had been written down, in order.
         failed: What is kept of failed tasks, by their brokers' URLs.
         late: The names of tasks that are acknowledged only when they are done.
+        runs: Every run that an application was to send, in order.
+        loaded: The apps whose applications were loaded for that, in order.
+        sending: What comes of sending by an application; None for a task with the given id.
         beat: What Celery's beat would send.
         ran: When rows of django-celery-beat ran last.
         routing_key: By which applications say that they send tasks.
@@ -58,6 +69,9 @@ class FakeTaskGateway:
         self.failed: dict[str, FakeFailedTasks] = {}
         self.late: set[str] = set()
         self.routing_key = "celery"
+        self.runs: list[RunRequest] = []
+        self.loaded: list[str] = []
+        self.sending: Sending | None = None
         self.beat = BeatSchedule(source="application", version="", entries=())
         self.ran: dict[str, float] = {}
         self.failure: CymeError | None = None
@@ -135,11 +149,26 @@ class FakeTaskGateway:
 
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float
-    ) -> None:
+    ) -> Sending:
         """Keep the task, and remember who was to send it."""
         self._raise_failure()
         self.sources.append(source)
         self.requests.append(request)
+        return self.sending or Sending(id=request.id)
+
+    def load_run_sender(self, code: AppCode, *, is_to_be_current: bool, timeout_s: float) -> None:
+        self._raise_failure()
+        self.loaded.append(code.app)
+
+    def send_run(self, code: AppCode, run: RunRequest, *, timeout_s: float) -> Sending:
+        self._raise_failure()
+        self.runs.append(run)
+        return self.sending or Sending(id=run.task.id)
+
+    def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
+        """Return the body as it is, with a content type that names the app."""
+        self._raise_failure()
+        return Serialized(body.encode(), f"application/x-{code.app}", "utf-8")
 
     def prepare(
         self, request: TaskRequest, *, broker: Broker, queue: Queue, timeout_s: float

@@ -1,5 +1,6 @@
 """What Celery's beat would send becomes schedules."""
 
+import json
 from dataclasses import replace
 from datetime import UTC, datetime
 
@@ -7,7 +8,7 @@ import pytest
 
 from cyme.errors import InvalidRequest
 from cyme.models.names import NAME_CHARS_MAX
-from cyme.models.prepared_tasks import BeatEntry
+from cyme.models.prepared_tasks import BeatEntry, Plan, plan_of, with_plan
 from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
 from cyme.scheduler.beat_entries import missed_run, names_of, schedule_of
 from cyme.scheduler.timetable import recurrence
@@ -128,3 +129,25 @@ def test_names_of_any_characters_become_names_of_schedules():
     assert names["Each day"] == "Each-day"
     assert len(set(names.values())) == 5
     assert all(0 < len(each) <= NAME_CHARS_MAX for each in names.values())
+
+
+def planned(body="", **plan):
+    return with_plan(json.dumps({"headers": {}, "properties": {}, "body": body}), Plan(**plan))
+
+
+def test_a_missed_run_past_the_starting_deadline_is_not_announced():
+    told = replace(entry(cron="0 * * * *", since=NOON - 7200), message=planned(deadline_s=60))
+    assert missed_run(taken(told), NOON + 59) == NOON
+    assert missed_run(taken(told), NOON + 61) is None
+
+
+@pytest.mark.parametrize("stored", [MESSAGE, "null", '{"sent": ""}'])
+def test_one_more_stored_run_releases_the_lock_that_an_earlier_version_took(stored):
+    before = replace(taken(entry(since=NOON)), message=stored)
+    locking = replace(entry(since=NOON), message=planned(hook="a lock", may_lock=True))
+    after = taken(locking, before, now=NOON + 70)
+    assert plan_of(after.message) == Plan(hook="a lock", may_lock=True, stored_until=NOON + 120)
+    assert taken(locking, after, now=NOON + 500) is after
+    assert plan_of(taken(locking).message).stored_until == 0, "a new schedule has no such lock"
+    for other in (planned(hook="a signal"), planned(None, hook="a lock", may_lock=True)):
+        assert taken(replace(locking, message=other), before).message == other

@@ -1,12 +1,21 @@
 from dataclasses import replace
 
+import pytest
+
 from cyme.models.prepared_tasks import (
+    PLAN_HEADER,
     BeatEntry,
+    Plan,
     PreparedTask,
     beat_schedule_of,
     countdown_of,
+    has_body,
+    has_plan,
     is_same,
+    plan_of,
     prepared_task_of,
+    row_of,
+    with_plan,
 )
 
 TASK = PreparedTask(
@@ -59,3 +68,29 @@ def test_what_beat_would_send_is_read_as_an_application_tells_it():
     told = {"source": "django", "version": "7", "entries": [{"name": "nightly", "why": "no"}]}
     assert beat_schedule_of(told).entries == (BeatEntry(name="nightly", why="no"),)
     assert beat_schedule_of({**told, "entries": None}).entries is None
+
+
+def test_a_plan_is_stored_in_the_message_and_not_sent_with_it():
+    plan = Plan(hook="a lock", row="nightly")
+    stored = with_plan(TASK.as_text(), plan)
+    assert (plan_of(stored), row_of(stored), has_plan(stored)) == (plan, "nightly", True)
+    assert not is_same(stored, with_plan(stored, Plan()))
+    run = prepared_task_of(stored).as_run("r", schedule="s", due=1.0, expires_s=None, now=1.0)
+    assert PLAN_HEADER not in run.headers
+
+
+def test_a_plan_of_a_later_version_is_read_as_far_as_it_is_known():
+    later = replace(TASK, headers={PLAN_HEADER: '{"hook": "a lock", "new": 1}'})
+    assert plan_of(later.as_text()) == Plan(hook="a lock")
+
+
+def test_a_message_of_an_earlier_version_names_its_row_in_a_header():
+    assert row_of(replace(TASK, headers={"periodic_task_name": "row"}).as_text()) == "row"
+
+
+@pytest.mark.parametrize("stored", ["null", '{"sent": ""}'])
+def test_no_message_is_not_read_as_a_message(stored):
+    assert (has_body(stored), has_plan(stored), row_of(stored)) == (False, False, "")
+    assert is_same(stored, None)
+    with pytest.raises(ValueError, match="has not written one"):
+        prepared_task_of(stored)

@@ -3,6 +3,7 @@ from uuid import UUID
 
 import pytest
 
+from cyme.models.prepared_tasks import Plan, with_plan
 from cyme.models.records import AppName, Schedule, ScheduleName, Stamp
 from cyme.scheduler.timetable import LATE_S_MAX, Run, Timetable, last_run, recurrence, run_id
 
@@ -153,3 +154,28 @@ def test_a_schedule_that_this_machine_cannot_read_is_left_out_with_its_reason():
     made = Timetable(NOON)
     assert "Nowhere" in made.put(schedule(cron="0 3 * * *", every_s=None, timezone="Nowhere"))
     assert made.next_at is None
+
+
+def planned(**plan):
+    return with_plan('{"headers": {}, "properties": {}}', Plan(**plan))
+
+
+def test_a_run_past_the_starting_deadline_is_left_out():
+    hourly = schedule(every_s=None, cron="0 * * * *", message=planned(deadline_s=600))
+    assert due(timetable(hourly), 3600 + 599) == [("s", 3600.0)]
+    late = timetable(hourly)
+    assert due(late, 3600 + 601) == []
+    assert due(late, 7200.5) == [("s", 7200.0)]
+    strict = replace(hourly, message=planned(deadline_s=0))
+    assert due(timetable(strict), 3600.01) == [("s", 3600.0)], "no run is sent at the very moment"
+
+
+def test_a_relative_interval_runs_by_the_clock():
+    hourly = schedule(every_s=3600.0, since=NOON + 1000, message=planned(is_relative=True))
+    assert timetable(hourly).next_at == NOON + 3600
+
+
+def test_a_run_needs_its_application_where_a_hook_takes_part():
+    hooked = schedule(message=planned(hook="a lock", stored_until=NOON + 60))
+    assert [Run(hooked, NOON + due).needs_application for due in (60, 120)] == [False, True]
+    assert not Run(schedule(message=planned()), NOON + 120).needs_application

@@ -5,9 +5,10 @@ import pytest
 from cyme.errors import BrokerRefused
 from cyme.events.log import Journal
 from cyme.models.moments import Moments
-from cyme.models.prepared_tasks import PreparedTask
+from cyme.models.prepared_tasks import PreparedTask, Sending
 from cyme.models.records import AppName, Broker, Schedule, ScheduleName, Stamp
 from cyme.scheduler import broker_schedules
+from cyme.scheduler.application_sender import ApplicationSender
 from cyme.scheduler.broker_schedules import RETURN_S, BrokerSchedules
 from cyme.scheduler.run_sender import ScheduledApp, SenderParts, _parts
 from cyme.scheduler.timetable import Run
@@ -50,16 +51,29 @@ class Ground:
         self.journal = Journal(self.clock)
         self.told = []
         self.started = []
+        self.handed = []
+        self.answer = lambda run: Sending(id=run.id)
+
+    def send_by_application(self, run):
+        self.handed.append((run.schedule.name, run.due - WALL_S))
+        return self.answer(run)
 
     def branch(self):
         broker = Broker("redis://127.0.0.1:1/0")
         self.unsent = UnsentRuns(self.journal, self.clock)
+
+        def on_sent(_broker, runs):
+            self.told.extend(run.due - WALL_S for run in runs)
+
         parts = SenderParts(
             schedules_of=lambda _: self.schedules,
             overlapping=lambda runs: [run.id for run in runs if run.due in self.overlapping],
-            on_sent=lambda _, runs: self.told.extend(run.due - WALL_S for run in runs),
+            on_sent=on_sent,
             clock=self.clock,
             unsent=self.unsent,
+            applications=ApplicationSender(
+                send=self.send_by_application, on_sent=on_sent, unsent=self.unsent, clock=self.clock
+            ),
         )
         made = BrokerSchedules(
             broker,

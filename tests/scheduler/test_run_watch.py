@@ -33,12 +33,14 @@ class Watched:
         self.tasks = RecentTasks()
         self.leads = True
         self.queues = ()
+        self.sent_as = {}
         self.watch = RunWatch(
             records=self.records,
             clock=self.clock,
             leads=lambda _: self.leads,
             find=self.find,
             queues=lambda: self.queues,
+            task_of=lambda run: self.sent_as.get(run, run),
         )
         self.records.listen(self.watch._on_records)
         self.watch.look()
@@ -204,3 +206,29 @@ def test_who_does_not_lead_the_events_any_more_says_nothing(watched):
     watched.wait(3600 + LATE_S)
     watched.leads = False
     assert watched.wait(5) == []
+
+
+def decline(watched, *runs):
+    watched.sent_as |= {run_id(HOURLY, WALL_S + number * 3600): "" for number in runs}
+
+
+def test_runs_that_the_application_declines_are_a_trouble_from_the_third_on(watched):
+    decline(watched, 1, 2, 3)
+    assert watched.wait(2 * 3600 + 2 * LATE_S) == []
+    assert watched.wait(3600) == [
+        (str(AlertKind.SCHEDULE_LATE), "its application sent none of the last 3 runs")
+    ]
+
+
+def test_runs_that_are_declined_while_one_goes_on_are_no_trouble(watched):
+    decline(watched, 2, 3, 4)
+    watched.wait(3600)
+    watched.hear("received", "started")
+    assert watched.wait(3 * 3600 + 2 * LATE_S) == []
+
+
+def test_a_run_is_found_by_the_id_that_its_application_gave_it(watched):
+    watched.sent_as[run_id(HOURLY, WALL_S + 3600)] = run_id(HOURLY, WALL_S + 9 * 3600)
+    watched.wait(3600)
+    watched.hear("received", "started", "succeeded", due=9)
+    assert watched.wait(2 * LATE_S) == []

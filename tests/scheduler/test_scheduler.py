@@ -2,6 +2,7 @@
 
 from collections import defaultdict
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
@@ -41,6 +42,7 @@ class Ground:
         self.clock = beside.clock if beside else FakeClock()
         self.brokers = beside.brokers if beside else defaultdict(FakeBroker)
         self.records = RecordStore(MemoryStore(), self.clock, "b1")
+        self.loaded = set()
         self.scheduler = Scheduler(
             records=self.records,
             members=FakeMembers(BranchInfo(id=BranchId("b1"))),
@@ -50,6 +52,7 @@ class Ground:
             default_broker=OLD,
             overlapping=lambda _: (),
             on_sent=lambda *_: None,
+            applications=SimpleNamespace(send=None, keep_loaded=self.loaded.update),
         )
 
     def lease_of(self, broker):

@@ -87,11 +87,12 @@ function entryList(entries) {
   );
 }
 
-function noteOn({ entry, name, why, missed }) {
-  if (why) return why;
+function noteOn({ entry, name, done, why, missed }) {
+  if (done === "refused") return why;
   return [
     name !== entry && `It is called ${name} here.`,
     missed && `The run of ${dayIn(missed)} was missed, and is sent.`,
+    why && `${why[0].toUpperCase()}${why.slice(1)}.`,
   ]
     .filter(Boolean)
     .join(" ");

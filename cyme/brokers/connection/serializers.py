@@ -1,6 +1,7 @@
 """Serializes messages to workers as their application accepts them.
 
-Nothing here deserializes: a branch never unpickles what comes from a broker.
+Nothing here deserializes: a branch never unpickles what comes from a broker. A serializer of the
+application's own runs in its interpreter (``cyme.controller.own_serializers``).
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ from typing import Any
 import msgspec
 
 from cyme.errors import NotSupported
+from cyme.models.records import Broker
 
 #: Python's oldest protocol that Celery's workers are sent.
 _PICKLE_PROTOCOL = 2
@@ -29,6 +31,11 @@ class Serialized:
     body: bytes
     content_type: str
     content_encoding: str
+
+
+#: Serializes a body for the workers of a broker; it raises as ``by_stock_serializer``, or
+#: ``BrokerUnavailable`` where their application has to do it and cannot.
+Serialize = Callable[[object, Broker], Serialized]
 
 
 def _as_yaml(body: object) -> bytes:
@@ -66,3 +73,17 @@ def written(body: object, accepts: Collection[str]) -> Serialized:
         f"The application accepts only {', '.join(sorted(accepts))} (accept_content), which Cyme "
         "cannot write. Add 'json' to it."
     )
+
+
+def by_stock_serializer(body: object, broker: Broker) -> Serialized:
+    """Serialize a body as ``written`` does, for the workers of a broker."""
+    return written(body, broker.options.accepts)
+
+
+def serializer_for(broker: Broker, serialize: Serialize) -> Callable[[object], Serialized]:
+    """Return the serializer of one broker, after trying it.
+
+    That may load an application, which must not count as the time of the broker or of a worker.
+    """
+    serialize({}, broker)
+    return lambda body: serialize(body, broker)

@@ -26,7 +26,7 @@ from cyme.brokers.connection.declarations import (
     declared,
     is_broadcast,
 )
-from cyme.brokers.connection.serializers import written
+from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.answers import limits, queue_names, running_tasks, slots
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded, NotSupported
@@ -49,8 +49,15 @@ class CeleryControl:
             broker is not away.
     """
 
-    def __init__(self, broker: Broker, branch_id: str, wait_s: float = TIMEOUT_S) -> None:
+    def __init__(
+        self,
+        broker: Broker,
+        branch_id: str,
+        wait_s: float = TIMEOUT_S,
+        serialize: Serialize = by_stock_serializer,
+    ) -> None:
         self._broker = broker
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}"
         self._timeout_s = wait_s
         self._calls = BrokerCalls(broker, lambda: self._drop(DROP_S), wait_s)
@@ -169,17 +176,16 @@ class CeleryControl:
         return answer
 
     def _ask(self, commands: Sequence[PendingCommand], timeout_s: float) -> None:
+        try:
+            serialize = serializer_for(self._broker, self._serialize)
+        except NotSupported as exc:
+            # Its workers are as silent as those of a broker that is away, and the reason is shown.
+            raise BrokerUnavailable(exc.detail) from exc
 
         def connect() -> None:
             if self._line is None:
-                try:
-                    written({}, self._broker.options.accepts)
-                except NotSupported as exc:
-                    # Its workers are as silent as those of a broker that is away, and the reason
-                    # is shown.
-                    raise BrokerUnavailable(exc.detail) from exc
                 connection = connection_to(self._broker, self._name)
-                self._line = Mailbox(connection, self._broker.options, self._address)
+                self._line = Mailbox(connection, self._broker.options, self._address, serialize)
                 self._line.open()
 
         def ask(deadline: float) -> None:

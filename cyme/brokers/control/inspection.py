@@ -17,6 +17,7 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import BLOCKED, HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave
+from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.answers import QUESTIONS, answer_of
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
 from cyme.brokers.control.result_backends import backend_fault
@@ -34,7 +35,8 @@ T = TypeVar("T")
 class CeleryInspections:
     """The ``Inspections`` port."""
 
-    def __init__(self, branch_id: str) -> None:
+    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}-why"
         self._id = uuid4().hex
         self._slots: set[int] = set()
@@ -75,12 +77,13 @@ class CeleryInspections:
         timeout_s: float,
     ) -> T:
         """Ask workers, all at a time, and then do something with the connection."""
+        serialize = serializer_for(broker, self._serialize)
         connection = connection_to(broker, self._name)
         if connection.transport.driver_type == "amqp":
             connection.transport_options["on_blocked"] = _refuse
         # On Redis a late answer stays in its list until the name of that list is used again.
         slot = next(each for each in count() if each not in self._slots)
-        mailbox = Mailbox(connection, broker.options, f"{self._id}.{slot}")
+        mailbox = Mailbox(connection, broker.options, f"{self._id}.{slot}", serialize)
         self._slots.add(slot)
         deadline = time.monotonic() + timeout_s
         try:

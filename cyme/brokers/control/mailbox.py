@@ -12,15 +12,16 @@ from __future__ import annotations
 
 import logging
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from uuid import uuid4
 
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 
 from cyme.brokers.connection.connections import leave, open_channel
-from cyme.brokers.connection.serializers import written
+from cyme.brokers.connection.serializers import Serialized, written
 from cyme.models.records import BrokerOptions
 from cyme.tasks.control import ANSWER_IN
 
@@ -72,11 +73,18 @@ class Mailbox:
     Args:
         connection: To the broker; not open yet.
         name: Makes the name of the reply queue unique.
+        serialize: Serializes a question; by default in a stock format that the options accept.
     """
 
-    def __init__(self, connection: Connection, options: BrokerOptions, name: str) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        options: BrokerOptions,
+        name: str,
+        serialize: Callable[[object], Serialized] | None = None,
+    ) -> None:
         self.connection = connection
-        self._accepts = options.accepts
+        self._serialize = serialize or partial(written, accepts=options.accepts)
         self._workers = Exchange(
             f"{options.control_exchange}.pidbox",
             type="fanout",
@@ -133,7 +141,7 @@ class Mailbox:
         self._asked = dict([*self._asked.items(), *asked.items()][-ASKED_MAX:])
         for ticket, pending in asked.items():
             if pending is echo:
-                self._publish({"echo": True}, "", self._replies.name, ticket, ("json",))
+                self._publish(written({"echo": True}, ("json",)), "", self._replies.name, ticket)
             elif pending.nodes or pending.is_for_all:
                 self._broadcast(ticket, pending)
         waited_s = 0.0
@@ -166,17 +174,9 @@ class Mailbox:
             else {"exchange": "", "routing_key": self._replies.name},
             ANSWER_IN: "json",
         }
-        self._publish(body, self._workers.name, "", ticket, self._accepts)
+        self._publish(self._serialize(body), self._workers.name, "", ticket)
 
-    def _publish(
-        self,
-        body: Mapping[str, object],
-        exchange: str,
-        routing_key: str,
-        ticket: str,
-        accepts: Collection[str],
-    ) -> None:
-        message = written(body, accepts)
+    def _publish(self, message: Serialized, exchange: str, routing_key: str, ticket: str) -> None:
         self._producer.publish(
             message.body,
             exchange=exchange,

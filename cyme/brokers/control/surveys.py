@@ -11,6 +11,7 @@ from uuid import uuid4
 
 from cyme.brokers.connection.calls import HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to
+from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.answers import queue_names, slots
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
 from cyme.models.records import Broker
@@ -23,7 +24,8 @@ BROKER_S = 3.0
 class CelerySurveys:
     """The ``WorkerSurveys`` port."""
 
-    def __init__(self, branch_id: str) -> None:
+    def __init__(self, branch_id: str, serialize: Serialize = by_stock_serializer) -> None:
+        self._serialize = serialize
         self._name = f"cyme-{branch_id}-survey"
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -46,7 +48,13 @@ class CelerySurveys:
         }
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
-        mailbox = Mailbox(connection_to(broker, self._name), broker.options, str(uuid4()))
+        serialize = serializer_for(broker, self._serialize)
+        mailbox = Mailbox(
+            connection_to(broker, self._name),
+            broker.options,
+            str(uuid4()),
+            serialize,
+        )
         try:
             with answering(broker, timeout_s + BROKER_S + HANG_S):
                 mailbox.open()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import sys
 import time
+from base64 import b64decode
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
@@ -21,13 +22,20 @@ import gevent
 from gevent.lock import BoundedSemaphore
 from gevent.subprocess import DEVNULL, PIPE, Popen
 
+from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
-from cyme.errors import BrokerUnavailable, InvalidRequest
+from cyme.errors import BrokerUnavailable, InvalidRequest, NotSupported
+from cyme.masking import masked_text, secrets_of
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
-from cyme.models.prepared_tasks import BeatSchedule, Preparation, beat_schedule_of
+from cyme.models.prepared_tasks import (
+    BeatSchedule,
+    Preparation,
+    RunRequest,
+    Sending,
+    beat_schedule_of,
+)
 from cyme.models.tasks import TaskRequest
-from cyme.urls import masked_in
 
 _COMMAND = Path(__file__).resolve().parents[2] / "tasks" / "bin" / "celery"
 _PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
@@ -45,6 +53,8 @@ NEW_S = 10.0
 
 #: What the branch itself is told, passwords among it, is not for others.
 _BRANCH_PREFIX = "CYME_"
+
+REASON_CHARS_MAX = 1000
 
 _NOTHING = b'{"error": "its interpreter ended without a word"}'
 
@@ -95,19 +105,46 @@ class ApplicationTasks:
         answer = self._told(what, question, ANSWER_S, loaded_s_max=LOADED_S_MAX)
         return frozenset(answer["late"])
 
-    def send(self, request: TaskRequest, *, timeout_s: float) -> None:
+    def send(self, request: TaskRequest, *, timeout_s: float) -> Sending:
         for loaded_s_max in (LOADED_S_MAX, NEW_S):
-            answer = self._told(
-                "send the task",
-                {"send": asdict(request)},
-                timeout_s,
-                loaded_s_max=loaded_s_max,
-                may_repeat=False,
-            )
-            if answer.get("refused") != "name":  # else the task may be new
+            sending = self._sent({"send": asdict(request)}, timeout_s, loaded_s_max)
+            if sending.parameter != "name":  # else the task may be new
                 break
-        if "refused" in answer:
-            raise InvalidRequest.of(str(answer["refused"]), str(answer["why"]))
+        if sending.parameter:
+            raise InvalidRequest.of(sending.parameter, sending.why)
+        return sending
+
+    def send_run(self, run: RunRequest, *, timeout_s: float) -> Sending:
+        return self._sent({"run": asdict(run)}, timeout_s, inf)
+
+    def _sent(
+        self, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
+    ) -> Sending:
+        answer = self._told(
+            "send the task", request, timeout_s, loaded_s_max=loaded_s_max, may_repeat=False
+        )
+        why = answer.get("why") or answer.get("declined") or answer.get("failed") or ""
+        return Sending(
+            id=answer.get("sent", ""),
+            why=self._masked(why),
+            is_declined="declined" in answer,
+            parameter=answer.get("refused", ""),
+        )
+
+    def serialize(self, body: str, *, timeout_s: float) -> Serialized:
+        answer = self._told("serialize a message", {"serialize": body}, timeout_s)
+        if "why" in answer:
+            name, why = self._source.celery_app, self._masked(answer["why"])
+            raise NotSupported(f"The application {name!r} cannot serialize a message: {why}.")
+        return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
+
+    def load(self, *, timeout_s: float) -> None:
+        """Load the application unless it is loaded; its program then runs for a while longer."""
+        self._told("be loaded", {"ready": None}, timeout_s)
+
+    @property
+    def is_loaded(self) -> bool:
+        return self._process is not None and self._process.poll() is None
 
     def prepare(
         self, requests: Sequence[TaskRequest], *, timeout_s: float
@@ -146,6 +183,14 @@ class ApplicationTasks:
                 process.kill()
             process.wait()
             process.stdout.close()
+
+    def close_when_idle(self, timeout_s: float) -> None:
+        """End the program after the requests that wait for it; else it ends by itself later."""
+        if self._turn.acquire(timeout=timeout_s):
+            try:
+                self.close()
+            finally:
+                self._turn.release()
 
     def _told_anew(
         self, question: Mapping[str, object], timeout_s: float, *, is_new: bool = True
@@ -196,10 +241,13 @@ class ApplicationTasks:
             answer: Mapping[str, Any] = json.loads(told or _NOTHING)
             if "error" in answer:
                 self.close()
-                raise RuntimeError(masked_in(str(answer["error"])))
+                raise RuntimeError(self._masked(answer["error"]))
             return answer
         finally:
             self._turn.release()
+
+    def _masked(self, text: object) -> str:
+        return masked_text(str(text), secrets_of(dict(self._source.env)))[:REASON_CHARS_MAX]
 
     def _answer(self, line: bytes, timeout_s: float) -> bytes:
         """Return the line that answers one, nothing if the program ends before."""

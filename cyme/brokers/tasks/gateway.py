@@ -22,6 +22,7 @@ from celery import Celery
 
 from cyme.brokers.connection.connections import REDIS_SCHEMES
 from cyme.brokers.connection.declarations import declaration_of
+from cyme.brokers.connection.serializers import Serialize, Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.brokers.task_interfaces import FailedTasks
 from cyme.brokers.tasks.application import ApplicationTasks
@@ -30,13 +31,21 @@ from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.brokers.tasks.messages import addressed, application_task, webhook_task
 from cyme.brokers.tasks.polling import PolledResults
 from cyme.brokers.tasks.replies import KeptResults, ReplyResults
+from cyme.brokers.tasks.resident import ResidentApplication
 from cyme.brokers.tasks.sender import TaskSender
 from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
-from cyme.models.prepared_tasks import BeatSchedule, Preparation, PreparedTask
+from cyme.models.prepared_tasks import (
+    AppCode,
+    BeatSchedule,
+    Preparation,
+    PreparedTask,
+    RunRequest,
+    Sending,
+)
 from cyme.models.records import Broker, Queue
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskRequest, WebhookRequest
@@ -61,7 +70,9 @@ class CeleryTaskGateway:
         kept: KeptResults,
         clock: Clock,
         environment: Mapping[str, str] | None = None,
+        serialize: Serialize = by_stock_serializer,
     ) -> None:
+        self._serialize = serialize
         self._branch_id = branch_id
         self._name = f"cyme-{branch_id}-tasks"
         self._kept = kept
@@ -69,6 +80,7 @@ class CeleryTaskGateway:
         self._environment = environment or {}
         self._app = Celery("cyme.gateway", set_as_current=False)
         self._connections = ConnectionCache()
+        self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
             self._prune, period_s=PRUNE_PERIOD_S, what="removing results that have expired"
         )
@@ -81,6 +93,7 @@ class CeleryTaskGateway:
         with gevent.Timeout(timeout_s, False):
             self._pruner.stop(timeout_s)
             self._connections.clear()
+            self._residents.clear()
 
     def _prune(self) -> None:
         try:
@@ -101,6 +114,13 @@ class CeleryTaskGateway:
 
     def _application(self, source: ApplicationSource) -> ApplicationTasks:
         return ApplicationTasks(source, self._environment, self._clock)
+
+    def _run_sender(self, _app: str) -> ResidentApplication:
+        return ResidentApplication(self._application, self._clock)
+
+    def _serializer(self, _app: str) -> ResidentApplication:
+        """Return an interpreter apart from that of the runs, in which a hook may hang."""
+        return ResidentApplication(self._application, self._clock)
 
     def _asked(self, source: ApplicationSource) -> ApplicationTasks:
         return self._connections.get(self._application, source)
@@ -151,7 +171,7 @@ class CeleryTaskGateway:
             results.start()
             task.properties["reply_to"] = results.reply_queue.name
             queues.append(results.reply_queue)
-        message = addressed(task, priority, broker, queues[0])
+        message = addressed(task, priority, self._serialize(task.body, broker), queues[0])
         self._connections.get(self._sender, broker).send(message, *queues, timeout_s=timeout_s)
 
     def prepare(
@@ -160,7 +180,7 @@ class CeleryTaskGateway:
         declaration = declaration_of(queue)
         self._connections.get(self._sender, broker).declare(declaration, timeout_s=timeout_s)
         task = application_task(self._app, request)
-        return addressed(task, request.priority, broker, declaration)
+        return addressed(task, request.priority, self._serialize(task.body, broker), declaration)
 
     def send_prepared(self, task: PreparedTask, *, broker: Broker, timeout_s: float) -> None:
         self._connections.get(self._sender, broker).send(task, timeout_s=timeout_s)
@@ -204,8 +224,23 @@ class CeleryTaskGateway:
 
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float
-    ) -> None:
-        self._asked(source).send(request, timeout_s=timeout_s)
+    ) -> Sending:
+        return self._asked(source).send(request, timeout_s=timeout_s)
+
+    def load_run_sender(self, code: AppCode, *, is_to_be_current: bool, timeout_s: float) -> None:
+        resident = self._residents.get(self._run_sender, code.app)
+        load = resident.updated if is_to_be_current else resident.loaded
+        load(code.source, code.version, timeout_s)
+
+    def send_run(self, code: AppCode, run: RunRequest, *, timeout_s: float) -> Sending:
+        resident = self._residents.get(self._run_sender, code.app)
+        application = resident.loaded(code.source, code.version, timeout_s)
+        return application.send_run(run, timeout_s=timeout_s)
+
+    def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
+        resident = self._residents.get(self._serializer, code.app)
+        application = resident.updated(code.source, code.version, timeout_s)
+        return application.serialize(body, timeout_s=timeout_s)
 
     def prepare_by_application(
         self, source: ApplicationSource, requests: Sequence[TaskRequest], *, timeout_s: float

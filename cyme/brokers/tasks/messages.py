@@ -12,9 +12,8 @@ from celery import Celery
 from kombu import Queue as Declaration
 
 from cyme.brokers.connection.moments import moment_of
-from cyme.brokers.connection.serializers import written
+from cyme.brokers.connection.serializers import Serialized
 from cyme.models.prepared_tasks import PreparedTask
-from cyme.models.records import Broker
 from cyme.models.tasks import SENT_AT_HEADER, SendOptions, TaskRequest, WebhookRequest
 from cyme.urls import masked
 
@@ -63,9 +62,10 @@ def application_task(app: Celery, request: TaskRequest) -> Any:
     )
 
 
-def addressed(task: Any, priority: int | None, broker: Broker, queue: Declaration) -> PreparedTask:
-    """Return a task as the message that brings it to a queue, in a format accepted there."""
-    body = written(task.body, broker.options.accepts)
+def addressed(
+    task: Any, priority: int | None, body: Serialized, queue: Declaration
+) -> PreparedTask:
+    """Return a task as the message that brings it to a queue."""
     # The default exchange takes a message to the queue that the routing key names.
     is_fanout = queue.exchange.type == FANOUT
     return PreparedTask(

@@ -2,26 +2,30 @@
 
 import json
 import shelve
+import sqlite3
 import subprocess
 import sys
 import time
 from base64 import b64decode
+from contextlib import closing
 from datetime import UTC, datetime
 
 import pytest
 from celery.beat import ScheduleEntry
 
 from cyme.errors import BrokerUnavailable
-from cyme.models.prepared_tasks import prepared_task_of
+from cyme.models.prepared_tasks import plan_of, prepared_task_of
 from cyme.models.tasks import TaskRequest
 
 APPLICATION = """
 import datetime, os
 from celery import Celery
-from celery.beat import BeatLazyFunc
 from celery.schedules import crontab, schedule
 
 class OfficeHours(schedule): pass
+
+class Holidays(crontab):
+    def is_due(self, last_run_at): return False, 60
 
 app = Celery("shop", broker=os.environ["BROKER"], set_as_current=False)
 app.conf.update(
@@ -44,7 +48,9 @@ app.conf.update(
             "options": {"eta": datetime.datetime(2100, 1, 2, tzinfo=datetime.timezone.utc)},
         },
         "office": {"task": "shop.report", "schedule": OfficeHours(5), "args": [1]},
-        "lazy": {"task": "shop.report", "schedule": 5, "args": [BeatLazyFunc(print)]},
+        "holidays": {"task": "shop.report", "schedule": Holidays(), "args": [1]},
+        "misspelt": {"task": "shop.report", "shedule": 5},
+        "text": {"task": "shop.report", "schedule": "5", "args": [1]},
         "wrong": {"task": "shop.report", "schedule": 5},
     },
 )
@@ -137,7 +143,9 @@ def test_what_beat_would_send_is_told_with_when_it_did_last(load, tmp_path):
     assert (often.every_s, often.since) == (60, ran_at.timestamp())
     assert {name: each.why for name, each in entries.items() if each.why} == {
         "office": "Cyme does not know schedules of the kind OfficeHours",
-        "lazy": "its arguments are made anew for each run",
+        "misspelt": "it names no schedule",
+        "text": "its schedule '5' is no number, timedelta or crontab",
+        "holidays": "Cyme does not know schedules of the kind Holidays",
         "wrong": "report() missing 1 required positional argument: 'day'",
     }
 
@@ -207,3 +215,73 @@ def test_tables_with_times_without_a_zone_are_read_by_the_clock_of_django(load, 
     assert now - 60 < entries["tick"].since < now
     assert 3500 < entries["later"].starts_at - now < 3600
     assert not entries["over"].is_enabled
+
+
+WRONG_ROWS = """
+from django_celery_beat.models import CrontabSchedule
+for name, wrong in {
+    "quotes": {"args": "['a']"}, "text": {"args": '"abc"'}, "listed": {"kwargs": "[1]"},
+    "headers": {"headers": "{a}"}, "never": {"interval": None},
+}.items():
+    Row.objects.create(name=name, interval=five, **usual)
+    Row.objects.filter(name=name).update(**wrong)
+Row.objects.create(name="nowhere", crontab=CrontabSchedule.objects.create(), **usual)
+from django.db import connection
+connection.cursor().execute("update django_celery_beat_crontabschedule set timezone = 'Mars/Base'")
+"""
+
+
+def test_a_wrong_row_is_named_and_left_as_it_is_and_the_others_are_read(load, django, tmp_path):
+    def tables():
+        with closing(sqlite3.connect(tmp_path / "beat.sqlite")) as database:
+            return set(database.iterdump())
+
+    django(ROWS + WRONG_ROWS)
+    before = tables()
+    sender = load(DJANGO + APPLICATION, BROKER="memory://")
+    for is_dry_run in (True, False):
+        entries = entries_of(beat(sender, is_dry_run=is_dry_run))
+        wrong = ("quotes", "text", "listed", "headers", "never", "nowhere")
+        assert [entries[name].why.partition(":")[0] for name in wrong] == [
+            "its args are no JSON",
+            "its args are no JSON list",
+            "its kwargs are no JSON object",
+            "its headers are no JSON",
+            "it has no interval, crontab, solar or clocked schedule",
+            "Invalid timezone 'Mars/Base'",
+        ]
+        assert entries["tick"].every_s == 5
+        assert not is_dry_run or tables() == before
+    assert {line for line in before if '_periodictask" VALUES' in line} <= tables()
+
+
+def test_the_settings_of_beat_are_in_the_plan(load):
+    more = """
+app.conf.beat_cron_starting_deadline = 30
+app.conf.beat_schedule["often"]["relative"] = True
+
+@app.on_after_finalize.connect
+def plan(sender, **_): sender.add_periodic_task(7, report.s(1), name="late")
+"""
+    entries = entries_of(beat(load(APPLICATION + more, BROKER="memory://")))
+    nightly, often = (plan_of(entries[name].message) for name in ("nightly", "often"))
+    assert (nightly.deadline_s, nightly.is_relative) == (30, False)
+    assert (often.deadline_s, often.is_relative) == (None, True)
+    assert (entries["often"].timezone, entries["late"].every_s) == ("Europe/Vienna", 7)
+
+
+@pytest.mark.parametrize(
+    ("setting", "why"),
+    [
+        ("beat_scheduler='redbeat.RedBeatScheduler'", "RedBeat keeps entries in Redis"),
+        ("redbeat_redis_url='redis://'", "RedBeat keeps entries in Redis"),
+        ("beat_scheduler='mongobeat:Scheduler'", "mongobeat.Scheduler may keep entries of its own"),
+        ("beat_scheduler='celery.beat:PersistentScheduler'", None),
+    ],
+)
+def test_a_scheduler_with_entries_of_its_own_is_named(load, setting, why):
+    sender = load(f"{APPLICATION}app.conf.update({setting})", BROKER="memory://")
+    entries = entries_of(beat(sender, is_dry_run=True))
+    named = entries.get("beat_scheduler")
+    assert (named and named.why.partition(",")[0]) == why
+    assert entries["often"].every_s == 60

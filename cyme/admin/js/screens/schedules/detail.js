@@ -101,7 +101,7 @@ class ScheduleScreen {
     if (!this.panels) this.#build();
     const { phrase } = whenTold(row);
     refill(this.panels.lead, [row.task, phrase], () => ["Sends ", h("code", {}, row.task), ` ${phrase}`]);
-    refill(this.panels.notices, [row.is_enabled, row.source], () => [
+    refill(this.panels.notices, [row.is_enabled, row.source, row.hook], () => [
       !row.is_enabled &&
         !isOver(row) &&
         notice({
@@ -112,6 +112,8 @@ class ScheduleScreen {
               ? [button("Resume", { small: true, run: () => this.#pause(false) })]
               : [],
         }),
+      row.hook &&
+        notice({ title: "The application sends each run", body: `Its own code takes part in sending: ${row.hook}.` }),
       row.source && notice({ title: `It follows ${followed(row)}`, body: "When it runs, and what, is changed there." }),
     ]);
     if (this.pause) this.pause.hidden = !row.is_enabled || !isPausedHere(row);

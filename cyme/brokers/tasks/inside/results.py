@@ -1,0 +1,69 @@
+"""Reads the results of tasks from the application's own result backend."""
+
+# ruff: noqa: PLC0415 - Celery may be missing
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+
+def plain(value: Any) -> Any:
+    """Return what JSON has no form for as text."""
+    if isinstance(value, (set, frozenset, tuple)):
+        return list(value)
+    if isinstance(value, (bytes, bytearray)):
+        return bytes(value).decode("utf-8", "replace")
+    return str(value)
+
+
+def told(meta: Any) -> Any:
+    """Return what a backend holds of a task as JSON can tell it."""
+    result = meta.get("result")
+    if isinstance(result, BaseException):
+        message = [str(part) for part in result.args]
+        result = {"exc_type": type(result).__name__, "exc_message": message}
+    try:
+        json.dumps(result, default=plain)
+    except (TypeError, ValueError, RecursionError):  # keys that are no text, or a circle
+        result = repr(result)
+    return {
+        "status": str(meta.get("status")),
+        "result": result,
+        "traceback": None if meta.get("traceback") is None else str(meta["traceback"]),
+    }
+
+
+def why_not_kept(app: Any) -> str:
+    """Return why nobody but who sent a task can read its result, in words; empty if one can."""
+    from celery.backends.base import DisabledBackend
+    from celery.backends.rpc import RPCBackend
+
+    if isinstance(app.backend, DisabledBackend):
+        return "the application has no result_backend, so results are not kept"
+    if isinstance(app.backend, RPCBackend):
+        return "the application sends results back to who sent the task (rpc://) and keeps none"
+    return ""
+
+
+def meta_of(app: Any, task_id: str) -> Any:
+    """Return what the backend holds of a task; what is unreadable is a failure of that task."""
+    from kombu.exceptions import KombuError
+
+    try:
+        return app.backend.get_task_meta(task_id, cache=False)
+    except KombuError as exc:
+        unreadable = {"exc_type": "ResultUnreadable", "exc_message": [str(exc)]}
+        return {"status": "FAILURE", "result": unreadable}
+
+
+def results(app: Any, ids: list[str]) -> dict[str, Any]:
+    note = why_not_kept(app)
+    if note:
+        return {"found": {}, "note": note}
+    metas = {each: meta_of(app, each) for each in ids}
+    return {
+        "found": {
+            each: told(meta) for each, meta in metas.items() if meta.get("status") != "PENDING"
+        }
+    }

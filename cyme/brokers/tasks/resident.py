@@ -1,0 +1,98 @@
+"""An application that stays loaded, as beat and workers do, for work that cannot wait for a load.
+
+New code replaces the loaded code only once it has loaded. Until then, and if it never does, the
+earlier interpreter goes on.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Hashable
+from typing import Final
+
+from gevent.lock import BoundedSemaphore
+
+from cyme.brokers.tasks.application import ApplicationTasks
+from cyme.errors import BrokerUnavailable
+from cyme.models.application import ApplicationSource
+from cyme.models.clock import Clock
+
+logger = logging.getLogger(__name__)
+
+#: Code that did not load is tried again after so long, in seconds.
+RETRY_S: Final = 60.0
+#: The same where no earlier code runs. Each try takes a second or more of a processor.
+ALONE_RETRY_S: Final = 10.0
+
+
+class ResidentApplication:
+    """The interpreter of one app. It ends by itself a minute after its last use."""
+
+    def __init__(
+        self, start: Callable[[ApplicationSource], ApplicationTasks], clock: Clock
+    ) -> None:
+        self._start = start
+        self._clock = clock
+        self._loading = BoundedSemaphore(1)
+        self._current: ApplicationTasks | None = None
+        self._code: Hashable = None
+        #: The code that did not load, when it is tried again, and why it failed.
+        self._broken: tuple[Hashable, float, str] = (None, 0.0, "")
+
+    def loaded(
+        self, source: ApplicationSource, version: Hashable, timeout_s: float
+    ) -> ApplicationTasks:
+        """Return the interpreter that runs, whatever its code is; else load the application."""
+        if self._current is not None and self._current.is_loaded:
+            return self._current
+        return self.updated(source, version, timeout_s)
+
+    def updated(
+        self, source: ApplicationSource, version: Hashable, timeout_s: float
+    ) -> ApplicationTasks:
+        """Return the interpreter with the newest code that loads; ``version`` changes with that.
+
+        Raises:
+            BrokerUnavailable: No interpreter runs, and the application cannot be loaded.
+        """
+        if not self._loading.acquire(timeout=timeout_s):
+            raise BrokerUnavailable(f"The application {source.celery_app!r} is still being loaded.")
+        try:
+            return self._updated(source, (source, version), timeout_s)
+        finally:
+            self._loading.release()
+
+    def _updated(
+        self, source: ApplicationSource, code: Hashable, timeout_s: float
+    ) -> ApplicationTasks:
+        earlier = self._current if self._current is not None and self._current.is_loaded else None
+        broken, retry_at, why = self._broken
+        is_broken = code == broken and self._clock.monotonic() < retry_at
+        if earlier is not None:
+            earlier.load(timeout_s=timeout_s)
+            if code == self._code or is_broken:
+                return earlier
+        elif is_broken:
+            raise BrokerUnavailable(why)
+        new = self._start(source)
+        try:
+            new.load(timeout_s=timeout_s)
+        except BrokerUnavailable as exc:
+            retry_s = ALONE_RETRY_S if earlier is None else RETRY_S
+            self._broken = code, self._clock.monotonic() + retry_s, exc.detail
+            if earlier is None:
+                raise
+            logger.warning("The code that was loaded before goes on. %s", exc.detail)
+            return earlier
+        replaced, self._current, self._code = self._current, new, code
+        if replaced is not None:
+            replaced.close_when_idle(timeout_s)
+        return new
+
+    @property
+    def is_idle(self) -> bool:
+        return not self._loading.locked() and (self._current is None or self._current.is_idle)
+
+    def stop(self) -> None:
+        if self._current is not None:
+            self._current.stop()

@@ -1,0 +1,93 @@
+"""Serializes Cyme's messages for workers that accept only a serializer of their application's own.
+
+Remote control and queued URLs then go through the application's interpreter, which stays loaded for
+that. Nothing is deserialized there: Cyme's workers answer, and send events, in JSON.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Final
+
+import gevent
+from gevent.pool import Pool
+from gevent.util import wrap_errors
+
+from cyme.application.launch import broker_of, source_of, told_spec
+from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
+from cyme.brokers.keys import broker_key
+from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.use_cases import UseCases, remote
+from cyme.errors import BrokerUnavailable, CymeError, NotFound, NotSupported
+from cyme.models.prepared_tasks import AppCode
+from cyme.models.records import App, Broker, Instance
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: An application may take so long to load, and a caller waits so long for that, in seconds.
+LOAD_S: Final = 60.0
+WAIT_S: Final = 15.0
+
+#: Messages that are being serialized at a time.
+AT_ONCE_MAX: Final = 256
+
+
+class OwnSerializers(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._pool = Pool(AT_ONCE_MAX)
+
+    def stop(self, timeout_s: float) -> None:
+        self._pool.kill(timeout=timeout_s)
+
+    def serialize(self, body: object, broker: Broker) -> Serialized:
+        """Serialize a body for the workers of a broker; it is a ``Serialize``."""
+        try:
+            return by_stock_serializer(body, broker)
+        except NotSupported:
+            found = self._application_of(broker)
+            if found is None:
+                raise
+        app, instance = found
+        done: object = None
+        with gevent.Timeout(WAIT_S, False):
+            # In a greenlet of its own: a caller that gives up must not end the interpreter.
+            done = self._pool.spawn(
+                wrap_errors(CymeError, self._controller.applications.at),
+                app,
+                self.serialize_here,
+                instance=None if instance is None else instance.name,
+                body=json.dumps(body),
+                timeout_s=LOAD_S,
+            ).get()
+        if isinstance(done, Serialized):
+            return done
+        if isinstance(done, NotSupported):
+            raise done
+        why = done.detail if isinstance(done, CymeError) else "It is still being loaded."
+        raise BrokerUnavailable(f"The app {app.name!r} accepts only its own serializer. {why}")
+
+    def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
+        """Return the app, or instance, whose application has the options of a broker."""
+        default, said, found = self._default_broker, self._records.said, None
+        for app in self._records.apps():
+            for instance in (None, *self._records.instances_of(app.name)):
+                its = broker_of(instance, app, default, said)
+                if its.options == broker.options and told_spec(instance, app).celery_app:
+                    if broker_key(its) == broker_key(broker):
+                        return app, instance
+                    found = found or (app, instance)  # its workers may be on their earlier broker
+        return found
+
+    @remote(writes=False)
+    def serialize_here(
+        self, app: App, instance: str | None, body: str, *, timeout_s: float
+    ) -> Serialized:
+        spec = told_spec(None if instance is None else self._records.instance(instance), app)
+        source, application = source_of(spec, OWN_PYTHON), self._records.said(spec)
+        if source is None:
+            raise NotFound(f"The app {app.name!r} has no application.")
+        name = app.name if instance is None else f"{app.name}/{instance}"
+        code = AppCode(name, source, hash(application and application.files))
+        return self._gateway.serialize_by_application(code, body, timeout_s=timeout_s)
