@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import partial
+from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
 
@@ -15,6 +16,9 @@ from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import TaskSighting
 
 LIMIT_MAX: Final = 500
+
+#: A branch counts at most this many tasks.
+COUNTED_MAX: Final = 100_000
 
 #: The fields of a filter that a task has itself, but for the ``s`` of the plural.
 _PLURALS: Final = ("states", "names", "queues", "workers", "releases")
@@ -33,6 +37,7 @@ class TaskFilter:
         apps: Apps; a task of none of them is left out, and so is one whose app is not known.
         text: What must stand in the id, the name, the URL, the queue, the worker, its release or
             the exception, in whatever case. Of a task that was over long ago the id must be whole.
+        in_arguments: Whether ``text`` may also be in the arguments, as ``has_argument`` says.
         limit: How many are wanted at most, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
         since: The latest was heard of it then or later, seconds since 1970 UTC.
@@ -55,6 +60,15 @@ class TaskFilter:
     root: str | None = None
     group: str | None = None
     cursor: int | None = None
+    in_arguments: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class TaskCount:
+    """A number of tasks. If it is not exact, there are at least that many."""
+
+    count: int = 0
+    is_exact: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,7 +117,7 @@ def matcher(
         first, end = bounds_of(wanted)
         checks.append(lambda task: first <= position_of(task.at, task.uuid) < end)
     if wanted.text:
-        checks.append(partial(_contains, wanted.text.lower()))
+        checks.append(partial(_contains, wanted.text.lower(), wanted.in_arguments))
     return lambda task: all(check(task) for check in checks)
 
 
@@ -118,6 +132,20 @@ def _is_one_of(value_of: Callable[[Any], object], values: frozenset[str], task: 
     return value_of(task) in values
 
 
-def _contains(text: str, task: SeenTask | TaskSighting) -> bool:
+def _contains(text: str, in_arguments: bool, task: SeenTask | TaskSighting) -> bool:
     told = (task.uuid, task.name, task.url, task.queue, task.worker, task.exception, task.release)
-    return any(text in each.lower() for each in told if each)
+    if any(text in each.lower() for each in told if each):
+        return True
+    return in_arguments and has_argument(text, task.args, task.kwargs)
+
+
+def has_argument(text: str, args: str | None, kwargs: str | None) -> bool:
+    """Return whether arguments contain a text. A number must be whole: 471 does not find 4711."""
+    return _argument_pattern(text).search(f"{args or ''}\n{kwargs or ''}") is not None
+
+
+@lru_cache(maxsize=16)
+def _argument_pattern(text: str) -> re.Pattern[str]:
+    before = r"(?<!\d)" if text[:1].isdecimal() else ""
+    after = r"(?!\d)" if text[-1:].isdecimal() else ""
+    return re.compile(before + re.escape(text) + after, re.IGNORECASE)

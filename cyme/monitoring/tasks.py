@@ -27,7 +27,7 @@ from cyme.monitoring.lost_task_finder import HoldersOf, LateTasks, LostTasks
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
-from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerPlace, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 from cyme.store.records import RecordStore
 
@@ -187,15 +187,25 @@ class TaskMonitor:
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the tasks that this branch knows and are wanted, the newest first."""
+        known = self._newer_than_written()
+        latest = nlargest(limit, filter(matcher(wanted, self.place_of), known.values()), _position)
+        written = self._written(wanted, limit, known.keys(), timeout_s=timeout_s)
+        return nlargest(limit, [*map(self.told, latest), *written], _position)
+
+    def count(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
+        """Count the tasks that ``search`` finds."""
+        known = self._newer_than_written()
+        latest = sum(map(matcher(wanted, self.place_of), known.values()))
+        written = self.history.count(wanted, list(known), timeout_s=timeout_s)
+        return replace(written, count=written.count + latest)
+
+    def _newer_than_written(self) -> dict[str, SeenTask]:
         ledgers = self.collecting.ledgers().values()
         heard = chain.from_iterable(ledger.recents for ledger in ledgers)
         if self.history.is_well:  # it has the others as they are
             waiting = (task for task in heard if task.waits_again)
             heard = chain(self.history.unwritten(), waiting)
-        known = {task.uuid: task for task in heard}
-        latest = nlargest(limit, filter(matcher(wanted, self.place_of), known.values()), _position)
-        written = self._written(wanted, limit, known.keys(), timeout_s=timeout_s)
-        return nlargest(limit, [*map(self.told, latest), *written], _position)
+        return {task.uuid: task for task in heard}
 
     def _written(
         self, wanted: TaskFilter, limit: int, known: Set[str], *, timeout_s: float

@@ -4,7 +4,14 @@ from cyme.errors import InvalidRequest
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
-from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher, state_of
+from cyme.monitoring.task_filter import (
+    NOWHERE,
+    TaskFilter,
+    WorkerPlace,
+    has_argument,
+    matcher,
+    state_of,
+)
 
 PLACES = {"w1@b1": WorkerPlace(instance="w1", app="shop", branch="b1")}
 
@@ -83,3 +90,18 @@ def test_a_state_may_be_written_in_several_ways(word):
 def test_a_word_that_is_no_state_is_refused_with_those_that_are():
     with pytest.raises(InvalidRequest, match=r"'done' is not a task state.*SUCCESS"):
         state_of("done")
+
+
+@pytest.mark.parametrize(
+    ("text", "is_found"),
+    [
+        ("4711", True),
+        ("471", False),
+        ("711", False),
+        ("a-4711", True),
+        ("ALI", True),
+        (".*", False),
+    ],
+)
+def test_an_argument_is_found_in_any_case_and_a_number_only_whole(text, is_found):
+    assert has_argument(text, None, "{'order': 'A-4711', 'to': 'alice'}") is is_found

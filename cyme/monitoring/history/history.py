@@ -27,7 +27,7 @@ from cyme.monitoring.history import charts, search
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
-from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_filter import TaskCount, TaskFilter
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
 logger = logging.getLogger(__name__)
@@ -190,6 +190,11 @@ class TaskHistory:
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the written tasks that are wanted, the newest first; none if it cannot be read."""
         return self._read(search.search, wanted, limit, timeout_s=timeout_s, otherwise=[])
+
+    def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
+        """Count the written tasks that are wanted, except those of some ids."""
+        nothing = TaskCount(is_exact=self._writer is None or not self._writer.path.exists())
+        return self._read(search.count, wanted, left_out, timeout_s=timeout_s, otherwise=nothing)
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
         """Return all that is written of tasks, or will be soon."""

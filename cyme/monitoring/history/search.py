@@ -2,6 +2,7 @@
 
 The newest rows are looked through first, as most of what is wanted is there. What is not is found
 by the indexes: each set of labels that fits, and each text, has its tasks in the order of time.
+Arguments have no index: the rows are read from the newest on, until the time is used up.
 """
 
 from __future__ import annotations
@@ -10,14 +11,14 @@ import json
 import sqlite3
 import time
 from collections.abc import Iterator, Sequence
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from heapq import heappush, heapreplace
 from pathlib import Path
 from typing import Final
 
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
-from cyme.monitoring.task_filter import TaskFilter, bounds_of
+from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
 from cyme.monitoring.vitals import TaskSighting
 
 #: So many of the newest rows are looked through before the indexes are asked; of those fewer in
@@ -44,6 +45,15 @@ _FITS: Final = f"""
 ({_LABELS_FIT} OR uuid = :uuid OR exception IN {_TEXTS_FIT} OR url IN {_TEXTS_FIT})
 """
 
+#: LIKE leaves few rows for the function, which is slow. It knows the case of ASCII letters only.
+_ARGUMENTS_FIT: Final = """
+((args LIKE :loose ESCAPE '\\' OR kwargs LIKE :loose ESCAPE '\\')
+    AND has_argument(:plain, args, kwargs))
+"""
+
+#: Reading arguments may take this part of the time of a search.
+_ARGUMENTS_PART: Final = 0.7
+
 
 def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
     """Return all that is kept of tasks; errors as in ``search``."""
@@ -59,8 +69,14 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
     Raises:
         sqlite3.Error: The file cannot be read, or that would take longer than it may.
     """
+    began = time.monotonic()
     with reading(path, timeout_s) as db:
-        positions = _Search(db, wanted, limit).positions()
+        finder = _Search(db, wanted, limit)
+        positions = finder.positions()
+        if wanted.text and wanted.in_arguments:
+            _limit_time(db, began + timeout_s * _ARGUMENTS_PART)
+            positions = finder.with_arguments(positions)
+            _limit_time(db, began + timeout_s)
         rows = db.execute(
             f"SELECT {COLUMNS} {_FROM} WHERE position IN (SELECT value FROM json_each(?))"
             " ORDER BY position DESC",
@@ -69,24 +85,37 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
         return [sighting(row) for row in rows]
 
 
+def count(path: Path, wanted: TaskFilter, left_out: Sequence[str], timeout_s: float) -> TaskCount:
+    """Count the tasks that are wanted, except those of some ids; errors as in ``search``."""
+    with reading(path, timeout_s) as db:
+        return _Search(db, wanted, COUNTED_MAX).count(left_out)
+
+
+def _limit_time(db: sqlite3.Connection, deadline: float) -> None:
+    db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS)
+
+
 @contextmanager
 def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
     """Open a history within a block, in which no query may take longer than that together."""
     deadline = time.monotonic() + timeout_s
     with closing(schema.connect_to_read(path)) as db:
-        db.set_progress_handler(lambda: time.monotonic() > deadline, _STEPS)
+        _limit_time(db, deadline)
         yield db
 
 
 class _Search:
     def __init__(self, db: sqlite3.Connection, wanted: TaskFilter, limit: int) -> None:
         self._db = db
+        db.create_function("has_argument", 3, has_argument, deterministic=True)
         self._wanted = wanted
         self._limit = limit
         self._from, self._until = bounds_of(wanted)
         escaped = (wanted.text or "").replace("\\", "\\\\").replace("%", "\\%").replace("_", "\\_")
         self._values: dict[str, object] = {
             "text": f"%{escaped}%",
+            "loose": "%" + "".join(each if each.isascii() else "_" for each in escaped) + "%",
+            "plain": wanted.text,
             "uuid": packed_id(wanted.text or ""),
             "root": packed_id(wanted.root or ""),
             "group": packed_id(wanted.group or ""),
@@ -114,6 +143,37 @@ class _Search:
         if len(found) < self._limit and first > self._from:
             found += self._by_indexes(first, self._limit - len(found))
         return found
+
+    def with_arguments(self, found: Sequence[int]) -> list[int]:
+        """Add the tasks whose arguments fit to those found, as far back as there is time."""
+        first = found[-1] if len(found) >= self._limit else self._from
+        positions = set(found)
+        # A cursor reads one row ahead, so an interruption would lose the row that it has found.
+        self._db.create_function("note", 1, positions.add)
+        with suppress(sqlite3.OperationalError):
+            self._db.execute(
+                f"SELECT note(position) {_FROM} WHERE {_ARGUMENTS_FIT} AND {self._has_labels}"
+                " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
+                {**self._values, "first": first, "until": self._until, "limit": self._limit},
+            ).fetchall()
+        return sorted(positions, reverse=True)[: self._limit]
+
+    def count(self, left_out: Sequence[str]) -> TaskCount:
+        fits = _FITS if self._wanted.text else "true"
+        if self._wanted.text and self._wanted.in_arguments:
+            fits = f"({fits} OR {_ARGUMENTS_FIT})"
+        where = f"{self._has_labels} AND {fits} AND position >= :first AND position < :until"
+        values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
+        query = f"SELECT count(*) FROM (SELECT 1 {_FROM} WHERE {where} LIMIT :limit)"
+        (found,) = self._db.execute(query, values).fetchone()
+        if found >= self._limit:
+            return TaskCount(found, is_exact=False)
+        self._db.execute("CREATE TEMP TABLE left_out (id)")
+        self._db.executemany(
+            "INSERT INTO left_out VALUES (?)", [(packed_id(id_),) for id_ in left_out]
+        )
+        query = f"SELECT count(*) {_FROM} WHERE uuid IN (SELECT id FROM left_out) AND {where}"
+        return TaskCount(found - self._db.execute(query, values).fetchone()[0])
 
     def _by_indexes(self, until: int, limit: int) -> list[int]:
         """Return the newest tasks before a position to which one of several indexes leads."""

@@ -5,7 +5,7 @@ import pytest
 
 from cyme.monitoring.history import search
 from cyme.monitoring.positions import position_of
-from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerPlace, matcher
 from tests.monitoring.history.tasks import NOW, task, writer
 
 PLACES = {f"w{n}@b1": WorkerPlace(instance=f"w{n}", app="shop", branch="b1") for n in range(4)}
@@ -94,3 +94,51 @@ def test_the_members_of_a_group_are_found(tmp_path):
     writer(tmp_path).write(tasks, NOW)
     for number, group in enumerate(ids):
         assert found(tmp_path, 9, group=group) == tasks[number:6:2][::-1]
+
+
+def orders(path):
+    tasks = [task(number, args=f"({4_700 + number},)") for number in range(600)]
+    tasks += [
+        task(
+            700,
+            name="shop.mail",
+            kwargs="{'order': 'A-4711', 'to': 'J\N{LATIN SMALL LETTER O WITH DIAERESIS}rg'}",
+        ),
+        task(701, args="(14711, 47110)"),
+        task(702, state="FAILURE", exception="KeyError(4711)", args="(4711,)"),
+    ]
+    writer(path).write(tasks, NOW)
+
+
+def test_a_task_is_found_by_an_argument_only_on_request(tmp_path):
+    orders(tmp_path)
+
+    def numbers(text, limit=50, **wanted):
+        return [each.at - NOW for each in found(tmp_path, limit, text=text, **wanted)]
+
+    assert numbers("4711") == [702]
+    assert numbers("4711", in_arguments=True) == [702, 700, 11]
+    assert numbers("4711", 2, in_arguments=True) == [702, 700]
+    assert numbers("4711", in_arguments=True, names=("shop.add",), until=NOW + 702) == [11]
+    assert numbers("J\N{LATIN CAPITAL LETTER O WITH DIAERESIS}RG", in_arguments=True) == [700]
+    assert numbers("47%", in_arguments=True) == []
+
+
+def test_a_search_of_arguments_that_runs_out_of_time_keeps_its_finds(tmp_path, monkeypatch):
+    orders(tmp_path)
+    monkeypatch.setattr(search, "_ARGUMENTS_PART", 0.0)
+    monkeypatch.setattr(search, "_STEPS", 500)
+    assert [each.at - NOW for each in found(tmp_path, text="4711", in_arguments=True)] == [702, 700]
+
+
+def test_tasks_are_counted_up_to_a_limit(tmp_path, monkeypatch):
+    orders(tmp_path)
+
+    def count(left_out=(), **wanted):
+        return search.count(tmp_path / "tasks.sqlite", TaskFilter(**wanted), left_out, 5.0)
+
+    assert count() == TaskCount(603)
+    assert count(text="4711", in_arguments=True) == TaskCount(3)
+    assert count([task(1).uuid, task(702).uuid, "other"], states=("SUCCESS",)) == TaskCount(601)
+    monkeypatch.setattr(search, "COUNTED_MAX", 100)
+    assert count() == TaskCount(100, is_exact=False)
