@@ -36,6 +36,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
         ("labels", "zone=a, disk=ssd", None, {"zone": "a", "disk": "ssd"}),
         ("env", "A=1\nB=x=y\n\nC=", None, {"A": "1", "B": "x=y", "C": ""}),
         ("env", 'KEY="one\\ntwo "\nQ="\\"q\\""', None, {"KEY": "one\ntwo ", "Q": '"q"'}),
+        ("queues", "mail:high, a/b", None, ["a/b", "mail:high"]),
         ("broker", "amqp://u:p@h//", None, "amqp://u:p@h//"),
         (
             "broker", "redis://:********@i:1/0", known,
@@ -47,7 +48,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
     faulty = [
         ("max_concurrency", "0", None),
         ("max_concurrency", "1e9", None),
-        ("queues", "a/b", None),
+        ("stop_timeout", "5 minutes", None),
         ("labels", "zone", None),
         ("env", "no variable", None),
         ("env", 'KEY="one', None),
