@@ -189,7 +189,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             thresholds=thresholds_of(settings),
             schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
             is_schedule_known=lambda *about: runs.is_known(*about),  # noqa: PLW0108 - as above
-            clock_ahead_s=cluster.driver.clock_ahead_s,
+            clock_fault=cluster.driver.clock_fault,
             load_failures=known.failures,
             diagnosed=lambda: diagnoses.conditions(),  # noqa: PLW0108 - as above
         ),

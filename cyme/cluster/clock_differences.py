@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
-from statistics import median
+from statistics import median, median_high, median_low
 from typing import Final
 
 from cyme.models.records import BranchId
@@ -17,6 +17,10 @@ from cyme.models.records import BranchId
 COMPARED_MAX: Final = 20
 AGE_S_MAX: Final = 60.0
 BRANCHES_MAX: Final = 1_000
+
+#: Clocks may differ by so much, in seconds: the runs of schedules depend on them.
+DIFFERENCE_S_MAX: Final = 1.0
+NAMED_MAX: Final = 5
 
 #: Clocks that differ by less count as right where days matter, in seconds.
 AGREED_S: Final = 3600.0
@@ -38,16 +42,27 @@ class ClockDifferences:
                 return
         self._told.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
 
-    def ahead_s(self, me: BranchId, now: float) -> float:
-        """Return by how much the clock here is ahead of most others, in seconds.
+    def fault(self, me: BranchId, now: float) -> str:
+        """Return the sentence of an alert if this branch has to raise one, else an empty text.
 
-        Of two branches alone the first by the alphabet tells that they differ, as neither is known
-        to be the one that is wrong.
+        A clock is off if it differs from the majority, this branch's own vote included. If the vote
+        is tied, as between two branches, the first branch by the alphabet names both sides.
         """
-        found = self._found(now)
-        if len(found) == 1 and me > next(iter(found)):
-            return 0.0
-        return median(found.values()) if found else 0.0
+        found = {**self._found(now), me: 0.0}
+        low, high = median_low(found.values()), median_high(found.values())
+        if high - low > DIFFERENCE_S_MAX and min(abs(low), abs(high)) <= DIFFERENCE_S_MAX:
+            if me != min(found):
+                return ""
+            others = sorted(id_ for id_, each in found.items() if abs(each) > DIFFERENCE_S_MAX)
+            return (
+                f"the clock of {me} is {_difference(max(low, high, key=abs))} that of "
+                f"{', '.join(others[:NAMED_MAX])}; no majority shows which one is right, so check "
+                "both machines"
+            )
+        ahead_s = min(low, high, key=abs)
+        if abs(ahead_s) <= DIFFERENCE_S_MAX:
+            return ""
+        return f"the clock of {me} is {_difference(ahead_s)} those of the other branches"
 
     def agree(self, now: float) -> bool:
         """Tell whether others told the time, and most of them about that of the clock here."""
@@ -60,3 +75,7 @@ class ClockDifferences:
 
 def _new(told: Sequence[tuple[float, float]], now: float) -> list[float]:
     return [ahead_s for at, ahead_s in told if now - at < AGE_S_MAX]
+
+
+def _difference(ahead_s: float) -> str:
+    return f"{abs(ahead_s):.1f} s {'ahead of' if ahead_s > 0 else 'behind'}"

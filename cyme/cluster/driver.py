@@ -213,9 +213,9 @@ class Driver:
             self.do(self.node.on_slept(now, slept_s))
         return now
 
-    def clock_ahead_s(self) -> float:
-        """Return by how much the clock here is ahead of those of other branches, in seconds."""
-        return self._clocks.ahead_s(self.node.cluster.me, self.now())
+    def clock_fault(self) -> str:
+        """Return how the clock here differs from those of other branches; empty if it does not."""
+        return self._clocks.fault(self.node.cluster.me, self.now())
 
     def is_unfenced(self) -> bool:
         # The time comes first: it may put the fence up.

@@ -29,8 +29,6 @@ from cyme.store.records import RecordStore
 #: A queue is not deep any more once it holds less than this part of its threshold.
 SHALLOW_PART: Final = 0.8
 
-#: Clocks may differ by so much, in seconds: what is to happen at a moment depends on them.
-CLOCK_S_MAX: Final = 1.0
 
 OF_INSTANCES: Final = {
     InstanceState.DISABLED: AlertKind.INSTANCE_DISABLED,
@@ -62,7 +60,7 @@ class AlertSources:
         trouble_of: Tells what keeps one from doing its work, in words; empty if nothing does.
         schedules: Returns what is wrong with the schedules that this branch looks at.
         is_schedule_known: Tells whether all else is well with one, as far as that kind goes.
-        clock_ahead_s: Returns by how much the clock here is ahead of those of others, in seconds.
+        clock_fault: Returns how the clock here differs from those of others; empty if it does not.
         diagnosed: Returns the conditions of the latest diagnosis; None before the first.
     """
 
@@ -78,7 +76,7 @@ class AlertSources:
     thresholds: Thresholds
     schedules: Callable[[], Iterable[Condition]] = tuple
     is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
-    clock_ahead_s: Callable[[], float] = float
+    clock_fault: Callable[[], str] = str
     load_failures: Callable[[], Iterable[LoadFailure]] = tuple
     diagnosed: Callable[[], Iterable[Condition] | None] = tuple
 
@@ -233,10 +231,7 @@ class Observed:
             yield Condition(AlertKey(AlertKind.DATABASE_LOST, self._me), fault)
 
     def _of_clock(self) -> Iterator[Condition]:
-        ahead_s = self._sources.clock_ahead_s()
-        if abs(ahead_s) > CLOCK_S_MAX:
-            how = "ahead of" if ahead_s > 0 else "behind"
-            reason = f"its clock is {abs(ahead_s):.1f} s {how} those of the other branches"
+        if reason := self._sources.clock_fault():
             yield Condition(AlertKey(AlertKind.CLOCK_DIFFERS, self._me), reason)
 
 

@@ -59,7 +59,7 @@ class Lookout:
         self.load_failures = []
         self.diagnosed = []
         self.is_schedule_known = True
-        self.clock_ahead_s = 0.0
+        self.clock_fault = ""
         self.target = Target()
         self.outbox = Outbox(self.target)
         self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}), self.outbox)
@@ -83,7 +83,7 @@ class Lookout:
             load_failures=lambda: self.load_failures,
             diagnosed=lambda: self.diagnosed,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
-            clock_ahead_s=lambda: self.clock_ahead_s,
+            clock_fault=lambda: self.clock_fault,
         )
         return AlertMonitor(sources, cluster="test", journal=house.journal, outboxes=outboxes)
 
@@ -151,15 +151,10 @@ TROUBLE = {
         lambda it: it.schedules.clear(),
         ("schedule-late", "nightly", "it was not sent"),
     ),
-    "its clock is behind": (
-        lambda it: setattr(it, "clock_ahead_s", -3.0),
-        lambda it: setattr(it, "clock_ahead_s", 0.9),
-        ("clock-differs", "b1", "its clock is 3.0 s behind those of the other branches"),
-    ),
-    "its clock is ahead": (
-        lambda it: setattr(it, "clock_ahead_s", 1.1),
-        lambda it: setattr(it, "clock_ahead_s", -0.9),
-        ("clock-differs", "b1", "its clock is 1.1 s ahead of those of the other branches"),
+    "its clock is off": (
+        lambda it: setattr(it, "clock_fault", "the clock of b1 is 3.0 s behind"),
+        lambda it: setattr(it, "clock_fault", ""),
+        ("clock-differs", "b1", "the clock of b1 is 3.0 s behind"),
     ),
     "the database takes no writes": (
         lambda it: setattr(it.house.store, "failure", StorageUnavailable("It is read-only.")),
