@@ -12,7 +12,7 @@ from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, T
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.tasks import SeenTaskParameters, task_filter
-from cyme.controller.task_cancelling import Cancelled
+from cyme.controller.task_cancelling import CANCEL_S
 from cyme.controller.task_limits import LIMITS, TaskType
 from cyme.controller.task_reports import SELECTED_MAX
 from cyme.controller.task_retries import RATE_DEFAULT
@@ -95,11 +95,24 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     not_kept: int | None
 
 
-class CancelledReply(Struct, frozen=True):
-    """How many tasks are cancelled, and the brokers whose workers heed it only later."""
+class CancelledReply(Struct, frozen=True, kw_only=True):
+    """The result of a cancel, or with ``dry_run`` its forecast.
+
+    ``count`` tasks will not run, or were ended: ``terminated`` of them. ``running`` tasks go on,
+    and ``missed`` ones ran while the cancel was on its way. ``unread`` messages in RabbitMQ were
+    not counted, and are cancelled if they match. At most ``out_of_reach`` more tasks may match and
+    run. ``unreached`` are brokers that did not answer. ``warnings`` explain all of that.
+    """
 
     count: int
+    terminated: int
+    running: int
+    missed: int
+    unread: int
+    out_of_reach: int
     unreached: Sequence[str]
+    is_complete: bool
+    warnings: Sequence[str]
 
 
 class TaskTypeReply(Struct, frozen=True, kw_only=True):
@@ -198,10 +211,11 @@ class TaskActionsResource(Resource):
             task_filter(req.given, self._service.events.now()),
             terminate=req.given["terminate"],
             dry_run=req.given["dry_run"],
-            **req.call,
+            caller=req.caller,
+            timeout_s=CANCEL_S,
         )
         req.resp.status = 200 if req.given["dry_run"] else 202
-        return _cancelled(cancelled)
+        return reply(CancelledReply, cancelled)
 
     @operation(
         "Cancel a task",
@@ -210,15 +224,11 @@ class TaskActionsResource(Resource):
         statuses=(202,),
     )
     def cancel(self, req: ApiRequest, task: str) -> CancelledReply:
-        """Cancel a task that is not over; with ``terminate`` it is ended if it runs."""
+        """Cancel a task, or the tasks of a group; with ``terminate`` running ones are ended."""
         cancelled = self._service.task_cancelling.cancel(
-            task, terminate=req.given["terminate"], **req.call
+            task, terminate=req.given["terminate"], caller=req.caller, timeout_s=CANCEL_S
         )
-        return _cancelled(cancelled)
-
-
-def _cancelled(cancelled: Cancelled) -> CancelledReply:
-    return CancelledReply(len(cancelled.uuids), cancelled.unreached)
+        return reply(CancelledReply, cancelled)
 
 
 def _task_type(task: TaskType, note: str = "") -> TaskTypeReply:

@@ -48,6 +48,7 @@ class SeenTaskParameters(msgspec.Struct, kw_only=True):
     name: Texts | None = None
     worker: Texts | None = None
     release: Texts | None = None
+    group: Text | None = None
     since: Since | None = None
     until: Since | None = None
     q: Text | None = None
@@ -198,6 +199,7 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
         names=given.get("name"),
         workers=given.get("worker"),
         releases=given.get("release"),
+        group=given.get("group"),
         since=moment_meant(given.get("since"), now),
         until=moment_meant(given.get("until"), now),
         cursor=given.get("cursor"),

@@ -35,6 +35,7 @@ from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
+from cyme.brokers.queues.browser import KombuBrowser
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
@@ -229,6 +230,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         task_history=history,
         inspections=inspections,
         surveys=CelerySurveys(branch_id, serialize),
+        browser=KombuBrowser(branch_id),
         read_stacks=read_stacks,
     )
     controller = Controller(parts)

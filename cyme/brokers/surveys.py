@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
 
@@ -22,3 +24,47 @@ class WorkerSurveys(Protocol):
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
         """Return the queues, the registered tasks and the statistics of workers."""
+
+    def holdings(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Holdings]:
+        """Return the tasks that workers have taken and not ended."""
+
+    def outcomes(
+        self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float
+    ) -> Mapping[str, CancelOutcome]:
+        """Return the cancelled tasks that workers run, or began within the last ``since_s``."""
+
+
+class QueuePass(Protocol):
+    """One pass over the tasks in some queues, which all stay there.
+
+    Attributes:
+        unread: How many messages of each queue were not read; complete when the pass is over.
+        shows_taken: Whether the pass also yields the tasks that workers have taken and not
+            acknowledged.
+    """
+
+    unread: Mapping[str, int]
+    shows_taken: bool
+
+    def __iter__(self) -> Iterator[OpenTask]:
+        """Yield the tasks, some maybe twice; raise ``BrokerUnavailable`` if the broker fails."""
+
+
+class QueueBrowser(Protocol):
+    """Reads the tasks that wait in queues."""
+
+    def browse(
+        self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
+    ) -> AbstractContextManager[QueuePass]:
+        """Begin a pass that reads for at most ``timeout_s`` seconds.
+
+        Args:
+            may_take: RabbitMQ shows a message only to a consumer. If this is true the pass takes
+                the messages and returns them at the end of the block, which marks them as
+                redelivered. Otherwise they are only counted, as ``unread``.
+
+        Raises:
+            BrokerUnavailable: The broker cannot be reached.
+        """

@@ -22,6 +22,9 @@ from cyme.client.streams import HEARTBEAT_S, RECONNECTS_MAX, EventStream
 if TYPE_CHECKING:
     from pathlib import Path
 
+#: A cancel reads queues and waits for tasks to end, which may take this long, in seconds.
+CANCEL_S = 100.0
+
 
 class Client(Apps):
     """A cluster, through one of its branches; any of them answers for all.
@@ -157,6 +160,7 @@ class Client(Apps):
         release: str | None = None,
         since: float | datetime | None = None,
         until: float | datetime | None = None,
+        group: str | None = None,
     ) -> list[Info]:
         """Return tasks that are known by their events, newest first.
 
@@ -194,17 +198,32 @@ class Client(Apps):
         """Stop running failed tasks again; those that were not sent yet stay as they are."""
         return self._calls.infos("DELETE", "/cluster/tasks/retry/")
 
-    def cancel(self, uuid: str, *, terminate: bool = False) -> None:
-        """Cancel a task that is not over; with ``terminate`` it is ended if it runs."""
+    def cancel(self, uuid: str, *, terminate: bool = False) -> Info:
+        """Cancel a task or a group, and return the result as ``cancel_matching`` does.
+
+        With ``terminate`` a task that runs is ended.
+        """
         path, query = path_of("cluster", "tasks", uuid, "cancel"), {"terminate": terminate}
-        self._calls.ask("POST", path, query=query, is_idempotent=True)
+        timeout_s = max(CANCEL_S, self._calls.timeout_s)
+        return self._calls.info("POST", path, query=query, is_idempotent=True, timeout_s=timeout_s)
+
+    def cancel_matching(
+        self, *, terminate: bool = False, dry_run: bool = False, **filters: Any
+    ) -> Info:
+        """Cancel the tasks that match the filters of ``tasks`` and are not over, or count them.
+
+        The result has the ``count`` of cancelled tasks and of those that are ``running`` on. If it
+        is not ``is_complete``, its ``warnings`` say which tasks may run all the same.
+        """
+        query = {"terminate": terminate, "dry_run": dry_run, **filters}
+        timeout_s = max(CANCEL_S, self._calls.timeout_s)
+        return self._calls.info("POST", "/cluster/tasks/cancel/", query=query, timeout_s=timeout_s)
 
     def cancel_tasks(
         self, *, terminate: bool = False, dry_run: bool = False, **filters: Any
     ) -> int:
-        """Cancel tasks that are not over, or count them, and return how many; see ``tasks``."""
-        query = {"terminate": terminate, "dry_run": dry_run, **filters}
-        return int(self._calls.info("POST", "/cluster/tasks/cancel/", query=query)["count"])
+        """Do the same as ``cancel_matching``, and return only the count."""
+        return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
 
     def why(self, subject: str | None = None) -> Info:
         """Return why a queue, a task, an instance or an app is stuck; None is for everything.

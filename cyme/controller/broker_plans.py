@@ -18,12 +18,14 @@ class BrokerPlan:
     """A broker with the apps that share its queues and its remote control.
 
     Attributes:
+        variants: The ways in which those apps reach it, each with its queues; ``broker`` is first.
         queues: The apps that use each queue.
         tasks: The registered tasks of each of those apps.
         instances: The instances on the broker, by node name.
     """
 
     broker: Broker
+    variants: dict[Broker, set[str]] = field(default_factory=dict)
     queues: dict[str, set[str]] = field(default_factory=dict)
     tasks: dict[str, Set[str]] = field(default_factory=dict)
     instances: dict[str, Instance] = field(default_factory=dict)
@@ -57,6 +59,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
         for instance in map(by_name.__getitem__, queues.consumers):
             plan.instances[instance.node] = instance
             users[f"{DIRECT_QUEUE_PREFIX}{instance.name}"] = (instance.app,)
+        plan.variants.setdefault(broker, set()).update(users)
         for queue, names in users.items():
             plan.queues.setdefault(queue, set()).update(names)
             plan.tasks.update({name: tasks.get(name, frozenset()) for name in names})

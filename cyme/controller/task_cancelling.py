@@ -1,33 +1,47 @@
-"""Use cases that cancel tasks: those that wait, wherever they come to a worker, and running ones.
+"""Use cases that cancel tasks: those that wait, wherever they reach a worker, and running ones.
 
-Celery tells workers that listen (``revoke``). Every branch also keeps the ids, and its workers read
-them before they take a task, so that it holds for those that start later.
+The event leader of each broker finds the tasks (``cancel_run``). It sends their ids to all workers
+that listen (``revoke``) and to every branch, whose workers read them before they begin a task.
 """
 
 from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
-from itertools import chain
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from functools import partial
 from typing import Any, Final
 
+from cyme.controller.broker_plans import BrokerPlan, broker_plans
+from cyme.controller.cancel_report import Cancelled, combined, counted, remark, shortfall
+from cyme.controller.cancel_run import UNDER_WAY, CancelRun, is_task_id
+from cyme.controller.cancel_search import CancelRequest
+from cyme.controller.owner_calls import names_told
+from cyme.controller.task_reports import SELECTED_MAX
 from cyme.controller.tasks import TASK_ID_CHARS_MAX
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
+from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.tasks.cancelled_tasks import FROM_BRANCH
 
 logger = logging.getLogger(__name__)
 
-#: So many ids go to another branch in one call, and to workers in one command: these log them.
-IDS_A_CALL: Final = 2_000
-IDS_A_COMMAND: Final = 200
+#: A cancel may take this long, in seconds: it reads queues, and waits for tasks to end.
+CANCEL_S: Final = 90.0
 
-#: All branches together are given so long to take ids, in seconds.
+#: One page of cancelled tasks has this many ids, and one command to workers this many.
+IDS_A_CALL: Final = 2_000
+IDS_A_COMMAND: Final = 1_000
+
+#: The ids of one call to another branch have about this many characters at most.
+CHARS_A_CALL: Final = 150_000
+
+#: All branches together have this long to take ids, in seconds.
 TELL_S: Final = 10.0
 
 #: How long a broker may take for one command, in seconds.
@@ -36,36 +50,30 @@ COMMAND_S: Final = 2.0
 #: Pools that cannot end a task that runs.
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
 
-_UNDER_WAY: Final = tuple(str(state) for state in TaskState if not state.is_final)
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Cancelled:
-    """What became of a request to cancel tasks."""
-
-    uuids: tuple[str, ...]
-    #: Brokers whose workers were not told; those heed it once they are connected again.
-    unreached: tuple[str, ...] = ()
-
 
 class TaskCancelling(UseCases):
     def cancel(
         self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
     ) -> Cancelled:
-        """Cancel a task that is not over; one that runs goes on, or is ended (``terminate``)."""
+        """Cancel a task that is not over, or all such tasks of a group.
+
+        A task that runs goes on, or is ended (``terminate``).
+        """
         require(caller, Role.OPERATOR, "cancel tasks")
-        if not 1 <= len(uuid) <= TASK_ID_CHARS_MAX or not uuid.isprintable():
-            raise InvalidRequest.of("uuid", f"must be 1 to {TASK_ID_CHARS_MAX} characters")
+        _check_id("uuid", uuid)
+        request = CancelRequest(uuid=uuid, terminate=terminate)
         try:
             seen = self._controller.task_reports.find(uuid)
         except NotFound:
-            pass  # it waits where nobody has told of it
+            members = TaskFilter(group=uuid, limit=SELECTED_MAX)
+            if self._is_group(members, caller, timeout_s):
+                request = CancelRequest(wanted=members, terminate=terminate)
         else:
-            if seen.state not in _UNDER_WAY:
+            if seen.state not in UNDER_WAY:
                 raise Conflict(f"The task {uuid!r} is over: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
                 self._check_can_end(seen.instance)
-        return self._cancel([uuid], terminate, caller, timeout_s)
+        return self._cancel(request, caller, timeout_s)
 
     def cancel_all(
         self,
@@ -76,55 +84,136 @@ class TaskCancelling(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Cancelled:
-        """Cancel all tasks that match and are not over, as far as they are known by events.
+        """Cancel all tasks that match and are not over, also those that wait in queues.
 
-        With ``terminate`` running ones are ended, where their pools can. ``dry_run`` only tells
-        which they are.
+        With ``terminate`` running ones are ended, if their pools can. ``dry_run`` only counts.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
-        states = _UNDER_WAY if wanted.states is None else wanted.states
-        states = tuple(state for state in states if state in _UNDER_WAY)
-        if not states:
-            return Cancelled(uuids=())
-        uuids = list(
-            dict.fromkeys(self._controller.task_reports.selected(replace(wanted, states=states)))
-        )
-        if dry_run or not uuids:
-            return Cancelled(uuids=tuple(uuids))
-        return self._cancel(uuids, terminate, caller, timeout_s)
+        if wanted.group is not None:
+            _check_id("group", wanted.group)
+        if wanted.states is not None and set(UNDER_WAY).isdisjoint(wanted.states):
+            return Cancelled()
+        request = CancelRequest(wanted=wanted, terminate=terminate, dry_run=dry_run)
+        return self._cancel(request, caller, timeout_s)
 
-    def _cancel(
-        self, uuids: Sequence[str], terminate: bool, caller: Caller, timeout_s: float
+    def _is_group(self, members: TaskFilter, caller: Caller, timeout_s: float) -> bool:
+        """Return whether the events or a worker know tasks of a group; no queue is read."""
+        if self._controller.task_reports.recent(replace(members, limit=1)):
+            return True
+        held = replace(members, states=(TaskState.RECEIVED,))
+        return self._cancel(CancelRequest(wanted=held, dry_run=True), caller, timeout_s).count > 0
+
+    def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
+        apps = request.wanted.apps
+        plans = [
+            plan
+            for plan in broker_plans(self._records, self._default_broker)
+            if apps is None or not plan.tasks.keys().isdisjoint(apps)
+        ]
+        results: dict[Broker, Cancelled] = {}
+
+        def cancel_on(broker: Broker) -> None:
+            try:
+                results[broker] = self._owners.at_leader(
+                    broker,
+                    self.cancel_on_broker_here,
+                    broker=broker,
+                    request=request,
+                    caller=caller,
+                    timeout_s=timeout_s,
+                )
+            except CymeError as exc:
+                results[broker] = shortfall(
+                    f"The cancel on {broker.masked_url} failed. {exc.detail}"
+                )
+
+        brokers = [plan.broker for plan in plans]
+        for_all(brokers, cancel_on, at_once_max=len(brokers) or 1, timeout_s=timeout_s)
+        late = [each.masked_url for each in brokers if each not in results]
+        parts = [
+            *results.values(),
+            *(shortfall(f"The cancel on {url} took too long.") for url in late),
+        ]
+        if request.dry_run:
+            return combined(parts)
+        if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
+            parts.append(self._keep([request.lasting_id], caller))
+        done = combined(parts)
+        if request.uuid is not None or done.count or done.running:
+            what = counted(done.count, "task") if request.uuid is None else f"task {request.uuid}"
+            self._writes.record("tasks.cancelled", caller, f"{what} cancelled")
+        return done
+
+    @remote(writes=True)
+    def cancel_on_broker_here(
+        self, broker: Broker, request: CancelRequest, *, caller: Caller, timeout_s: float
     ) -> Cancelled:
-        now = self._clock.wall()
-        here = self._records.branch_id
-        unreached: set[str] = set()
-        for start in range(0, len(uuids), IDS_A_CALL):
-            asked: dict[str, Any] = {
-                "uuids": tuple(uuids[start : start + IDS_A_CALL]),
-                "at": now,
-                "terminate": terminate,
-                "caller": caller,
-                "timeout_s": min(timeout_s, TELL_S),
-            }
-            # Here first: branches that do not answer ask for it later.
-            told = {here: self._owners.at(here, self.cancel_tasks_here, **asked)}
-            told |= self._owners.gather(self._owners.others(), self.cancel_tasks_here, **asked)
-            unreached.update(chain(*told.values()))
-            for broker in self._in_use():
-                # Who was to tell its workers does not answer, or runs an earlier version.
-                is_told = self._owners.leader_of(broker) in told
-                if not is_told and not self._revoke(broker, asked["uuids"], terminate):
-                    unreached.add(broker.masked_url)
-        what = f"task {uuids[0]}" if len(uuids) == 1 else f"{len(uuids)} tasks"
-        self._writes.record("tasks.cancelled", caller, f"{what} cancelled")
-        return Cancelled(uuids=tuple(uuids), unreached=tuple(sorted(unreached)))
+        """Cancel the tasks on one broker, or count them."""
+        require(caller, Role.OPERATOR, "cancel tasks")
+        plans = broker_plans(self._records, self._default_broker)
+        plan = next((each for each in plans if each.is_of(broker)), None)
+        if plan is None:
+            raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
+        publish = partial(self._publish, plan, request.terminate, caller)
+        return CancelRun(self._controller, plan, request, publish).run(timeout_s)
+
+    def _publish(
+        self,
+        plan: BrokerPlan,
+        terminate: bool,
+        caller: Caller,
+        uuids: Sequence[str],
+        earlier: Sequence[str],
+    ) -> Cancelled:
+        if not uuids:
+            return Cancelled()
+        kept = self._keep([*earlier, *uuids], caller)
+        # A worker understands only the serializers that its application accepts.
+        ways = {each.options.accepts: each for each in plan.variants}.values()
+        if all([self._revoke(broker, uuids, terminate) for broker in ways]):  # noqa: C419 - each is tried
+            return kept
+        url = plan.broker.masked_url
+        warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."
+        return combined([kept, Cancelled(unreached=(url,), warnings=(warning,))])
+
+    def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
+        """Give ids to all branches, this one first; the others can ask it for them later."""
+        now, others = self._clock.wall(), self._owners.others()
+        self._controller.cancelled.add(dict.fromkeys(uuids, now), renews=True)
+        missing: set[str] = set()
+        for some in _in_calls(uuids):
+            kept = self._owners.gather(
+                [each for each in others if each not in missing],
+                self.keep_cancelled_here,
+                self._keep_at_old_branch,
+                uuids=some,
+                at=now,
+                caller=caller,
+                timeout_s=TELL_S,
+            )
+            missing |= set(others) - kept.keys()
+        if not missing:
+            return Cancelled()
+        return remark(
+            f"These branches did not store the cancel: {names_told(sorted(missing))}. They ask for "
+            "it once a minute; until then, a worker that starts there may run the tasks."
+        )
+
+    @remote(writes=True)
+    def keep_cancelled_here(self, uuids: tuple[str, ...], at: float, *, caller: Caller) -> None:
+        require(caller, Role.OPERATOR, "cancel tasks")
+        self._controller.cancelled.add(dict.fromkeys(uuids, at), renews=True)
+
+    def _keep_at_old_branch(self, branch: BranchId, **arguments: Any) -> None:
+        self._owners.at(branch, self.cancel_tasks_here, terminate=False, **arguments)
 
     @remote(writes=True)
     def cancel_tasks_here(
         self, uuids: tuple[str, ...], at: float, *, terminate: bool, caller: Caller
     ) -> tuple[str, ...]:
         """Keep the ids of cancelled tasks, and tell workers on the brokers that this branch leads.
+
+        Branches of release 0.1 cancel tasks with this call.
 
         Returns:
             The brokers that could not be reached.
@@ -179,6 +268,7 @@ class TaskCancelling(UseCases):
             for start in range(0, len(uuids), IDS_A_COMMAND):
                 some = list(uuids[start : start + IDS_A_COMMAND])
                 arguments = {"task_id": some, "terminate": terminate, "signal": "SIGTERM"}
+                arguments[FROM_BRANCH] = True
                 control.tell_all("revoke", arguments, timeout_s=COMMAND_S)
         except CymeError as exc:
             logger.warning("workers learn later which tasks were cancelled: %s", exc.detail)
@@ -202,3 +292,14 @@ class TaskCancelling(UseCases):
                 f"The task runs on {instance!r}, whose pool {pool!r} cannot end it. Stop the "
                 f"instance with a stop_timeout, or cancel the task without terminate."
             )
+
+
+def _check_id(parameter: str, uuid: str) -> None:
+    if not is_task_id(uuid):
+        raise InvalidRequest.of(parameter, f"must be 1 to {TASK_ID_CHARS_MAX} characters")
+
+
+def _in_calls(uuids: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    step = CHARS_A_CALL // max(map(len, uuids))
+    step = min(step, 5 * IDS_A_CALL)
+    return (tuple(uuids[start : start + step]) for start in range(0, len(uuids), step))

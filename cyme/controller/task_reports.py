@@ -110,13 +110,13 @@ class TaskReports(UseCases):
         matches = matcher(wanted, self._telemetry.place_of)
         return tuple(task for task in latest if matches(task))
 
-    def selected(self, wanted: TaskFilter) -> Iterator[str]:
-        """Yield the ids of the tasks that are wanted, the newest first, up to its limit."""
+    def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
+        """Yield the tasks that are wanted, the newest first, up to its limit."""
         left = min(wanted.limit, SELECTED_MAX)
         while left > 0:
             some = replace(wanted, limit=min(left, FOUND_AT_A_TIME))
             page = self.page(some, timeout_s=FIND_S)
-            yield from (task.uuid for task in page.tasks)
+            yield from page.tasks
             if page.cursor is None:
                 return
             left -= len(page.tasks)

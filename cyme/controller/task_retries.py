@@ -259,7 +259,8 @@ class TaskRetries(UseCases):
         states = tuple(str(state) for state in states if state in _FAILED)
         if not states:
             return frozenset()
-        found = self._controller.task_reports.selected(replace(wanted, states=states))
+        tasks = self._controller.task_reports.matching(replace(wanted, states=states))
+        found = (each.uuid for each in tasks)
         # Workers discard what was cancelled.
         return frozenset(each for each in found if each not in self._controller.cancelled)
 

@@ -66,13 +66,13 @@ class UnmanagedWorkers(UseCases):
     @remote(writes=False)
     def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[UnmanagedWorker, ...]:
         """Survey the brokers that this branch leads, and return their unmanaged workers."""
-        for_all(self._led(), self._survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
+        for_all(self._led(), self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
         return self.known_here()
 
     def known_here(self, broker: Broker | None = None) -> tuple[UnmanagedWorker, ...]:
         """Return the same from the latest surveys and events, without waiting."""
         plans = [plan for plan in self._led() if broker is None or plan.is_of(broker)]
-        found = {(each.node, each.broker): each for plan in plans for each in self._on(plan)}
+        found = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
         return tuple(found.values())[:WORKERS_MAX]
 
     def refresh(self) -> None:
@@ -81,7 +81,7 @@ class UnmanagedWorkers(UseCases):
         brokers = {plan.broker for plan in plans}
         self._surveys = {each: its for each, its in self._surveys.items() if each in brokers}
         due = [plan for plan in plans if self._is_due(plan)]
-        for_all(due, self._survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
+        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
 
     def is_managed(self, node: str) -> bool:
         """Return whether a branch has started the worker of a node name."""
@@ -101,7 +101,8 @@ class UnmanagedWorkers(UseCases):
             if each.seen_at > survey.at
         )
 
-    def _survey(self, plan: BrokerPlan) -> None:
+    def survey(self, plan: BrokerPlan) -> None:
+        """Ask the workers on a broker now; a broker that is away has none."""
         surveys = self._parts.surveys
         if surveys is None:
             return
@@ -120,7 +121,7 @@ class UnmanagedWorkers(UseCases):
 
     # --- descriptions ----------------------------------------------------------------------------
 
-    def _on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
+    def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
         survey = self._surveys.get(plan.broker, _Survey(0.0, frozenset(), {}))
         heard = self._heard(plan)
         nodes = sorted(heard.keys() | survey.profiles.keys())

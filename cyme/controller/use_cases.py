@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections
 from cyme.brokers.monitor import Brokers
-from cyme.brokers.surveys import WorkerSurveys
+from cyme.brokers.surveys import QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
@@ -81,6 +81,7 @@ class ControllerParts:
     task_history: HistoryWriter | None = None
     inspections: Inspections | None = None  # asks workers what they do; None where nobody is asked
     surveys: WorkerSurveys | None = None  # None where no worker is asked
+    browser: QueueBrowser | None = None  # None where no queue is read
     #: Reads the stacks of the workers of this branch; None where it runs none.
     read_stacks: ReadStacks | None = None
 

@@ -41,7 +41,7 @@ class CancelledTasks:
         self._digest = 0
         self._writing = BoundedSemaphore(1)
 
-    def __contains__(self, task_id: str) -> bool:
+    def __contains__(self, task_id: object) -> bool:
         return task_id in self._moments
 
     def load(self) -> None:
@@ -59,15 +59,17 @@ class CancelledTasks:
         moments = {each: float(at) for at, _, each in told if each and _NUMBER.fullmatch(at)}
         self._know(self._kept(moments))
 
-    def add(self, moments: Mapping[str, float]) -> list[str]:
+    def add(self, moments: Mapping[str, float], *, renews: bool = False) -> list[str]:
         """Take in when tasks were cancelled; return the ids that were not known.
+
+        With ``renews`` a known id gets its new moment, so that it is among the last to go.
 
         Raises ``StorageUnavailable`` if the file cannot be written; nothing changed then.
         """
         with self._writing:
             new = {each: at for each, at in moments.items() if each not in self._moments}
-            known = self._kept({**self._moments, **new})
-            if new and self._path is not None:
+            known = self._kept({**self._moments, **(moments if renews else new)})
+            if (new or renews) and self._path is not None:
                 path = self._path
                 try:
                     in_thread(lambda: replace_file(path, _lines(known)))
@@ -77,6 +79,14 @@ class CancelledTasks:
                     ) from exc
             self._know(known)
         return list(new)
+
+    @property
+    def count(self) -> int:
+        return len(self._moments)
+
+    def has_since(self, moment: float) -> bool:
+        """Return whether a task was cancelled at a moment or later."""
+        return any(at >= moment for at in self._moments.values())
 
     @property
     def digest(self) -> str:

@@ -44,3 +44,9 @@ def chain_options(request: Any) -> list[Mapping[str, Any]]:
     links = chain if isinstance(chain, (list, tuple)) else ()
     options = [link.get("options") for link in links if isinstance(link, Mapping)]
     return [each for each in options if isinstance(each, Mapping)]
+
+
+def groups_of(request: Any) -> list[str]:
+    """Return the ids of a task's groups. In a group of chains only the last links name theirs."""
+    ids = [request.group, *(options.get("group_id") for options in chain_options(request))]
+    return [each for each in ids if isinstance(each, str)]

@@ -1,11 +1,15 @@
-"""Workers that answer surveys as a test says."""
+"""Workers that answer surveys, and queues that can be read, as a test says."""
 
 # ruff: noqa: ARG002 - the ports decide the signatures
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 
+from cyme.errors import CymeError
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
 
@@ -15,11 +19,15 @@ class FakeSurveys:
 
     Attributes:
         workers: The workers that answer, by node name.
+        held: The tasks of the workers that list them, by node name.
+        cancel_outcomes: Their answers after a cancel; by default no task had begun.
         pings: How often all workers were pinged.
     """
 
     def __init__(self) -> None:
         self.workers: dict[str, WorkerProfile] = {}
+        self.held: dict[str, Holdings] = {}
+        self.cancel_outcomes: dict[str, CancelOutcome] = {}
         self.pings = 0
 
     def nodes(self, broker: Broker, *, wait_s: float) -> frozenset[str]:
@@ -30,3 +38,54 @@ class FakeSurveys:
         self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
     ) -> Mapping[str, WorkerProfile]:
         return {node: self.workers[node] for node in nodes if node in self.workers}
+
+    def holdings(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Holdings]:
+        return {node: self.held[node] for node in nodes if node in self.held}
+
+    def outcomes(
+        self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float
+    ) -> Mapping[str, CancelOutcome]:
+        return {node: self.cancel_outcomes.get(node, CancelOutcome()) for node in nodes}
+
+
+class FakeBrowser:
+    """The ``QueueBrowser`` port.
+
+    Attributes:
+        tasks: The tasks in all queues.
+        must_take: Whether it shows them only to a consumer, as RabbitMQ does.
+        taken: How often messages were taken.
+        failure: Raised instead of a pass, unless it is None.
+    """
+
+    def __init__(self) -> None:
+        self.tasks: list[OpenTask] = []
+        self.must_take = False
+        self.taken = 0
+        self.failure: CymeError | None = None
+
+    @contextmanager
+    def browse(
+        self, broker: Broker, queues: Collection[str], *, may_take: bool, timeout_s: float
+    ) -> Iterator[FakePass]:
+        if self.failure is not None:
+            raise self.failure
+        self.taken += self.must_take and may_take
+        tasks = [each for each in self.tasks if each.queue in queues]
+        yield FakePass(
+            tasks, is_shown=may_take or not self.must_take, shows_taken=not self.must_take
+        )
+
+
+class FakePass:
+    """The ``QueuePass`` port; made by ``FakeBrowser``."""
+
+    def __init__(self, tasks: Sequence[OpenTask], *, is_shown: bool, shows_taken: bool) -> None:
+        self._tasks = tasks if is_shown else ()
+        self.unread: Mapping[str, int] = Counter(() if is_shown else (each.queue for each in tasks))
+        self.shows_taken = shows_taken
+
+    def __iter__(self) -> Iterator[OpenTask]:
+        return iter(self._tasks)

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from cyme.client import Client
+from cyme.models.open_tasks import OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
@@ -48,10 +49,16 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
 
 
 def test_cancels_tasks(cli, branch, failed):
-    assert "1 tasks would be cancelled." in cli("cancel -a foo --dry-run").err
+    branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
+    assert cli("cancel -a foo --dry-run").err == (
+        "1 task would be cancelled. "
+        "1 more task has begun and goes on; --terminate ends running tasks.\n"
+    )
     assert "but not both" in cli("cancel c --name x", code=2).err
     assert "Leave it out" in cli("cancel c --dry-run", code=2).err
-    assert "1 tasks are cancelled." in cli("cancel --all --yes").err
+    assert json.loads(cli("cancel --all -o json").out)["count"] == 1
+    assert "Not ended: 1 task on w1@branch1" in cli("cancel --all --terminate", code=8).err
+    assert "No waiting task was found" in cli("cancel unknown").err
     assert "is over" in cli("cancel a elsewhere --terminate", code=8).err
 
 

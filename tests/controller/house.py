@@ -32,7 +32,7 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
-from cyme.testing.surveys import FakeSurveys
+from cyme.testing.surveys import FakeBrowser, FakeSurveys
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
 RESULTS = "redis://:hush@127.0.0.1:7000/1"
@@ -112,6 +112,7 @@ class House:
         self.machine = FakeMachine()
         self.inspections = FakeInspections()
         self.surveys = FakeSurveys()
+        self.browser = FakeBrowser()
         self.stacks = FakeStacks()
         self.kept_tokens = FakeTokenKeeping()
         self.members = FakeMembers(*infos)
@@ -143,6 +144,7 @@ class House:
             learning=self.known,
             inspections=self.inspections,
             surveys=self.surveys,
+            browser=self.browser,
             read_stacks=self.stacks.read,
         )
         self.service = Controller(replace(parts, **options))

@@ -295,18 +295,6 @@ def test_a_task_that_is_over_is_not_cancelled(town):
     assert revoked(town) == []
 
 
-def test_all_that_match_and_are_not_over_are_cancelled(town):
-    tell(town, ("a", TaskEventKind.RECEIVED), ("b", TaskEventKind.STARTED))
-    tell(town, ("c", TaskEventKind.FAILED))
-    cancel_all = town["b1"].operator.task_cancelling.cancel_all
-    wanted = TaskFilter(apps=("shop",), limit=100)
-    assert len(cancel_all(wanted, dry_run=True).uuids) == 2
-    assert revoked(town) == []
-    assert sorted(cancel_all(wanted, terminate=True).uuids) == ["a", "b"]
-    (told,) = revoked(town)
-    assert "'terminate': True" in told
-
-
 def test_a_running_task_is_not_ended_where_its_pool_cannot(town):
     town["b1"].operator.apps.put("shop", {"pool": "threads"})
     town.gossip()

@@ -89,7 +89,10 @@ def test_a_task_that_ended_after_another_branch_took_over_runs_no_more(town):
 def test_all_that_is_wanted_can_be_selected(town, monkeypatch):
     monkeypatch.setattr("cyme.controller.task_reports.FOUND_AT_A_TIME", 4)
     hear(town, *range(10))
-    selected = town["b2"].service.task_reports.selected
+
+    def selected(wanted):
+        return (each.uuid for each in town["b2"].service.task_reports.matching(wanted))
+
     latest = [f"u{number}" for number in range(9, -1, -1)]
     assert list(selected(TaskFilter(names=("add",), limit=50))) == latest
     assert list(selected(TaskFilter(limit=6))) == latest[:6]

@@ -6,7 +6,8 @@ Each question has its own connection, so that a silent worker delays no poll of 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any
+from dataclasses import fields
+from typing import Any, TypeGuard
 from uuid import uuid4
 
 from cyme.brokers.connection.calls import HANG_S, answering
@@ -14,8 +15,11 @@ from cyme.brokers.connection.connections import LEAVE_S, connection_to
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
 from cyme.brokers.control.answers import queue_names, slots
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.tasks.cancelled_tasks import OUTCOME_COMMAND
+from cyme.tasks.held_tasks import COMMAND as HELD_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0
@@ -45,6 +49,41 @@ class CelerySurveys:
             node: _profile(answer, registered.answers[node], stats.answers.get(node))
             for node, answer in queues.answers.items()
             if node in registered.answers
+        }
+
+    def holdings(
+        self, broker: Broker, nodes: Sequence[str], *, timeout_s: float
+    ) -> Mapping[str, Holdings]:
+        held = PendingCommand(HELD_COMMAND, {}, frozenset(nodes))
+        self._ask(broker, [held], timeout_s)
+        found = {node: _holdings(its) for node, its in held.answers.items() if _is_result(its)}
+        # The others lack the command, and are asked with those of Celery.
+        others = frozenset(held.answers.keys() - found.keys())
+        if others:
+            commands = [
+                PendingCommand(each, {"safe": True} if each == "active" else {}, others)
+                for each in ("active", "reserved", "scheduled", "stats")
+            ]
+            self._ask(broker, commands, timeout_s)
+            for node in others:
+                if all(node in each.answers for each in commands):
+                    found[node] = _celery_holdings(*(each.answers[node] for each in commands))
+        return found
+
+    def outcomes(
+        self, broker: Broker, nodes: Sequence[str], since_s: float, *, timeout_s: float
+    ) -> Mapping[str, CancelOutcome]:
+        asked = PendingCommand(OUTCOME_COMMAND, {"since_s": since_s}, frozenset(nodes))
+        self._ask(broker, [asked], timeout_s)
+        return {
+            node: CancelOutcome(
+                **{
+                    each.name: frozenset(_items(its.get(each.name)))
+                    for each in fields(CancelOutcome)
+                }
+            )
+            for node, its in asked.answers.items()
+            if _is_result(its)
         }
 
     def _ask(self, broker: Broker, commands: Sequence[PendingCommand], timeout_s: float) -> None:
@@ -77,6 +116,43 @@ def _profile(queues: object, registered: object, stats: object) -> WorkerProfile
         taken=sum(each for each in total.values() if isinstance(each, int))
         if isinstance(total, Mapping)
         else None,
+    )
+
+
+def _is_result(answer: object) -> TypeGuard[Mapping[str, Any]]:
+    return isinstance(answer, Mapping) and "error" not in answer
+
+
+def _holdings(answer: Mapping[str, Any]) -> Holdings:
+    tasks = tuple(
+        OpenTask(each["id"], str(each["name"]), each["queue"], tuple(each["groups"]), each["runs"])
+        for each in answer["tasks"]
+    )
+    return Holdings(tasks=tasks, unlisted=answer["unlisted"], can_terminate=answer["can_terminate"])
+
+
+def _celery_holdings(
+    active: object, reserved: object, scheduled: object, stats: object
+) -> Holdings:
+    waiting = [*_items(reserved), *(each.get("request") for each in _items(scheduled))]
+    tasks = [
+        OpenTask(
+            str(each.get("id")),
+            str(each.get("name")),
+            str((each.get("delivery_info") or {}).get("routing_key") or ""),
+            runs=runs,
+        )
+        for runs, requests in ((True, _items(active)), (False, waiting))
+        for each in requests
+        if isinstance(each, Mapping)
+    ]
+    pool = stats.get("pool") if isinstance(stats, Mapping) else None
+    is_threads = isinstance(pool, Mapping) and "threads" in pool
+    return Holdings(
+        tasks=tuple(tasks),
+        is_current=False,
+        can_terminate=not is_threads,
+        runs_revoked=is_threads and bool(_items(reserved)),
     )
 
 

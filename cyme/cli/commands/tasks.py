@@ -132,10 +132,11 @@ _FILTERS = together(
     option("--state STATE", "Choose tasks in this state."),
     option("--queue NAME", "Choose tasks of this queue.", type=QUEUE),
     option("--name NAME", "Choose tasks of this name."),
+    option("--group ID", "Choose the tasks of this group."),
     option("-q, --search TEXT", "Choose tasks that contain this text.", name="q"),
     since("tasks"),
     until("tasks"),
-    option("--dry-run", "Only tell how many there are."),
+    option("--dry-run", "Only count the tasks."),
 )
 
 
@@ -240,8 +241,11 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
 
 @command(
     "cancel",
-    "Cancel tasks that are not over: no worker runs them any more, whenever it starts. One that "
-    "runs goes on, unless it is to be terminated.",
+    """Cancel tasks by their ids, by the id of their group, or by options.
+
+No worker runs them any more, whether they wait in a queue, in a worker or for their ETA. Tasks that
+are sent later are not affected. A task that runs goes on, unless you add --terminate. The command
+exits with 8 if it cannot reach or end a task, and says why.""",
     """
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
@@ -250,23 +254,74 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
 )
 @_TASKS
 @_FILTERS
-@option("--terminate", "End those that run, where the pool of their worker can.")
+@option("--terminate", "End the tasks that run, if the pool of their worker can.")
 @YES
 @OUTPUT
 def cancel(
     session: Session, uuids: Sequence[str], dry_run: bool, terminate: bool, **filters: Any
 ) -> int:
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
+    results: list[Info] = []
 
     def end(uuid: str) -> None:
-        session.client.cancel(uuid, terminate=terminate)
-        session.say(f"The task {uuid} is cancelled.")
+        results.append(session.client.cancel(uuid, terminate=terminate))
+        session.say(_cancelled_by_id(uuid, results[-1], terminate=terminate))
 
+    def matching(*, dry_run: bool) -> Info:
+        return session.client.cancel_matching(terminate=terminate, dry_run=dry_run, **chosen)
+
+    code = Exit.OK
     if uuids:
-        return each_of(session, uuids, end)
-    count = session.client.cancel_tasks(dry_run=True, **chosen)
-    if not dry_run and count:
-        session.confirm(f"Cancel {count} tasks", count)
-        count = session.client.cancel_tasks(terminate=terminate, **chosen)
-    session.say(f"{count} tasks {'would be' if dry_run else 'are'} cancelled.")
-    return Exit.OK
+        code = each_of(session, uuids, end)
+    else:
+        if not dry_run and not session.given.yes:
+            forecast = matching(dry_run=True)
+            most = forecast["count"] + forecast.get("unread", 0)
+            bound = "up to " if forecast.get("unread") else ""
+            session.confirm(f"Cancel {bound}{_tasks(most)}", most)
+        results.append(matching(dry_run=dry_run))
+        session.say(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
+    for warning in dict.fromkeys(each for its in results for each in its.get("warnings", ())):
+        session.warn(warning)
+    if session.given.output is not None:
+        print_data(session, [plain(each) for each in results] if uuids else plain(results[0]))
+    is_complete = dry_run or all(each.get("is_complete", True) for each in results)
+    return code or (Exit.OK if is_complete else Exit.PARTLY)
+
+
+def _cancelled(result: Info, *, dry_run: bool, terminate: bool) -> str:
+    """Return the counts of a cancel in words; a branch of release 0.1 has only the first."""
+    count, ended, running = (result.get(each, 0) for each in ("count", "terminated", "running"))
+    verb = "would be" if dry_run else "is" if count == 1 else "are"
+    sentences = [f"{_tasks(count)} {verb} cancelled."]
+    if ended:
+        was = "would be" if dry_run else "was" if ended == 1 else "were"
+        sentences.append(f"{ended} of them had begun and {was} ended.")
+    if running and not terminate:
+        goes = "task has begun and goes" if running == 1 else "tasks have begun and go"
+        sentences.append(f"{running} more {goes} on; --terminate ends running tasks.")
+    if result.get("unread") and not dry_run:
+        sentences.append("Workers also discard the tasks of the group that were not counted.")
+    return " ".join(sentences)
+
+
+def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
+    count, running = result["count"], result.get("running", 0)
+    if count + running > 1:
+        return f"Group {uuid}: {_cancelled(result, dry_run=False, terminate=terminate)}"
+    if running and terminate:
+        return f"The task {uuid} is not known to have ended."
+    if running:
+        return f"The task {uuid} has begun and goes on, without retries; --terminate ends it."
+    if count:
+        return f"The task {uuid} is {'ended' if result.get('terminated') else 'cancelled'}."
+    if result.get("missed"):
+        return f"The task {uuid} was not cancelled."
+    return (
+        f"No waiting task was found for {uuid}. Workers discard the task or the group of that id "
+        "if they receive it."
+    )
+
+
+def _tasks(count: int) -> str:
+    return f"{count} task{'' if count == 1 else 's'}"

@@ -1,0 +1,380 @@
+"""One cancel on one broker: finds the tasks, cancels them, and asks the workers what happened.
+
+Laws:
+
+* a dry run changes nothing, so it takes no message from RabbitMQ;
+* RabbitMQ's messages go back to their queues only when the workers know the ids;
+* a task is counted once: as cancelled, as running, as missed, or as out of reach.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import gevent
+
+from cyme.application.launch import told_spec
+from cyme.controller.broker_plans import BrokerPlan
+from cyme.controller.cancel_report import Cancelled, combined, counted, remark, shortfall
+from cyme.controller.cancel_search import CancelRequest, CancelSearch, Match, timeless
+from cyme.controller.cancel_tally import caveats, tally
+from cyme.controller.owner_calls import names_told
+from cyme.controller.tasks import TASK_ID_CHARS_MAX
+from cyme.controller.workers import ASKABLE
+from cyme.errors import CymeError
+from cyme.greenlets.gather import for_all
+from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
+from cyme.models.records import Broker
+from cyme.models.tasks import TaskState
+from cyme.models.unmanaged_workers import Presence
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.vitals import TaskSighting
+from cyme.store import cancelled_tasks
+from cyme.tasks.termination import GRACE_S
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+T = TypeVar("T")
+
+UNDER_WAY: Final = tuple(str(state) for state in TaskState if not state.is_final)
+
+#: Queues are read for at most this part of the time; for one id at most this many seconds.
+READING_PART: Final = 0.5
+READING_FOR_ID_S: Final = 3.0
+
+#: Workers have this long to answer a question, in seconds.
+ANSWER_S: Final = 3.0
+
+#: Workers are asked this often whether terminated tasks have ended, and this long, in seconds.
+ENDING_POLL_S: Final = 0.25
+ENDING_S: Final = GRACE_S + 2.0
+
+#: An event or a question reaches its receiver within this time, in seconds.
+EVENT_S: Final = 0.5
+
+#: Celery's default of ``worker_prefetch_multiplier``.
+PREFETCH_MULTIPLIER: Final = 4
+
+#: Cancelled tasks may still wait this long afterwards, so it matters if they are forgotten.
+RECENT_S: Final = 24 * 3600.0
+
+
+class CancelRun:
+    """One cancel on one broker.
+
+    Args:
+        publish: Gives ids to all branches and to the broker's workers, and returns the problems.
+            Its second argument are ids that were cancelled earlier and must be kept.
+    """
+
+    def __init__(
+        self,
+        controller: Controller,
+        plan: BrokerPlan,
+        request: CancelRequest,
+        publish: Callable[[Sequence[str], Sequence[str]], Cancelled],
+    ) -> None:
+        self._controller = controller
+        self._parts = controller.parts
+        self._plan = plan
+        self._request = request
+        self._publish = publish
+        self._began_at = self._parts.clock.monotonic()
+        self._reports: list[Cancelled] = []
+        #: The workers that are expected to answer, and the answers of those that did.
+        self._nodes: dict[str, Broker] = {}
+        self._holdings: Mapping[str, Holdings] = {}
+        self._unread: Counter[str] = Counter()
+        self._has_read_all = False
+        self._shows_taken = False
+
+    def run(self, timeout_s: float) -> Cancelled:
+        request = self._request
+        search = self._new_search()
+        self._find_workers()
+        with ExitStack() as passes:
+            if request.includes_queues:
+                self._read_queues(search, passes, timeout_s)
+            self._ask_workers(search)
+            matches, doubtful = self._chosen(search)
+            if not request.dry_run:
+                lasting = filter(None, [request.lasting_id])
+                ids = list(dict.fromkeys([*lasting, *matches, *doubtful]))
+                del ids[max(1, _room(search)) :]  # the id of a group stands for the others
+                self._reports.append(self._publish(ids, self._to_renew(search, ids)))
+            outcomes = self._outcomes(matches)
+            with suppress(CymeError):  # RabbitMQ takes its messages back when a connection ends
+                passes.close()
+        outcomes = self._await_terminations(matches, outcomes)
+        counts = tally(self._request, matches, self._holdings, outcomes)
+        return combined([counts, self._unread_report(search), *self._reports, *self._of_workers()])
+
+    # --- finding ---------------------------------------------------------------------------------
+
+    def _new_search(self) -> CancelSearch:
+        controller, wanted = self._controller, self._request.wanted
+        if self._request.uuid is None:
+            states = tuple(each for each in wanted.states or UNDER_WAY if each in UNDER_WAY)
+            known = list(controller.task_reports.matching(replace(timeless(wanted), states=states)))
+        else:
+            known = list(controller.task_reports.sightings([self._request.uuid]).values())
+
+        def heard_of(uuid: str) -> TaskSighting | None:
+            seen = controller.telemetry.seen(uuid)
+            return None if seen is None else controller.telemetry.told(seen)
+
+        return CancelSearch(
+            self._request,
+            self._plan,
+            known={each.uuid: each for each in known if each.state in UNDER_WAY},
+            cancelled=controller.cancelled,
+            heard_of=heard_of,
+            place_of=controller.telemetry.place_of,
+        )
+
+    def _find_workers(self) -> None:
+        controller, plan, apps = self._controller, self._plan, self._request.wanted.apps
+        for node, instance in plan.instances.items():
+            if controller.statuses.of(instance).status.state in ASKABLE:
+                consumed = controller.find.queues_consumed(instance)
+                if apps is None or instance.app in apps or self._includes_any(consumed):
+                    self._nodes[node] = controller.find.broker_of(instance)
+        if self._request.uuid is None:
+            controller.unmanaged_workers.survey(plan)
+        for worker in controller.unmanaged_workers.known_on(plan):
+            is_unrelated = worker.answers and not self._includes_any(worker.queues)
+            if worker.state is not Presence.GONE and not is_unrelated:
+                self._nodes[worker.node] = plan.broker
+
+    def _includes_any(self, queues: Sequence[str]) -> bool:
+        return any(map(self._includes, queues))
+
+    def _includes(self, queue: str) -> bool:
+        """Return whether a task that matches can be in a queue."""
+        wanted, apps = self._request.wanted, self._plan.queues.get(queue)
+        if wanted.queues is not None and queue not in wanted.queues:
+            return False
+        if apps is None:  # no app of the cluster uses it
+            return wanted.queues is not None
+        return wanted.apps is None or not apps.isdisjoint(wanted.apps)
+
+    def _read_queues(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
+        request, browser = self._request, self._parts.browser
+        if browser is None or (request.uuid is not None and search.unseen()):
+            return  # the events know the task, so it is no group
+        reading_s = READING_PART * timeout_s if request.uuid is None else READING_FOR_ID_S
+        deadline = self._parts.clock.monotonic() + reading_s
+        may_take = not request.dry_run and request.uuid is None
+        left = set(filter(self._includes, {*self._plan.queues, *(request.wanted.queues or ())}))
+        try:
+            for broker, its_queues in reversed(self._plan.variants.items()):
+                queues = left if broker == self._plan.broker else left & its_queues
+                left = left - queues
+                left_s = deadline - self._parts.clock.monotonic()
+                browsing = browser.browse(broker, queues, may_take=may_take, timeout_s=left_s)
+                waiting = passes.enter_context(browsing)
+                search.add_waiting(waiting)
+                self._unread.update(waiting.unread)
+                self._shows_taken = waiting.shows_taken
+        except CymeError as exc:
+            self._reports.append(
+                shortfall(f"The tasks that wait in queues are not known. {exc.detail}")
+            )
+        else:
+            self._has_read_all = not self._unread
+
+    def _ask_workers(self, search: CancelSearch) -> None:
+        if (surveys := self._parts.surveys) is not None:
+            self._holdings = self._ask(
+                list(self._nodes),
+                lambda broker, nodes: surveys.holdings(broker, nodes, timeout_s=ANSWER_S),
+            )
+        for node, holdings in self._holdings.items():
+            search.add_held(node, holdings)
+
+    def _ask(
+        self, nodes: Sequence[str], ask: Callable[[Broker, Sequence[str]], Mapping[str, T]]
+    ) -> dict[str, T]:
+        """Ask workers, each as its application reaches the broker."""
+        answers: dict[str, T] = {}
+
+        def ask_on(broker: Broker) -> None:
+            with suppress(CymeError):  # its workers are reported as silent
+                answers.update(ask(broker, [each for each in nodes if self._nodes[each] == broker]))
+
+        brokers = {self._nodes[node] for node in nodes}
+        for_all(brokers, ask_on, at_once_max=len(brokers) or 1, timeout_s=3 * ANSWER_S)
+        return answers
+
+    def _chosen(self, search: CancelSearch) -> tuple[dict[str, Match], list[str]]:
+        """Return the tasks to cancel, and ids that events name but that seem to be gone."""
+        matches, doubtful = dict(search.matches), list[str]()
+        unseen = [each for each in search.unseen() if self._is_on_broker(each)]
+        if any(
+            each.state == TaskState.STARTED and each.worker in self._holdings for each in unseen
+        ):
+            # Such a task has just ended, or an earlier worker of the same name still runs it.
+            gevent.sleep(EVENT_S)
+            now = self._controller.task_reports.sightings([each.uuid for each in unseen])
+            unseen = [each for each in now.values() if each.state in UNDER_WAY]
+        for each in unseen:
+            runs = each.state == TaskState.STARTED
+            is_held = each.state == TaskState.RECEIVED and each.worker in self._nodes
+            may_wait = each.worker not in self._holdings if is_held else not self._has_read_all
+            if runs or (may_wait and each.uuid not in self._controller.cancelled):
+                task = OpenTask(each.uuid, each.name, each.queue or "", runs=runs)
+                matches[each.uuid] = Match(task, each.worker if runs or is_held else "")
+                self._unread[task.queue] -= not (runs or is_held)
+            else:
+                doubtful.append(each.uuid)
+        self._unread = +self._unread
+        room = _room(search)
+        chosen = self._within(matches, room)
+        return chosen, doubtful[: max(0, room - len(chosen))]
+
+    def _is_on_broker(self, task: TaskSighting) -> bool:
+        if task.worker in self._nodes or task.worker in self._plan.instances:
+            return True
+        return task.app in self._plan.tasks or (not task.app and task.queue in self._plan.queues)
+
+    def _within(self, matches: Mapping[str, Match], room: int) -> dict[str, Match]:
+        """Return as many matches as can be cancelled, those first that would run first."""
+        if self._request.lasting_id is not None and self._are_all_current():
+            return dict(matches)  # the one id stands for them all
+        limit = min(room, self._request.wanted.limit if self._request.uuid is None else room)
+        usable = [uuid for uuid in matches if is_task_id(uuid)]
+        first = sorted(usable, key=lambda uuid: not matches[uuid].node)[:limit]
+        if left := len(matches) - len(first):
+            why = (
+                f"A branch remembers {cancelled_tasks.COUNT_MAX} cancelled tasks: cancel again "
+                "when workers have discarded these, or purge the queue."
+                if limit == room
+                else f"The limit is {limit}."
+            )
+            self._reports.append(shortfall(f"Not cancelled: {counted(left, 'task')}. {why}", left))
+        return {uuid: matches[uuid] for uuid in first}
+
+    def _are_all_current(self) -> bool:
+        return all(self._holdings.get(node, Holdings()).is_current for node in self._nodes)
+
+    def _to_renew(self, search: CancelSearch, ids: Sequence[str]) -> Sequence[str]:
+        """Return the earlier ids that must not make room for the new ones."""
+        cancelled = self._controller.cancelled
+        excess = cancelled.count + len(ids) - cancelled_tasks.COUNT_MAX
+        if excess <= 0:
+            return ()
+        waiting = [each for each in search.still_waiting if each in cancelled]
+        oldest = cancelled.page((0.0, ""), excess + len(waiting))
+        forgotten = [at for at, uuid in oldest if uuid not in search.still_waiting][:excess]
+        if recent := sum(at > self._parts.clock.wall() - RECENT_S for at in forgotten):
+            self._reports.append(
+                remark(
+                    f"To make room, branches forget {counted(recent, 'task')} cancelled within the "
+                    "last day. If one of them still waits in another queue, it will run."
+                )
+            )
+        return waiting
+
+    # --- what happened ---------------------------------------------------------------------------
+
+    def _outcomes(self, matches: Mapping[str, Match]) -> dict[str, CancelOutcome]:
+        """Return the answers of the workers that can give them; of a dry run, the forecast."""
+        nodes = [node for node, its in self._holdings.items() if its.is_current]
+        if not self._request.dry_run:
+            return self._ask_outcomes(nodes) if matches else {}
+        forecast = {}
+        for node in nodes:
+            its = self._holdings[node]
+            running = frozenset(each.uuid for each in its.tasks if each.runs)
+            ends = self._request.terminate and its.can_terminate
+            forecast[node] = CancelOutcome(**{"terminated" if ends else "running": running})
+        return forecast
+
+    def _ask_outcomes(self, nodes: Sequence[str]) -> dict[str, CancelOutcome]:
+        surveys = self._parts.surveys
+        since_s = self._parts.clock.monotonic() - self._began_at + EVENT_S
+        if surveys is None:
+            return {}
+        return self._ask(
+            nodes, lambda broker, its: surveys.outcomes(broker, its, since_s, timeout_s=ANSWER_S)
+        )
+
+    def _await_terminations(
+        self, matches: Mapping[str, Match], outcomes: dict[str, CancelOutcome]
+    ) -> dict[str, CancelOutcome]:
+        deadline = self._parts.clock.monotonic() + ENDING_S
+        for _ in range(round(ENDING_S / ENDING_POLL_S)):
+            ending = [node for node, its in outcomes.items() if not its.ending.isdisjoint(matches)]
+            if not ending or self._parts.clock.monotonic() > deadline:
+                break
+            gevent.sleep(ENDING_POLL_S)
+            outcomes = outcomes | self._ask_outcomes(ending)
+        return outcomes
+
+    # --- what could not be seen ------------------------------------------------------------------
+
+    def _unread_report(self, search: CancelSearch) -> Cancelled:
+        request, unread = self._request, self._unread.total()
+        if undated := len(search.undated):
+            why = "Their messages do not say when they were sent; leave out since and until."
+            self._reports.append(
+                shortfall(f"Not cancelled: {counted(undated, 'waiting task')}. {why}", undated)
+            )
+        if not unread:
+            return Cancelled()
+        where = f"{counted(unread, 'message')} in {names_told(sorted(self._unread))}"
+        if request.dry_run and not self._shows_taken:
+            if self._matches_every_message():
+                return Cancelled(count=unread)
+            why = "RabbitMQ marks a message that is read as redelivered, so a dry run reads none."
+            return replace(remark(f"Up to {where} may match too. {why}"), unread=unread)
+        if request.lasting_id is not None:
+            return Cancelled(unread=unread)
+        return shortfall(f"Not read, and not cancelled: {where}. Cancel again.", unread)
+
+    def _matches_every_message(self) -> bool:
+        """Return whether the depth of the unread queues is the number of their matches."""
+        request, wanted = self._request, self._request.wanted
+        by_queue = TaskFilter(apps=wanted.apps, queues=wanted.queues, limit=wanted.limit)
+        apps = [self._plan.queues.get(queue) for queue in self._unread]
+        return (
+            request.uuid is None
+            and wanted == by_queue
+            and all(wanted.apps is None or (its and its <= set(wanted.apps)) for its in apps)
+            and self._unread.total() < min(wanted.limit, cancelled_tasks.COUNT_MAX) // 2
+            # Some of the messages may be those of tasks that are cancelled already.
+            and not self._controller.cancelled.has_since(self._parts.clock.wall() - RECENT_S)
+        )
+
+    def _of_workers(self) -> Iterator[Cancelled]:
+        for node in sorted(self._nodes):
+            is_managed = node in self._plan.instances
+            yield from caveats(
+                self._request,
+                node,
+                self._holdings.get(node),
+                prefetch=self._prefetch(node) if is_managed else None,
+                broker_shows_taken=self._shows_taken,
+            )
+
+    def _prefetch(self, node: str) -> int:
+        instance, records = self._plan.instances[node], self._parts.records
+        application = records.said(told_spec(instance, records.app(instance.app)))
+        multiplier = application.prefetch_multiplier if application is not None else None
+        slots = self._controller.find.effective(instance).max_concurrency or 1
+        return slots * (multiplier or PREFETCH_MULTIPLIER)
+
+
+def _room(search: CancelSearch) -> int:
+    """Return how many ids can be kept beside those that still matter."""
+    return max(0, cancelled_tasks.COUNT_MAX - len(search.still_waiting))
+
+
+def is_task_id(text: str) -> bool:
+    """Return whether a text can be an id in the file of cancelled tasks."""
+    return 1 <= len(text) <= TASK_ID_CHARS_MAX and text.isprintable()

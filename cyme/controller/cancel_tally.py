@@ -1,0 +1,104 @@
+"""Counts the result of a cancel from the workers' answers, and says what they leave open."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from cyme.controller.cancel_report import Cancelled, combined, counted, remark, shortfall
+from cyme.controller.cancel_search import CancelRequest, Match
+from cyme.models.open_tasks import CancelOutcome, Holdings
+
+_WAY_OUT = "To end it, stop the instance with a stop_timeout."
+
+
+def tally(
+    request: CancelRequest,
+    matches: Mapping[str, Match],
+    holdings: Mapping[str, Holdings],
+    outcomes: Mapping[str, CancelOutcome],
+) -> Cancelled:
+    """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it."""
+    reports = []
+    # A task runs until its worker, which must have listed it, says otherwise.
+    running = {uuid: its.node for uuid, its in matches.items() if its.task.runs}
+    terminated, ended = set[str](), set[str]()
+    for node, outcome in outcomes.items():
+        for task in holdings[node].tasks:
+            running.pop(task.uuid, None)
+        running |= dict.fromkeys(matches.keys() & (outcome.running | outcome.ending), node)
+        terminated |= matches.keys() & outcome.terminated
+        ended |= matches.keys() & outcome.ended
+        if not outcome.with_children.isdisjoint(matches):
+            warning = (
+                f"Processes that {node} started while a terminated task ran are still alive. A "
+                "pool of greenlets does not know which task they belong to, and leaves them."
+            )
+            reports.append(shortfall(warning))
+    waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
+    waiting -= terminated | running.keys()
+    # Such a worker may begin the tasks that it has; ``caveats`` counts them as out of reach.
+    unsafe = {node for node, its in holdings.items() if its.runs_revoked}
+    waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
+    for node, count in Counter(running.values()).items() if request.terminate else ():
+        why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
+        reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
+    if missed := len(waiting & ended):
+        reports.append(shortfall(f"{counted(missed, 'task')} ran while the cancel was on its way."))
+    counts = Cancelled(
+        count=len(waiting - ended) + len(terminated),
+        terminated=len(terminated),
+        running=len(running),
+        missed=missed,
+    )
+    return combined([counts, *reports])
+
+
+def _why_not_ended(
+    holdings: Holdings | None, outcome: CancelOutcome | None, matches: Mapping[str, Match]
+) -> str:
+    if holdings is not None and not holdings.can_terminate:
+        return f"The worker's pool cannot end a task. {_WAY_OUT}"
+    if holdings is not None and not holdings.is_current:
+        return "The worker sends TERM, but it cannot confirm that a task has ended."
+    if outcome is None:
+        return f"The worker does not answer; a solo worker never does during a task. {_WAY_OUT}"
+    if not outcome.ending.isdisjoint(matches):
+        return f"The task went on after it was interrupted. {_WAY_OUT}"
+    return "The task belongs to an earlier worker of that name, which takes no commands."
+
+
+def caveats(
+    request: CancelRequest,
+    node: str,
+    holdings: Holdings | None,
+    *,
+    prefetch: int | None,
+    broker_shows_taken: bool,
+) -> Iterator[Cancelled]:
+    """Yield the ways in which a worker may run tasks that match.
+
+    Args:
+        holdings: Its answer; None if it gave none.
+        prefetch: How many messages it takes at most; None if Cyme does not manage it.
+        broker_shows_taken: Whether its messages were read at the broker.
+    """
+    if prefetch is None and holdings is None:
+        yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
+    elif prefetch is None:
+        yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
+    if holdings is not None and not holdings.is_current:
+        waiting = sum(not each.runs for each in holdings.tasks)
+        may_run = f"The worker {node} may run up to {counted(waiting, 'task')} that it has taken"
+        if holdings.runs_revoked:
+            yield shortfall(f"{may_run}: its threads begin them even if cancelled.", waiting)
+        elif waiting and request.wanted.group is not None and not broker_shows_taken:
+            yield shortfall(f"{may_run}: it does not report their groups.", waiting)
+    elif prefetch is not None and request.lasting_id is None and request.includes_queues:
+        unlisted = prefetch if holdings is None else holdings.unlisted
+        if unlisted and not broker_shows_taken:
+            yield shortfall(
+                f"The worker {node} is too busy to list the tasks that it has taken. Up to "
+                f"{unlisted} of them may match and run.",
+                unlisted,
+            )

@@ -1,0 +1,101 @@
+"""Lists the tasks that a worker has received and not ended.
+
+Celery's own lists lack the tasks that wait for a rate limit, and name no task's queue or group.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+from weakref import WeakSet
+
+from celery import signals
+from celery.worker import state
+from celery.worker.consumer import Consumer
+from celery.worker.control import Panel
+
+from cyme.tasks.deliveries import groups_of, queue_of
+from cyme.tasks.termination import can_terminate
+
+#: The remote control command that asks for the list, and how many tasks the answer has at most.
+COMMAND = "cyme_held"
+TASKS_MAX = 50_000
+
+
+class HeldRequests:
+    """The requests of a worker. One that has begun has ``begun_at``.
+
+    Attributes:
+        consumer: Celery's consumer; None until the worker has connected.
+    """
+
+    def __init__(self) -> None:
+        self.consumer: Any = None
+        self._requests: WeakSet[Any] = WeakSet()
+
+    def install(self) -> None:
+        """Follow the requests of the worker that is starting, and answer the command."""
+        create_task_handler = Consumer.create_task_handler
+
+        def on_connected(consumer: Any, *args: Any, **kwargs: Any) -> Any:
+            self.consumer = consumer
+            # The broker delivers again the tasks that waited on the connection before.
+            self._requests = WeakSet(self.running())
+            return create_task_handler(consumer, *args, **kwargs)
+
+        def on_received(request: Any, **_: object) -> None:
+            self._requests.add(request)
+
+        def answer(_panel: Any) -> dict[str, object]:
+            return self._described()
+
+        Consumer.create_task_handler = on_connected
+        signals.task_received.connect(on_received, weak=False)
+        Panel.register(answer, name=COMMAND, type="inspect", visible=False)
+
+    def waits(self, request: Any) -> bool:
+        """Return whether a request waits for a slot, a rate limit or its ETA."""
+        is_settled = request.acknowledged or hasattr(request, "begun_at")
+        return not is_settled and request in self._requests
+
+    def waiting(self) -> list[Any]:
+        return [each for each in list(self._requests) if self.waits(each)]
+
+    def running(self) -> list[Any]:
+        return [each for each in list(self._requests) if _runs(each)]
+
+    def _described(self) -> dict[str, object]:
+        running, waiting = self.running(), self.waiting()
+        requests = (*running, *waiting)
+        return {
+            "tasks": [
+                {
+                    "id": str(each.id),
+                    "name": each.name,
+                    "queue": queue_of(self.consumer, each.message),
+                    "groups": groups_of(each),
+                    "runs": hasattr(each, "begun_at"),
+                }
+                for each in requests[:TASKS_MAX]
+            ],
+            "unlisted": max(0, len(requests) - TASKS_MAX) + self._unread(waiting),
+            "can_terminate": self.consumer is not None and can_terminate(self.consumer.pool),
+        }
+
+    def _unread(self, waiting: list[Any]) -> int:
+        """Return how many messages at most RabbitMQ has delivered that the worker has not read.
+
+        A worker stops reading while its pool of greenlets is full.
+        """
+        is_blocked = any(each in state.reserved_requests for each in waiting)
+        if not is_blocked or not self.consumer.pool.is_green:
+            return 0
+        if self.consumer.connection.transport.driver_type != "amqp":
+            return 0
+        # The event loop sends the acknowledgements, so those of running tasks may not be out yet.
+        return max(0, int(self.consumer.qos.value) - len(waiting))
+
+
+def _runs(request: Any) -> bool:
+    if request in state.active_requests:
+        return True
+    return hasattr(request, "begun_at") and request in state.reserved_requests

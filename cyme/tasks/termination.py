@@ -1,0 +1,163 @@
+"""Ends running tasks, and checks that they have ended.
+
+Celery sends TERM to the pool process and reports the task as revoked at once. Here the processes
+that the task has started get TERM too, and all that are alive after ``GRACE_S`` get KILL. A task in
+a greenlet can only be sent ``GreenletExit``. Threads and the solo pool cannot end a task.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import signal
+import time
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from celery.concurrency.base import BasePool
+from celery.worker import state
+
+logger = logging.getLogger(__name__)
+
+#: A task has this long to clean up after TERM, in seconds.
+GRACE_S = 5.0
+
+#: The outcome of a termination can be asked for during this time, in seconds.
+REMEMBERED_S = 300.0
+
+#: The kernel notes the start of a process in ticks, so it may seem this much earlier, in seconds.
+_TICK_S = 0.02
+
+
+class _Process(NamedTuple):
+    """A process; its start, in seconds since boot, tells it from a later one with its pid."""
+
+    pid: int
+    parent: int
+    started_s: float
+
+
+def can_terminate(pool: Any) -> bool:
+    if pool.is_green:  # Celery 5.2 cannot end a greenlet of gevent
+        return type(pool).terminate_job is not BasePool.terminate_job
+    return "terminate_job" in vars(pool)  # prefork
+
+
+class Terminations:
+    """The terminations of a worker that are under way, or ended lately."""
+
+    def __init__(self) -> None:
+        self._by_request: dict[Any, _Termination] = {}
+
+    def begin(self, consumer: Any, requests: Iterable[Any]) -> None:
+        oldest = time.monotonic() - REMEMBERED_S
+        self._by_request = {key: its for key, its in self._by_request.items() if its.at > oldest}
+        if not can_terminate(consumer.pool):
+            return
+        for request in requests:
+            termination = self._by_request[request] = _Termination(request, consumer.pool)
+            try:
+                termination.signal()
+            except Exception:  # the user's result backend and signal handlers run in there
+                logger.exception("The terminated task %s has no result", request.id)
+            consumer.timer.call_after(GRACE_S, termination.kill)
+
+    def has_killed(self, request: Any, success: Mapping[str, Any]) -> bool:
+        """Take in the event of a success; return whether it is that of a killed greenlet.
+
+        Celery's pools of greenlets report such a task as a success without a runtime.
+        """
+        termination = self._by_request.get(request)
+        if termination is None:
+            return False
+        if termination.pool.is_green and success.get("runtime") is None:
+            request._announce_revoked("terminated", True, signal.SIGTERM, False)  # noqa: SLF001 - as Celery's terminate
+            return True
+        termination.has_succeeded = True
+        return False
+
+    def outcome(self) -> dict[str, list[str]]:
+        """Return the ids of tasks by how far their termination is."""
+        found: dict[str, list[str]] = {"terminated": [], "ending": [], "with_children": []}
+        for each in list(self._by_request.values()):
+            if each.has_succeeded:
+                continue
+            if time.monotonic() - each.at > GRACE_S:
+                each.kill()  # a lost connection clears Celery's timer
+            is_over = each.is_over()
+            found["terminated" if is_over else "ending"].append(each.request.id)
+            if is_over and each.pool.is_green and each.started_by([os.getpid()]):
+                found["with_children"].append(each.request.id)
+        return found
+
+
+class _Termination:
+    def __init__(self, request: Any, pool: Any) -> None:
+        self.request = request
+        self.pool = pool
+        self.at = time.monotonic()
+        self.has_succeeded = False
+        self._processes: list[_Process] = []
+
+    def signal(self) -> None:
+        if self.pool.is_green:
+            self.pool.terminate_job(self.request.worker_pid, signal.SIGTERM)
+            return
+        # The children are looked up first: they lose their parent when the pool process ends.
+        own = _process(self.request.worker_pid) if self.request.time_start else None
+        children = [] if own is None else self.started_by([own.pid])
+        self._processes = [] if own is None else [own, *children]
+        try:
+            self.request.terminate(self.pool, signal=signal.SIGTERM)
+        finally:
+            _send(children, signal.SIGTERM)
+
+    def kill(self) -> None:
+        alive = self._alive()
+        if alive and not self.has_succeeded:
+            logger.warning("The task %s has not ended after TERM, and is killed", self.request.id)
+            _send([*alive, *self.started_by([each.pid for each in alive])], signal.SIGKILL)
+
+    def is_over(self) -> bool:
+        has_ended = self.request not in state.reserved_requests
+        return has_ended and not self._alive()
+
+    def started_by(self, parents: list[int]) -> list[_Process]:
+        """Return the descendants of processes that were started since the task began."""
+        running_s = time.monotonic() - getattr(self.request, "begun_at", self.at)
+        began_s = time.clock_gettime(time.CLOCK_BOOTTIME) - running_s - _TICK_S
+        names = [each.name for each in Path("/proc").iterdir() if each.name.isdecimal()]
+        processes = filter(None, (_process(int(name)) for name in names))
+        candidates = [each for each in processes if each.started_s >= began_s]
+        found: list[_Process] = []
+        while children := [each for each in candidates if each.parent in parents]:
+            found += children
+            parents = [each.pid for each in children]
+        return found
+
+    def _alive(self) -> list[_Process]:
+        """Return the processes that are left; a pool process with another task is none of them."""
+        busy = {
+            each.worker_pid for each in tuple(state.active_requests) if each is not self.request
+        }
+        now = ((each, _process(each.pid)) for each in self._processes if each.pid not in busy)
+        return [each for each, its in now if its is not None and its.started_s == each.started_s]
+
+
+def _process(pid: int) -> _Process | None:
+    """Return a process that is alive; None for a zombie."""
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    if not fields or fields[0] in {b"Z", b"X"}:
+        return None
+    return _Process(pid, int(fields[1]), int(fields[19]) / os.sysconf("SC_CLK_TCK"))
+
+
+def _send(processes: Iterable[_Process], signum: int) -> None:
+    for each in processes:
+        with suppress(OSError):  # it has ended, or belongs to another user
+            os.kill(each.pid, signum)

@@ -1,0 +1,139 @@
+"""A cancel reaches the tasks that match wherever they wait, and its counts are what happens."""
+
+import pytest
+from celery import chain, group
+
+from tests.system.branches import lives
+from tests.system.post_office import PostOffice
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+
+
+@pytest.fixture
+def open_post(request, start_branch, room, redis_url):
+    offices = []
+
+    def open_it(broker, **settings):
+        url = request.getfixturevalue(f"{broker}_url")
+        offices.append(PostOffice(start_branch(), room, url, redis_url, **settings))
+        return offices[-1]
+
+    yield open_it
+    for office in offices:
+        office.app.close()
+
+
+def block(post, label="first"):
+    """Keep the worker's one slot busy until ``release``."""
+    uuid = post.send("sort", label)
+    eventually(lambda: label in post.runs("sort"), 30)
+    return uuid
+
+
+def release(post, label="first"):
+    """Free the slot, and wait until the worker has been through its queue."""
+    post.send("stamp", f"after-{label}")
+    (post.place / label).touch()
+    eventually(lambda: f"after-{label}" in post.runs("stamp"), 60)
+
+
+@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
+def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
+    post = open_post(broker)
+    for number in range(5):
+        post.send("mail", f"eta{number}", countdown=3600)
+    block(post)
+    for number in range(1200):
+        post.send("mail", number)
+        if number % 400 == 0:
+            post.send("stamp", number)
+
+    forecast = post.cyme("cancel -a post --name post.mail --dry-run")
+    if broker == "redis":
+        assert forecast == "1205 tasks would be cancelled."
+    else:
+        assert "8 tasks would be cancelled" in forecast
+        assert f"Up to 1199 messages in {post.queue} may match too" in forecast
+        assert "1208 tasks would be cancelled" in post.cyme("cancel -a post --dry-run")
+    assert post.cyme("cancel -a post --name post.mail --yes") == "1205 tasks are cancelled."
+    assert post.cyme("cancel -a post --name post.mail --yes") == "0 tasks are cancelled."
+    eventually(lambda: len(post.tasks("state=REVOKED&name=post.mail")) >= 8)
+    post.send("mail", "later")
+    release(post)
+    assert post.runs("mail") == ["later"]
+    assert post.runs("stamp") == ["0", "400", "800", "after-first"]
+
+    with post.stopped():
+        post.send("mail", "offline")
+        assert post.cyme(f"cancel --queue {post.queue} --yes") == "1 task is cancelled."
+        post.send("mail", "latest")
+    eventually(lambda: post.runs("mail") == ["later", "latest"], 30)
+
+
+@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
+def test_a_group_is_cancelled_by_its_id(open_post, broker):
+    post = open_post(broker)
+
+    def mails(label):
+        single = [post.app.signature("post.mail", (label,)) for _ in range(9)]
+        links = [post.app.signature("post.mail", (label,), immutable=True) for _ in range(2)]
+        return group([*single, chain(*links, app=post.app)], app=post.app).apply_async().id
+
+    block(post)
+    unwanted, _ = mails("unwanted"), mails("wanted")
+    assert "10 tasks are cancelled" in post.cyme(f"cancel {unwanted}")
+    release(post)
+    eventually(lambda: len(post.runs("mail")) == 11, 30)
+    with post.stopped():
+        post.cyme(f"cancel {mails('offline')}")
+    release(post, "second")
+    assert post.runs("mail") == ["wanted"] * 11
+
+
+def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):
+    post = open_post("redis")
+    uuid = post.send("stubborn")
+    eventually(lambda: len(post.runs("stubborn")) == 2, 30)
+    assert "goes on" in post.cyme(f"cancel {uuid}")
+    assert all(lives(int(pid)) for pid in post.runs("stubborn"))
+    assert post.cyme(f"cancel {uuid} --terminate") == f"The task {uuid} is ended."
+    assert not any(lives(int(pid)) for pid in post.runs("stubborn"))
+    release(post)
+    assert [each["uuid"] for each in post.tasks("state=REVOKED")] == [uuid]
+
+
+@pytest.mark.parametrize(
+    ("broker", "pool"),
+    [("rabbitmq", "threads"), ("redis", "solo"), ("redis", "gevent")],
+)
+def test_every_pool_discards_waiting_tasks_and_says_whether_it_ended_one(open_post, broker, pool):
+    post = open_post(broker, pool=pool)
+    running = block(post)
+    eventually(lambda: post.tasks("state=STARTED"))
+    for number in range(10):
+        post.send("mail", number)
+    if pool == "gevent":
+        printed = post.cyme("cancel -a post --terminate --yes")
+        assert printed == "11 tasks are cancelled. 1 of them had begun and was ended."
+    else:
+        printed = post.cyme("cancel -a post --terminate --yes", code=8)
+        assert printed.startswith("10 tasks are cancelled.")
+        assert "Not ended: 1 task on w1@branch1" in printed
+    release(post)
+    assert post.runs("mail") == []
+    assert post.runs("sorted") == ([] if pool == "gevent" else ["first"])
+    state = "REVOKED" if pool == "gevent" else "SUCCESS"
+    eventually(lambda: post.branch.get(f"/cluster/tasks/{running}/")["state"] == state)
+
+
+@pytest.mark.parametrize("pool", ["solo", "gevent"])
+def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_post, pool):
+    post = open_post("rabbitmq", pool=pool)
+    block(post)
+    for number in range(20):
+        post.send("mail", number)
+    printed = post.cyme("cancel -a post --name post.mail --yes", code=8)
+    release(post)
+    cancelled, most = int(printed.split()[0]), int(printed.partition("Up to ")[2].split()[0])
+    assert len(post.runs("mail")) == 20 - cancelled <= most
