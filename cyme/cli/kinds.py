@@ -312,9 +312,20 @@ UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unma
     column("broker", wide=True, flexible=True),
     column("problems", write=" ".join, flexible=True, folds=True),
 ))  # fmt: skip
+EARLIER_WORKERS = ResourceKind("earlier-workers", "earlier-worker", ("earlier",), "instance", (
+    column("instance", flexible=True),
+    number("pid"),
+    column("branch", flexible=True),
+    Column("STATE", lambda row: "ending" if row.get("is_ending") else "finishing"),
+    age("since"),
+    number("memory_bytes", "MEMORY", figures.size),
+    number("task_count", "TASKS"),
+    column("tasks", "OLDEST", lambda tasks: tasks[0]["name"] if tasks else "", flexible=True),
+))  # fmt: skip
 
 KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
+    EARLIER_WORKERS,
     UNMANAGED_WORKERS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}

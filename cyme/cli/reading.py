@@ -217,6 +217,11 @@ def _alerts(session: Session, wanted: Wanted) -> list[Row]:
     return [row for row in rows if not wanted.names or row.get("subject") in wanted.names]
 
 
+def _earlier_workers(session: Session, wanted: Wanted) -> list[Row]:
+    rows: list[Row] = session.get("cluster", "earlier-workers", app=session.given.app)
+    return [row for row in rows if not wanted.names or row["instance"] in wanted.names]
+
+
 def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = session.get("cluster", "unmanaged-workers")
     nodes = [str(row["node"]) for row in rows]
@@ -297,5 +302,6 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.EVENTS: _events,
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,
+    kinds.EARLIER_WORKERS: _earlier_workers,
     kinds.UNMANAGED_WORKERS: _unmanaged_workers,
 }

@@ -2,7 +2,8 @@
 
 The new home starts the worker first and then writes that it is the owner; the old one stops its
 copy when it learns of that. So a move passes two workers, and never none. Where the old one is gone
-the new home is asked directly.
+the new home is asked directly. A ``stop-first`` worker starts after the move, when the old one has
+ended.
 """
 
 from __future__ import annotations
@@ -16,9 +17,14 @@ from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, NotOwner
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Instance, Queue
+from cyme.models.status import InstanceState
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
+
+#: A move waits so long for a worker that starts only when the old one has ended, in seconds.
+START_S = 15.0
+_ON_ITS_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
 
 class Moves(UseCases):
@@ -130,7 +136,12 @@ class Moves(UseCases):
                 instance=known.name,
                 branch=known.owner,
             )
-            return self._members.take(known, timeout_s=self._deadlines.left_s(deadline))
+            taken = self._members.take(known, timeout_s=self._deadlines.left_s(deadline))
+        if self._supervisor.status(known.name).state in _ON_ITS_WAY:
+            # Otherwise a drain would stop all of its stop-first workers at about the same time.
+            wait_s = min(START_S, (deadline - self._clock.monotonic()) / 2)
+            self._supervisor.wait_for(known.name, set(InstanceState) - _ON_ITS_WAY, wait_s)
+        return taken
 
     def _target(self, instance: Instance, branch: str | None) -> BranchId:
         if branch == instance.owner:

@@ -106,10 +106,11 @@ def test_a_worker_with_a_port_has_no_twin_at_a_restart_or_a_move(branches, tmp_p
     port = free_port()
     dam = Dam(branches[0], "port", tmp_path, rabbitmq_url, PORT.format(port=port))
     assert dam.branch.member("/port/application/", "restart_order") == "stop-first"
-    for verb, words in (("restart/", "finishes its task"), ("move/?branch=branch2", "'branch1'")):
+    move = "/port/instances/!/port/move/?branch=branch2"
+    for path, words in ((f"{dam.path}restart/", "finishes its task"), (move, "'branch1'")):
         old = dam.pid
         dam.hold("gate")
-        assert dam.branch.post(dam.path + verb).status == 200
+        assert dam.branch.post(path).status in {200, 202}
         dam.shows(words)
         eventually(lambda: list(dam.branch.workers_directory.glob(f"port/finishing-{old}.*")), 20)  # noqa: B023
         assert not branches[1].worker_processes("port")

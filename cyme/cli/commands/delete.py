@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cyme.cli import actions, kinds, waiting
+from cyme.cli import actions, earlier_workers, kinds, waiting
 from cyme.cli.commands.place import show_moves
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
@@ -19,6 +19,7 @@ _DELETED = (
     kinds.SCHEDULES,
     kinds.CONSUMERS,
     kinds.BRANCHES,
+    kinds.EARLIER_WORKERS,
 )
 
 
@@ -34,6 +35,7 @@ _DELETED = (
     cyme delete queue orders -a shop
     cyme delete schedule nightly -a shop
     cyme delete consumer w1 orders
+    cyme delete earlier-workers w1              drop the tasks that its restarts left running
     cyme delete app shop --force                with all that belongs to it
     cyme delete branch branch3                  its machine is gone for good
     """,
@@ -62,6 +64,8 @@ def delete(
     kind, names = kinds.split_types(words, _DELETED)
     if kind is kinds.CONSUMERS:
         return _delete_consumers(session, names, missing_ok=missing_ok)
+    if kind is kinds.EARLIER_WORKERS:
+        return earlier_workers.end(session, names)
     if session.given.stop_timeout_s is not None and kind is not kinds.INSTANCES:
         raise BadUsage("--stop-timeout is for instances.")
     if kind in {kinds.QUEUES, kinds.SCHEDULES}:

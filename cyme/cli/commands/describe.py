@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from cyme.cli import application, kinds
+from cyme.cli import application, earlier_workers, kinds
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -127,6 +127,7 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     if kind is kinds.INSTANCES:
         yield from _figures(session, row)
         yield from _running(session, row)
+        yield from earlier_workers.lines_of(session, str(row["name"]))
         yield from _history(session, row)
     elif kind is kinds.SCHEDULES:
         yield from _runs(session, row)

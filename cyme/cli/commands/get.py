@@ -28,7 +28,7 @@ _STATES = (
 )  # fmt: skip
 
 #: What is listed by what it is about, of which there may be several.
-_ABOUT_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS})
+_ABOUT_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS, kinds.EARLIER_WORKERS})
 
 #: What things can be chosen by: the option, and the kinds of those that have it.
 _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
@@ -52,8 +52,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List things of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
-    "events, alerts, tokens or unmanaged-workers, by singular, plural or short name "
-    "(a, i, q, s, c, b, t, e).",
+    "events, alerts, tokens, earlier-workers or unmanaged-workers, by singular, plural or "
+    "short name (a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -62,6 +62,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get queues -o wide                     with rates and declarations too
     cyme get schedules                          periodic tasks: the next run, how the last one went
     cyme get tasks --state FAILURE --since 2d --until 1d
+    cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get instances -w                       and every change from now on
     """,

@@ -25,7 +25,8 @@ _MOVES = ResourceKind("moves", "instance", (), "instance", (
 
 @command(
     "move",
-    "Move an instance to another branch: its worker runs there before it stops here.",
+    "Move an instance to another branch: its worker runs there before it stops here, unless "
+    "its restart order is stop-first.",
     """
     cyme move w1 branch2
     cyme move w1                                wherever there is room

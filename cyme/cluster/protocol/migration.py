@@ -3,7 +3,8 @@
 Laws:
 
 * its worker runs here before the record says so (``Prepare``, then ``Write``), so that at no time
-  nobody runs it; the other branch stops its copy when it sees the higher epoch;
+  nobody runs it; the other branch stops its copy when it sees the higher epoch. Of an instance that
+  must not have two workers, the supervisor only checks that one could start;
 * a home takes back from whoever is not the home, never the other way round, so nothing goes to
   and fro; where its worker does not come to run the pauses between two attempts double;
 * a home that lost an instance while its worker ran on (the others did not hear it, and somebody
@@ -306,7 +307,7 @@ class Migrations:
             return []
         owner, app = one.record.owner, self._view.app(latest.app)
         is_run = app is None or _is_enabled(latest, app)
-        reason = "its worker runs here now" if is_run else "it is this branch's now, not enabled"
+        reason = "this branch runs it now" if is_run else "it is this branch's now, not enabled"
         if self._view.state(owner) in PRESENT:
             reason += f", and the copy on branch {owner!r} stops" if is_run else ""
         else:

@@ -39,7 +39,7 @@ def test_a_move_starts_the_worker_here_and_then_changes_home_and_owner(known):
     assert seat.prepared(THEIRS) == [Write(MOVED)]
     moved = only(ReportEvent, seat.learn(MOVED))
     assert moved.kind == "instance.moved"
-    assert moved.reason == "its worker runs here now, and the copy on branch 'b2' stops"
+    assert moved.reason == "this branch runs it now, and the copy on branch 'b2' stops"
     assert not seat.ownership.keeps("w")
     assert seat.wait(1000) == []
 
@@ -180,7 +180,7 @@ def test_a_move_that_cannot_be_written_ends():
 @pytest.mark.parametrize(
     ("record", "state", "reason"),
     [
-        (THEIRS, FAILED, "its worker runs here now; its branch 'b2' is gone"),
+        (THEIRS, FAILED, "this branch runs it now; its branch 'b2' is gone"),
         (OFF, ALIVE, "it is this branch's now, not enabled"),
         (OFF, FAILED, "it is this branch's now, not enabled; its branch 'b2' is gone"),
     ],

@@ -1,0 +1,58 @@
+"""Earlier workers in the command: shown with their tasks, and ended."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from cyme.cli import kinds
+from cyme.cli.exits import BadUsage
+from cyme.cli.printing import table
+from cyme.cli.text.clean import one_line
+from cyme.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+_TASKS_MAX = 20
+_TASKS = (
+    kinds.number("pid"),
+    kinds.column("uuid"),
+    kinds.column("name", flexible=True),
+    kinds.age("began_at", "RUNS"),
+)
+
+
+def lines_of(session: Session, instance: str) -> Iterator[str]:
+    """Yield the earlier workers of an instance and their tasks; nothing if it has none."""
+    workers: Sequence[Row] = ()
+    with suppress(ClientError):  # an older branch does not list them
+        workers = session.get("cluster", "earlier-workers", instance=instance)
+    if not workers:
+        return
+    yield f"earlier workers ('cyme delete earlier-workers {one_line(instance)}' ends them)"
+    columns = kinds.EARLIER_WORKERS.titled("PID", "BRANCH", "STATE", "AGE", "MEMORY", "TASKS")
+    yield from table(session, columns, workers, indent="  ")
+    tasks = [{**task, "pid": each["pid"]} for each in workers for task in each["tasks"]]
+    if tasks:
+        yield "tasks of earlier workers"
+        yield from table(session, _TASKS, tasks[:_TASKS_MAX], indent="  ")
+
+
+def end(session: Session, words: Sequence[str]) -> int:
+    """End the earlier workers of the instance that ``words`` begin with, or those of some pids."""
+    if not words or not all(word.isascii() and word.isdigit() for word in words[1:]):
+        raise BadUsage("Say: cyme delete earlier-workers INSTANCE [PID]...")
+    instance, *pids = words
+    session.confirm(f"End earlier workers of {instance} and drop their tasks", 1)
+    for pid in pids or [None]:  # type: ignore[list-item]
+        ended = session.delete("cluster", "earlier-workers", instance, pid=pid)
+        for worker in ended:
+            count = worker["task_count"]
+            tasks = "its tasks" if count is None else f"{count} task{'' if count == 1 else 's'}"
+            session.say(f"The earlier worker {worker['pid']} of {instance} ends and drops {tasks}.")
+        if not ended:
+            session.say(f"The instance {instance} has no earlier worker.")
+    return 0
