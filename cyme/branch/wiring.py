@@ -36,6 +36,7 @@ from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
+from cyme.brokers.queues.places import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
@@ -49,12 +50,11 @@ from cyme.http.server import HttpServer
 from cyme.models.records import Broker
 from cyme.monitoring.alerts.conditions import AlertSources
 from cyme.monitoring.alerts.monitor import AlertMonitor
-from cyme.monitoring.deliveries.http_sender import HttpSender
-from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
+from cyme.monitoring.places import Places
 from cyme.monitoring.queues import QueueMonitor
-from cyme.monitoring.traces.exporter import TraceExporter
+from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.scheduler.run_watch import RunWatch
 from cyme.scheduler.scheduler import Scheduler
 from cyme.settings import Loaded, worker_environment
@@ -263,10 +263,17 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     run, controller = base.lifetimes.run, parts.controller
     telemetry = controller.telemetry
     if base.settings.traces_url is not None:
-        sender = HttpSender(base.settings.traces_url, secret=None)
-        traces = TraceExporter(Outbox(sender, what="traces"), telemetry.told)
+        traces = TraceExporter(collector_outbox(base.settings.traces_url), telemetry.told)
         telemetry.follow(traces.note)
         run(traces, stop_timeout_s=ALERTS_STOP_TIMEOUT_S)
+    places = Places(
+        identify=partial(identify_places, base.branch_id),
+        records=base.records,
+        clock=base.clock,
+        default_broker=base.default.broker,
+    )
+    base.records.place_of = places.place_of
+    run(places)
     run(telemetry)
     run(
         OrphanWorkers(
