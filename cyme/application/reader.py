@@ -161,6 +161,14 @@ def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
     return {"queues": declared, "consumed": consumed, "missing_queue": missing}
 
 
+def file_of(module: Any) -> Any:
+    """Return the file of a module, and run none of the code by which it may load parts late."""
+    try:
+        return object.__getattribute__(module, "__dict__").get("__file__")
+    except AttributeError:
+        return None
+
+
 def files(began_ns: int) -> list[list[Any]]:
     """Return the loaded files that belong to no installed package, and when they changed.
 
@@ -171,7 +179,7 @@ def files(began_ns: int) -> list[list[Any]]:
     roots = tuple(path + os.sep for path in installed)
     found: dict[str, None] = {}
     for module in list(sys.modules.values()):
-        path = getattr(module, "__file__", None)
+        path = file_of(module)
         if isinstance(path, str) and not os.path.realpath(path).startswith(roots):
             found[path] = None
     limits: dict[str, float] = dict.fromkeys(list(found)[:FILES_MAX], began_ns)
@@ -199,6 +207,16 @@ def in_force(loaded: Loaded, option: str) -> Any:
     if os.environ.get(OPTION_PREFIX + option.upper()):
         return loaded.options[option]
     return loaded.app.conf[f"worker_{option}"]
+
+
+def concurrency_of(loaded: Loaded) -> Any:
+    value = in_force(loaded, "concurrency")
+    if str(value).strip().lower() != "auto":
+        return number(value)
+    from celery.worker import worker  # noqa: PLC0415 - Celery may be missing
+
+    budget = getattr(worker, "cpu_budget", None)  # which knows the quota of a container
+    return os.cpu_count() if budget is None else budget().count
 
 
 def pool_of(app: Any) -> str | None:
@@ -253,7 +271,7 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
         "control_exchange": conf.control_exchange,
         "event_exchange": conf.event_exchange,
         "pool": pool_of(app),
-        "concurrency": number(in_force(loaded, "concurrency")),
+        "concurrency": concurrency_of(loaded),
         "prefetch_multiplier": number(in_force(loaded, "prefetch_multiplier")),
         "process_start_timeout_s": number(conf.worker_proc_alive_timeout, float),
         "result_backend": conf.result_backend if isinstance(conf.result_backend, str) else None,

@@ -136,6 +136,9 @@ def start_supervisor(
     stalls = StallMonitor(
         consuming=supervisor.consuming,
         restart=supervisor.restart,
+        can_start=lambda name: all(
+            each.has_fallback for each in applications.failures() if name in each.instances
+        ),
         probe_of=partial(KombuProbe, branch_id=base.branch_id),
         brokers=brokers,
         records=records,

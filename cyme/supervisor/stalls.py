@@ -51,6 +51,7 @@ class StallMonitor(PeriodicTask):
     """Finds and mends the workers of this branch that take nothing.
 
     ``consuming`` returns instances whose workers answer, and ``restart`` restarts one gracefully.
+    ``can_start`` returns whether an instance would get its next worker.
     """
 
     def __init__(
@@ -62,10 +63,11 @@ class StallMonitor(PeriodicTask):
         brokers: Brokers,
         records: RecordStore,
         journal: Journal,
+        can_start: Callable[[str], bool] = lambda _: True,
     ) -> None:
         super().__init__(self.observe, period_s=PERIOD_S, what="looking for stalled workers")
         self._consuming = consuming
-        self._restart = restart
+        self._restart, self._can_start = restart, can_start
         self._probe_of = probe_of
         self._brokers = brokers
         self._records = records
@@ -124,7 +126,7 @@ class StallMonitor(PeriodicTask):
             remedies = before[1]
             if remedies < RENEWALS_MAX:
                 self._renew(control, worker, waiting)
-            elif remedies == RENEWALS_MAX and begun:
+            elif remedies == RENEWALS_MAX and begun and self._can_start(worker.name):
                 why = "adding its consumers again did not help; restarting it"
                 self._tell(worker, waiting, why)
                 self._restart(worker.name)

@@ -129,6 +129,31 @@ def test_settings_and_a_broker_that_cyme_was_told_are_told_apart(project):
     assert applications(project, inherited).load(source(project)).broker_url == "amqp://inherited"
 
 
+def test_a_module_that_loads_its_parts_late_is_left_alone(project):
+    lazy = """
+class Lazy:
+    def __getattr__(self, name):
+        raise ImportError("an optional package is missing")
+sys.modules["lazy"] = Lazy()
+app.conf.worker_concurrency = "auto"
+"""
+    (project / "shop.py").write_text(SHOP + lazy)
+    assert 1 <= applications(project).load(source(project)).concurrency <= os.cpu_count()
+
+
+def test_a_link_to_another_release_is_a_change(project):
+    for release, most in (("one", 1), ("two", 2)):
+        (project / release).mkdir()
+        (project / release / "shop.py").write_text(SHOP.replace("= 4", f"= {most}"))
+        os.utime(project / release / "shop.py", (most, most))
+    here, link, found = applications(project), project / "current", []
+    for release in ("one", "two"):
+        link.unlink(missing_ok=True)
+        link.symlink_to(release)
+        found.append(here.load(source(project, workdir=str(link))).concurrency)
+    assert found == [1, 2]
+
+
 def test_is_loaded_once_for_each_change(project):
     here = applications(project)
     asking = [gevent.spawn(here.load, source(project)) for _ in range(3)]

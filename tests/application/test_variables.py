@@ -50,6 +50,7 @@ def report(sender, **_):
         "queues": sorted(set(app.amqp.queues.consume_from) - {{"dq.w1"}}),
         "most": (sender.options["autoscale"] or [sender.concurrency])[0],
         "pool": sender.pool_cls.__module__.rpartition(".")[2],
+        "prefetch": sender.prefetch_multiplier,
         "loglevel": sender.loglevel,
         "extra": "extra" in app.conf.include,
         "remapped": worker.REMAP_SIGTERM,
@@ -64,6 +65,7 @@ USUAL = {
     "queues": ["a", "b"],
     "most": 2,
     "pool": "prefork",
+    "prefetch": 4,
     "loglevel": 20,
     "extra": False,
     "remapped": None,
@@ -152,6 +154,7 @@ def test_variables_win_over_the_settings(tmp_path, is_inherited):
             {"most": 4, "pool": "extra"},
         ),
         ({}, {"arguments": "--site=eu"}, {"queues": ["eu"]}),
+        ({}, {"extra_config": "worker_prefetch_multiplier=1"}, {"prefetch": 1}),
     ],
 )
 def test_parameters_win_over_variables(tmp_path, inherited, parameters, differences):

@@ -44,6 +44,7 @@ def watch(world, depths):
     watch = StallMonitor(
         consuming=world.supervisor.consuming,
         restart=world.supervisor.restart,
+        can_start=lambda name: name != "broken",
         probe_of=depths.probe,
         brokers=world.brokers,
         records=world.records,
@@ -92,6 +93,17 @@ def test_a_worker_that_takes_nothing_gets_its_consumers_again_and_then_it_is_res
     assert world.workers.signalled == [("w1", "TERM")] * restarts
     assert world.kinds("w1").count("instance.stalled") == len(done) / 2 + restarts
     assert world.kinds("w2").count("instance.stalled") == 0
+
+
+def test_a_worker_whose_code_does_not_load_is_not_restarted(world, watch, depths):
+    running(world, "broken")
+    world.pass_time(20)
+    depths.depths["dq.broken"] = 3
+    world.workers.of("broken").begun = 7
+    for _ in range(6):
+        watch.observe()
+    world.pass_time(10)
+    assert (world.kinds("broken").count("instance.stalled"), world.workers.signalled) == (2, [])
 
 
 def test_a_worker_that_does_not_answer_is_not_told_anything(world, watch, depths):
