@@ -66,7 +66,8 @@ class FindingReply(msgspec.Struct, frozen=True, kw_only=True):
 class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     """The diagnosis: the first finding is the cause, and without findings all is well.
 
-    ``is_whole`` is false where a broker or a branch could not be checked.
+    ``is_whole`` is false where a broker or a branch could not be checked. ``waiting`` counts the
+    tasks in the queues (``depth``) and those that workers have taken and not begun (``reserved``).
     """
 
     stuck: bool
@@ -75,6 +76,9 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
     findings: Sequence[FindingReply]
     ruled_out: Sequence[str]
     unknown: Sequence[str]
+    waiting: int
+    depth: int
+    reserved: int
     as_of: datetime
 
 

@@ -195,9 +195,12 @@ APPS = ResourceKind("apps", "app", ("a",), "name", (
 QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
     column("name", flexible=True),
     column("app", flexible=True),
+    number("waiting"),
     number("depth"),
+    number("reserved"),
     number("consumers"),
     number("oldest_s", "OLDEST", figures.age),
+    number("age_s", "READ", figures.age, wide=True),
     number("in_rate", "IN/S", figures.rate, wide=True),
     number("out_rate", "OUT/S", figures.rate, wide=True),
     column("exchange", flexible=True, wide=True),

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
 #: A run of a schedule that no worker took for so long is late, in seconds.
 LATE_S = 60.0
 #: What is told of a queue beyond those that are watched.
+#: Older figures of a queue show their age, in seconds.
+_FRESH_S = 2.0
+
 _UNWATCHED: Row = {"trouble": "it is not watched; 'cyme get queue' asks for one by itself"}
 #: Where those of all apps are listed.
 _EVERYWHERE = {kinds.QUEUES: ("queues",), kinds.SCHEDULES: ("cluster", "schedules")}
@@ -122,7 +125,7 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
         asked = [_queue_vitals(session, row["app"], row["name"], found) for row in rows]
         found = {**found, "queues": asked}
     # Of a queue that is on several brokers, as while an app changes to another, the fullest.
-    told = sorted(queues_in(found), key=lambda each: each.get("depth") or 0)
+    told = sorted(queues_in(found), key=lambda each: each.get("waiting") or 0)
     known = {(each.get("app"), each.get("name")): each for each in told}
     rows = [{**known.pop((row["app"], row["name"]), _UNWATCHED), **row} for row in rows]
     if wanted.names:
@@ -249,13 +252,16 @@ def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
     """
     told: dict[tuple[Any, Any], list[Row]] = {}
     for alert in vitals.get("alerts", []):
-        if str(alert.get("kind")).startswith("queue-"):
+        if str(alert.get("kind")).startswith("queue-") and alert.get("holds", True):
             told.setdefault((alert.get("app"), alert.get("subject")), []).append(alert)
 
     def with_trouble(row: Row) -> Row:
         alerts = told.get((row.get("app"), row.get("name")), [])
-        reasons = [row.get("error"), *(alert["reason"] for alert in alerts)]
+        age_s = row.get("age_s") or 0.0
+        stale = f"its figures are {age_s:.0f} s old" if age_s > _FRESH_S else ""
+        reasons = [row.get("error"), stale, *(alert["reason"] for alert in alerts)]
         return {
+            "waiting": row.get("depth"),  # an older branch counts no reserved tasks
             **row,
             "trouble": "; ".join(str(reason) for reason in reasons if reason),
             "alerts": [alert["kind"] for alert in alerts],

@@ -33,7 +33,12 @@ class Queue(Model):
         return self._path[0]
 
     def stats(self) -> Info:
-        """Return ``depth``, ``consumers``, ``oldest_s``, ``in_rate``, ``out_rate``, asked now."""
+        """Return the figures of the queue, read now.
+
+        ``waiting`` is ``depth``, the messages in the queue, and ``reserved``, the tasks that
+        workers have taken and not begun. The others are ``consumers``, ``oldest_s``, ``in_rate``
+        and ``out_rate``.
+        """
         return self._calls.info("GET", path_of(*self._path, "stats"))
 
     def waiting(self, limit: int = 20) -> list[Info]:

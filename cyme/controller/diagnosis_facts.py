@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import gevent
 from gevent.pool import Group
 
-from cyme.application.launch import result_backend_of
+from cyme.application.launch import result_backend_of, told_spec
 from cyme.controller.diagnosis.cluster import ClusterFactFinder
 from cyme.controller.diagnosis.outcomes import OutcomeFactFinder
 from cyme.controller.diagnosis.question import Asked
@@ -29,6 +29,7 @@ from cyme.models.access import Caller, Role
 from cyme.models.inspection import HeldTask, Inspection
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
+from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.diagnosis.case import BUSY_S, Case
 from cyme.monitoring.diagnosis.facts import (
     BackendFault,
@@ -187,7 +188,17 @@ class DiagnosisFacts(UseCases):
             parents=parents(tasks),
             known_tasks=frozenset(names.union(*(each.registered for each in workers))),
             unmanaged=tuple(unmanaged),
+            beats=frozenset(each.node for each in unmanaged if self._runs_beat(each)),
+            has_schedules=any(map(self._records.has_schedules, apps)),
+            doubled=tuple(self._outcomes.doubled(asked, apps, tasks)),
         )
+
+    def _runs_beat(self, worker: UnmanagedWorker) -> bool:
+        machine = self._parts.machine
+        if machine is None or worker.pid is None or worker.uptime_s is None:
+            return False
+        uptime_s = worker.uptime_s + self._clock.wall() - worker.seen_at
+        return machine.runs_beat(worker.pid, uptime_s)
 
     def _without_broker(self, broker: Broker, failure: str) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
@@ -246,8 +257,8 @@ class DiagnosisFacts(UseCases):
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
-        application = self._records.said(spec)
         if spec.celery_app is not None:
+            application = self._records.said(told_spec(instance, self._records.app(instance.app)))
             return spec.result_backend or (application.result_backend if application else None)
         return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
 

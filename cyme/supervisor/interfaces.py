@@ -109,6 +109,9 @@ class Machine(Protocol):
     def memory_bytes(self) -> int:
         """Return how much memory is available to workers."""
 
+    def runs_beat(self, pid: int, uptime_s: float) -> bool:
+        """Tell whether a worker runs a beat; False unless that process is the worker, and here."""
+
     def lacks(self, python: str | None, workdir: str | None) -> str:
         """Return what a worker would lack on this machine, in words; empty if it lacks nothing.
 

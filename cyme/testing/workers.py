@@ -234,6 +234,10 @@ class FakeMachine:
     def memory_bytes(self) -> int:
         return self.free_bytes
 
+    def runs_beat(self, pid: int, uptime_s: float) -> bool:
+        del pid, uptime_s
+        return False
+
     def lacks(self, python: str | None, workdir: str | None) -> str:
         lacking = next((each for each in (python, workdir) if each in self.missing), None)
         return f"it has no {lacking}" if lacking is not None else ""

@@ -134,6 +134,7 @@ def test_tells_what_it_is_given(filled):
         ("cyme_instances", {"state": "disabled"}, 0),
         ("cyme_instance_cpu_cores", {"app": "shop", "instance_name": "w1"}, 0.5),
         ("celery_queue_length", {"queue_name": "mails", "broker": KEY}, 3),
+        ("cyme_queue_waiting", {"queue_name": "mails", "broker": KEY}, 3),
         ("cyme_queue_oldest_seconds", {"queue_name": "mails", "broker": KEY}, 9),
         ("celery_task_succeeded_total", TASK, 1),
         ("celery_task_failed_total", TASK | {"exception": "ValueError"}, 1),

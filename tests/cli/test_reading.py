@@ -135,7 +135,7 @@ def test_a_queue_on_two_brokers_is_told_as_the_fuller(cli, branch):
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),
         QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=0, consumers=1),
     )
-    assert cli("get queues").lines[1].split() == ["orders", "shop", "7", "2", "-", "-"]
+    assert cli("get queues").lines[1].split() == ["orders", "shop", "7", "7", "-", "2", "-", "-"]
     assert {"topic", "orders.#"} <= set(cli("get queues -o wide").lines[1].split())
 
 
@@ -155,7 +155,16 @@ def test_describes_one_thing(cli, branch):
 def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
     branch.watching.depths["orders"] = 7
     assert "'cyme get queue' asks for one by itself" in cli("get queues -a shop").out
-    assert cli("get queue orders").lines[1].split() == ["orders", "shop", "7", "-", "-", "-"]
+    assert cli("get queue orders").lines[1].split() == [
+        "orders",
+        "shop",
+        "7",
+        "7",
+        "-",
+        "-",
+        "-",
+        "-",
+    ]
     branch.watching.failure = Unavailable("it is away")
     assert "it is away" in cli("get queue orders").lines[1]
 

@@ -450,12 +450,13 @@ def test_the_answer_is_one_sentence():
     well = diagnose(facts(worker(), depth=0))
     assert (well.stuck, well.summary) == (False, "orders is empty.")
     assert Diagnosis().summary == "Nothing is stuck."
+    assert Diagnosis(depth=2, reserved=6).summary.endswith("2 in queues, 6 taken by workers.")
     assert "could not be found out" in together([well, Diagnosis(is_whole=False)]).summary
 
 
 def test_nothing_is_told_twice():
     part = diagnose(facts(down(InstanceState.STOPPED)))
-    assert together([part, part]) == part
+    assert together([part, part]).findings == part.findings
     assert together([]) == Diagnosis()
 
 

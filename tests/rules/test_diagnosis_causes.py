@@ -1,16 +1,19 @@
 """Causes beyond one queue's workers: subtasks, slots, refusals, strangers, backends, workflows."""
 
 from dataclasses import replace
+from uuid import UUID
 
 import pytest
 
 from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
-from cyme.models.task_events import EXPIRED, Follower
+from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.diagnosis.diagnose import diagnose
-from cyme.monitoring.diagnosis.facts import BackendFault
+from cyme.monitoring.diagnosis.doubled_runs import comes_every
+from cyme.monitoring.diagnosis.facts import BackendFault, DoubledSchedule
 from cyme.monitoring.diagnosis.findings import Cause
+from cyme.monitoring.recent_tasks import SeenTask
 from tests.rules.test_diagnosis import NOW, active, down, facts, reserved, scheduled, unrun, worker
 
 UNKNOWN = "NotRegistered('bill')"
@@ -116,7 +119,12 @@ STUCK = {
         Cause.UNMANAGED_WORKER, "throws away",
     ),
     "an unmanaged worker runs a beat": (
-        idle(unmanaged=stranger(), beats={"old@m"}), Cause.UNMANAGED_WORKER, "sent twice",
+        idle(unmanaged=stranger(), beats={"old@m"}, has_schedules=True),
+        Cause.UNMANAGED_WORKER, "sent twice",
+    ),
+    "a beat sends the task of a schedule too": (
+        idle(doubled=(DoubledSchedule(app="shop", name="often", task="mail", period_s=5.0),)),
+        Cause.BEAT_DOUBLED, "The schedule often runs twice: a beat sends mail too.",
     ),
     "tasks of the app wait in another database, while others are done": (
         idle(strays=stray(task="mail"), known_tasks={"mail"}, queue={"done_lately": 9}),
@@ -185,6 +193,24 @@ def test_nothing_is_found_where_all_is_well(name):
 def test_the_state_counts_the_tasks_in_the_queue_and_at_workers():
     found = diagnose(facts(worker("w1", active(1.0), *SIX), depth=2))
     assert found.state == "8 tasks of orders wait: 2 in the queue, 6 taken by workers."
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "version", "is_doubled"),
+    [
+        ((10, 70, 130, 190), 4, True),
+        ((10, 70, 130, 190), 5, False),
+        ((10, 70, 130), 4, False),
+        ((10, 70, 100, 190), 4, False),
+        ((300, 360, 420, 480), 4, False),
+    ],
+)
+def test_a_beat_shows_as_tasks_at_the_period_of_a_schedule(ages_s, version, is_doubled):
+    tasks = [
+        SeenTask(str(UUID(int=age, version=version)), TaskEventKind.RECEIVED, received_at=NOW - age)
+        for age in ages_s
+    ]
+    assert comes_every(tasks, 60.0, NOW) is is_doubled
 
 
 def test_a_stopped_instance_for_which_nothing_waits_is_no_finding():

@@ -172,14 +172,21 @@ def _of_queues(queues: Sequence[QueueVitals]) -> Iterator[Family]:
     by_place = {(row.name, keys[row.broker]): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
+    reserved: Counter[tuple[object, ...]] = Counter()
+    looks: dict[tuple[object, ...], float] = {}
     ages: dict[tuple[object, ...], float] = {}
     for number, (known_place, row) in enumerate(by_place.items()):
         place = known_place if number < QUEUES_MAX else (OTHER, OTHER)
         lengths[place] += row.depth or 0
+        reserved[place] += row.reserved or 0
+        looks[place] = max(row.age_s or 0.0, looks.get(place, 0.0))
         consumers[place] += row.consumers or 0
         if row.oldest_s is not None:
             ages[place] = max(row.oldest_s, ages.get(place, 0.0))
     yield _family("celery_queue_length", lengths.items())
+    yield _family("cyme_queue_reserved", reserved.items())
+    yield _family("cyme_queue_waiting", [(at, lengths[at] + reserved[at]) for at in lengths])
+    yield _family("cyme_queue_figures_age_seconds", looks.items())
     yield _family("celery_active_consumer_count", consumers.items())
     yield _family("cyme_queue_oldest_seconds", ages.items())
 

@@ -108,6 +108,21 @@ _DATABASE: Final = (
 _QUEUES: Final = (
     _gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
     _gauge(
+        "cyme_queue_reserved",
+        "Tasks of a queue that workers have taken and not begun",
+        *("queue_name", "broker"),
+    ),
+    _gauge(
+        "cyme_queue_waiting",
+        "Tasks that wait, in a queue and at its workers",
+        *("queue_name", "broker"),
+    ),
+    _gauge(
+        "cyme_queue_figures_age_seconds",
+        "How long ago the figures of a queue were read",
+        *("queue_name", "broker"),
+    ),
+    _gauge(
         "celery_active_consumer_count",
         "Workers that consume from a queue",
         *("queue_name", "broker"),

@@ -90,6 +90,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         "fenced": is_fenced,
         "branches": dict(Counter(str(row.get("state")) for row in branches)),
         "instances": dict(Counter(_state(row, is_well=row not in bad) for row in instances)),
+        **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
         "findings": list(findings),
         "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
         "not_well": {"instances": bad, "branches": lost},
@@ -125,6 +126,9 @@ def _state(row: Row, *, is_well: bool) -> str:
 def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"branches   {_counted(session, found['branches'])}"
     yield f"instances  {_counted(session, found['instances'])}"
+    if found["waiting"]:
+        where = f"{found['depth']} in queues, {found['reserved']} taken by workers"
+        yield f"tasks      {found['waiting']} waiting ({where})"
     if found["ok"]:
         yield session.painted("All is well.", Paint.GOOD)
         return

@@ -88,7 +88,7 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         depths = {}
         for row in rows:
             stats = session.get(str(row["app"]), "queues", str(row["name"]), "stats")
-            depths[row["name"]] = stats.get("depth")
+            depths[row["name"]] = stats.get("waiting", stats.get("depth"))
         full = [name for name, depth in depths.items() if depth != 0]
         if full and is_last:
             depth = depths[full[0]]

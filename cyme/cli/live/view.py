@@ -125,7 +125,7 @@ _INSTANCES = (
 _QUEUES = (
     column("name", "QUEUE", flexible=True),
     column("app", flexible=True),
-    number("depth"),
+    number("waiting"),
     number("consumers", "CONS"),
     number("oldest_s", "OLDEST", figures.age),
     number("in_rate", "IN/S", figures.rate),
@@ -141,7 +141,7 @@ def view_lines(
     page = _Page(width, colour)
     lines = page.head(shown, view)
     branches = sorted(shown.branches, key=lambda row: str(row.get("id")))
-    queues = sorted(shown.queues, key=lambda row: -(row.get("depth") or 0))
+    queues = sorted(shown.queues, key=lambda row: -(row.get("waiting") or 0))
     rows_max = None if height is None else max(_SECTION_ROWS_MIN, height // _SECTION_PART)
     of_queues = _QUEUES if any(row.get("trouble") for row in queues) else _QUEUES[:-1]
     upper = page.section(_BRANCHES, branches, rows_max) + page.section(of_queues, queues, rows_max)

@@ -1,19 +1,23 @@
-"""Gathers the facts about tasks that failed or were not run."""
+"""Gathers the facts about tasks that failed, were not run, or were sent twice."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from cyme.controller.diagnosis.question import Asked
 from cyme.controller.use_cases import UseCases
 from cyme.masking import masked_text, secrets_of
-from cyme.monitoring.diagnosis.facts import FailingName, Tally, UnrunTask
+from cyme.monitoring.diagnosis.doubled_runs import comes_every
+from cyme.monitoring.diagnosis.facts import DoubledSchedule, FailingName, Tally, UnrunTask
 from cyme.monitoring.diagnosis.failure_rates import fails_now_and_then, may_be_failing, tally_of
 from cyme.monitoring.diagnosis.seen import unrun
 from cyme.monitoring.outcomes import Outcomes
+from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter
+from cyme.scheduler.timetable import recurrence
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -24,6 +28,9 @@ USUAL_HOURS: Final = 6
 #: The branches have so long to report them, and they are kept for so long, in seconds.
 USUAL_S: Final = 0.7
 KEPT_S: Final = 60.0
+
+#: Schedules that are checked for a second sender.
+SCHEDULES_MAX: Final = 100
 
 
 class OutcomeFactFinder(UseCases):
@@ -75,6 +82,26 @@ class OutcomeFactFinder(UseCases):
             )
             for each in not_run
         )
+
+    def doubled(
+        self, asked: Asked, apps: Iterable[str], tasks: Sequence[SeenTask]
+    ) -> Iterator[DoubledSchedule]:
+        """Yield the schedules of some apps whose tasks another sender sends too."""
+        now, concerns = self._clock.wall(), _filter(asked)
+        by_name: dict[str, list[SeenTask]] = {}
+        for task in tasks:
+            if concerns(task.worker.partition("@")[0], task.queue):
+                by_name.setdefault(task.name, []).append(task)
+        schedules = (each for app in sorted(apps) for each in self._records.schedules_of(app))
+        heard = (each for each in schedules if each.is_enabled and each.task in by_name)
+        for each in islice(heard, SCHEDULES_MAX):
+            runs = recurrence(each)
+            first = runs.after(now)
+            second = None if first is None else runs.after(first)
+            if first and second and comes_every(by_name[each.task], second - first, now):
+                yield DoubledSchedule(
+                    app=each.app, name=each.name, task=each.task, period_s=second - first
+                )
 
     def _before(self, key: str, outcomes: Outcomes) -> Mapping[str, Tally]:
         """Return how the tasks of each name ended in the hours before ``outcomes`` begin."""

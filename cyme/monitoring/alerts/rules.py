@@ -58,6 +58,7 @@ class AlertKind(StrEnum):
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     SCHEDULE_LATE = "schedule-late"
     SCHEDULE_FAILING = "schedule-failing"
+    SCHEDULE_DOUBLED = "schedule-doubled"
     BEAT_DOUBLED = "beat-doubled"
     CLOCK_DIFFERS = "clock-differs"
 
@@ -72,6 +73,7 @@ NEWER_KINDS: Final = frozenset(
         AlertKind.TASKS_NOT_RUN,
         AlertKind.TASKS_FAILING,
         AlertKind.SCHEDULE_NOT_SENT,
+        AlertKind.SCHEDULE_DOUBLED,
     }
 )
 
@@ -112,6 +114,7 @@ DELAYS: Final = {
     AlertKind.QUEUE_STUCK: (35.0, 35.0),
     AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),
     AlertKind.UNMANAGED_WORKER: (0.0, 35.0),
+    AlertKind.SCHEDULE_DOUBLED: (0.0, 35.0),
     AlertKind.TASKS_NOT_RUN: (0.0, 10.0),
     AlertKind.TASKS_FAILING: (0.0, 35.0),
     AlertKind.SCHEDULE_NOT_SENT: (0.0, 10.0),

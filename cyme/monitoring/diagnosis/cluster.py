@@ -112,7 +112,7 @@ _MEANINGS: Final = {
         "Take -B out of its arguments, or delete the schedules.",
     ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
-        Cause.CLOCK_DIFFERS, "The branch {} has the wrong time: {}.", Action.DESCRIBE_BRANCH,
+        Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
         "Synchronize the clock of its machine (chrony, systemd-timesyncd).",
     ),
 }  # fmt: skip

@@ -26,6 +26,7 @@ from cyme.monitoring.diagnosis.consuming import (
     unknown,
     unread,
 )
+from cyme.monitoring.diagnosis.doubled_runs import doubled
 from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.failure_rates import tasks_failing
 from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding, together
@@ -106,6 +107,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
 
 def _of_names(facts: Facts) -> Iterator[Finding]:
     yield from not_run(facts)
+    yield from (doubled(facts, each) for each in facts.doubled)
     for each in facts.failing:
         if found := tasks_failing(each, facts.now):
             yield found
@@ -123,6 +125,8 @@ def _of_queue(case: Case) -> Diagnosis:
         ruled_out=tuple(each for each in verdicts if isinstance(each, str)),
         unknown=tuple(unknown(case)),
         state=_state(case),
+        depth=queue.depth or 0,
+        reserved=case.reserved,
     )
 
 

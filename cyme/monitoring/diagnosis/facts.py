@@ -214,6 +214,16 @@ class FailingName:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class DoubledSchedule:
+    """A schedule whose task another sender sends at the same period."""
+
+    app: str
+    name: str
+    task: str
+    period_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class BackendFault:
     """A result backend that cannot be used; ``url`` is masked."""
 
@@ -242,6 +252,7 @@ class Facts:
         strays: Queues with messages where the workers do not look.
         known_tasks: The names of the tasks of the apps on this broker.
         beats: The node names of the unmanaged workers that run a beat.
+        has_schedules: Whether Cyme sends schedules on this broker.
         gaps: What could not be asked, in words.
     """
 
@@ -268,6 +279,8 @@ class Facts:
     known_tasks: frozenset[str] = frozenset()
     unmanaged: tuple[UnmanagedWorker, ...] = ()
     beats: frozenset[str] = frozenset()
+    has_schedules: bool = False
+    doubled: tuple[DoubledSchedule, ...] = ()
     gaps: tuple[str, ...] = ()
 
     def longest(self, name: str) -> float:

@@ -112,6 +112,8 @@ class Diagnosis:
         ruled_out: What it is not, in words.
         unknown: What could not be found out, and why, in words.
         is_whole: Whether all brokers were looked at that it is about.
+        depth: The messages in the queues that it is about.
+        reserved: The tasks of these queues that workers have taken and not begun.
     """
 
     findings: tuple[Finding, ...] = ()
@@ -119,6 +121,12 @@ class Diagnosis:
     unknown: tuple[str, ...] = ()
     state: str = ""
     is_whole: bool = True
+    depth: int = 0
+    reserved: int = 0
+
+    @property
+    def waiting(self) -> int:
+        return self.depth + self.reserved
 
     @property
     def stuck(self) -> bool:
@@ -130,7 +138,11 @@ class Diagnosis:
             return self.findings[0].reason
         if not self.is_whole:
             return "It could not be found out whether something is stuck."
-        return self.state or "Nothing is stuck."
+        if self.state or not self.waiting:
+            return self.state or "Nothing is stuck."
+        return (
+            f"Nothing is stuck. Waiting: {self.depth} in queues, {self.reserved} taken by workers."
+        )
 
 
 def _rank(finding: Finding) -> tuple[bool, bool, int]:
@@ -152,4 +164,6 @@ def together(parts: Iterable[Diagnosis]) -> Diagnosis:
         unknown=tuple(dict.fromkeys(text for part in told for text in part.unknown)),
         state=" ".join(dict.fromkeys(part.state for part in told if part.state)),
         is_whole=all(part.is_whole for part in told),
+        depth=sum(part.depth for part in told),
+        reserved=sum(part.reserved for part in told),
     )

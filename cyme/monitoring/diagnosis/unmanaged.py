@@ -21,7 +21,7 @@ def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
     has_beat = worker.node in facts.beats
     if worker.shared_queues and (worker.discarded or (worker.missing_tasks and contested)):
         harm = f"takes tasks from {queues} and throws away those that it cannot run"
-    elif has_beat:
+    elif has_beat and facts.has_schedules:
         harm = "runs a beat of its own (-B), so periodic tasks are sent twice"
     elif contested and (worker.taken or worker.sends_events):
         harm = f"takes tasks from {queues}"

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import time
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -16,6 +18,12 @@ _LIMITS = (
     (Path("/sys/fs/cgroup/memory"), "memory.limit_in_bytes", "memory.usage_in_bytes"),
 )
 
+#: A worker counts its uptime from the end of its imports, which may take so long, in seconds.
+_START_S = 120.0
+
+#: ``-B`` alone or beside ``-E``; the title of a process has the options in brackets.
+_BEAT = re.compile(r"(?<!\S)(?:--beat|-E?BE?)(?![^\s)])")
+
 
 class LocalMachine:
     def processors(self) -> int:
@@ -24,6 +32,15 @@ class LocalMachine:
     def memory_bytes(self) -> int:
         available: int = psutil.virtual_memory().available
         return min([available, *_left_in_container()])
+
+    def runs_beat(self, pid: int, uptime_s: float) -> bool:
+        try:
+            process = psutil.Process(pid)
+            age_s, command = time.time() - process.create_time(), " ".join(process.cmdline())
+        except (psutil.Error, ValueError):
+            return False
+        is_the_worker = "celery" in command and abs(age_s - uptime_s) < _START_S
+        return is_the_worker and bool(_BEAT.search(command))
 
     def lacks(self, python: str | None, workdir: str | None) -> str:
         if python is not None and not Path(python).is_file():

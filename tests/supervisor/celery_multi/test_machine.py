@@ -1,6 +1,7 @@
 """What a machine lacks for a worker."""
 
 import os
+import subprocess
 import sys
 
 import pytest
@@ -33,3 +34,13 @@ def test_names_what_a_worker_would_lack(tmp_path, monkeypatch, python, workdir, 
     python, workdir = (each and str(tmp_path / each) for each in (python, workdir))
     told = LocalMachine().lacks(python, workdir)
     assert (lacks in told) if lacks else not told
+
+
+@pytest.mark.parametrize(("option", "has_beat"), [("-B", True), ("--beat", True), ("-E", False)])
+def test_the_command_line_of_a_worker_shows_its_beat(option, has_beat):
+    words = [sys.executable, "-c", "print(flush=True); input()", "celery", "worker", option]
+    with subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as process:
+        process.stdout.readline()
+        assert LocalMachine().runs_beat(process.pid, 0.0) is has_beat
+        assert not LocalMachine().runs_beat(process.pid, 3600.0), "another machine's process"
+        process.communicate(b"\n")

@@ -1,0 +1,64 @@
+"""Rule: does a beat send the task of a schedule too?
+
+No event names a beat. It shows as tasks that nobody else sent, at the period of the schedule.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import pairwise
+from typing import Final
+
+from cyme.monitoring.diagnosis.facts import DoubledSchedule, Facts
+from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
+from cyme.monitoring.diagnosis.words import duration, listed
+from cyme.monitoring.recent_tasks import SeenTask
+
+#: So many intervals in a row must equal the period; short ones do so more easily by chance.
+INTERVALS_MIN: Final = 3
+SHORT_INTERVALS_MIN: Final = 5
+SHORT_S: Final = 30.0
+
+#: An interval may differ from the period by so many seconds, or by this part of it.
+TOLERANCE_S: Final = 0.25
+TOLERANCE_PART: Final = 0.02
+
+#: The place of the version in a UUID. Celery draws version 4, and the runs of Cyme have version 5.
+_VERSION: Final = slice(14, 15)
+
+
+def comes_every(tasks: Iterable[SeenTask], period_s: float, now: float) -> bool:
+    """Tell whether the latest of some tasks came at a period, from a sender other than Cyme."""
+    moments = sorted(
+        moment
+        for task in tasks
+        if task.uuid[_VERSION] == "4"
+        and not (task.app or task.parent or task.retries)
+        and (moment := task.sent_at or task.received_at)
+    )
+    needed = SHORT_INTERVALS_MIN if period_s < SHORT_S else INTERVALS_MIN
+    latest = moments[-needed - 1 :]
+    tolerance_s = max(TOLERANCE_S, TOLERANCE_PART * period_s)
+    return (
+        len(latest) > needed
+        and now - latest[-1] < 2 * period_s
+        and all(
+            abs(later - earlier - period_s) <= tolerance_s for earlier, later in pairwise(latest)
+        )
+    )
+
+
+def doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
+    nodes = sorted(facts.beats) or [each.node for each in facts.unmanaged if each.answers]
+    suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()
+    seen = f"{schedule.task} comes every {duration(schedule.period_s)} beside the runs of Cyme"
+    return Finding(
+        cause=Cause.BEAT_DOUBLED,
+        app=schedule.app,
+        name=schedule.name,
+        reason=f"The schedule {schedule.name} runs twice: a beat sends {schedule.task} too.",
+        evidence=(Evidence(seen), *suspects),
+        command="pgrep -af 'celery.*(beat|-B)'",
+        advice="Stop that beat, or the worker that was started with -B. It may be on any machine "
+        "that reaches the broker.",
+    )
