@@ -5,6 +5,11 @@ import re
 
 from playwright.sync_api import expect
 
+from cyme.api.diagnosis import DiagnosisReply
+from cyme.api.replies import encode, reply
+from cyme.monitoring.alerts.rules import Alert
+from cyme.monitoring.diagnosis.cluster import ClusterFacts, with_cluster
+from cyme.monitoring.diagnosis.findings import Diagnosis
 from tests.browser.conftest import wait_live
 from tests.system.branches import Branch
 
@@ -73,7 +78,13 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     late = {**alert, "kind": "schedule-late", "subject": "nightly"}
     queue = {"app": "shop", "name": "emails", "broker": "redis://", "depth": 12_345, "consumers": 0,
              "oldest_s": 90.0, "in_rate": 3.5, "out_rate": 0.0, "error": ""}  # fmt: skip
+    queue |= {"waiting": 12_345, "age_s": 20.0}
+    facts = ClusterFacts(
+        now=0.0, alerts=tuple(Alert(**each | {"id": "", "since": 0.0}) for each in (alert, late))
+    )
+    diagnosis = reply(DiagnosisReply, with_cluster(Diagnosis(), facts), as_of=0.0)
     page = open_page(cluster[0], "/admin/about")
+    page.route("**/cluster/why/*", lambda route: route.fulfill(json=json.loads(encode(diagnosis))))
     page.evaluate(
         """async ([alerts, queue]) => {
           const { live } = await fromPage("live");
@@ -90,12 +101,12 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     page.keyboard.press("g")
     page.keyboard.press("o")
     needs = page.get_by_role("region", name="Needs attention")
-    expect(needs).to_contain_text("Instance fails: mailer")
+    expect(needs).to_contain_text("mailer does not work as it should")
     expect(needs).to_contain_text("it failed 5 times in a row")
     expect(page.get_by_role("link", name="Overview 2")).to_be_visible()
     expect(page.locator(".tiles")).to_contain_text("12,345")
     expect(page.locator(".tiles")).to_contain_text("20 %")
-    expect(page.get_by_role("row", name=re.compile("emails"))).to_contain_text("12,345")
+    expect(page.get_by_role("row", name=re.compile("emails"))).to_contain_text("12,345 (20 s ago)")
     expect(page.get_by_text("No figures came from branch2")).to_be_visible()
     chart = page.get_by_role("img", name=re.compile("Succeeded 10.s now"))
     chart.focus()
@@ -105,5 +116,5 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     expect(needs.get_by_role("link", name="Open the schedule")).to_have_attribute(
         "href", "/admin/schedules/shop/nightly"
     )
-    needs.get_by_role("link", name="Open the instance").click()
+    needs.get_by_role("link", name="mailer", exact=True).click()
     expect(page).to_have_url(re.compile("/admin/instances/mailer$"))

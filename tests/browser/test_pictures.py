@@ -30,7 +30,7 @@ WAITING = 42
 
 #: By picture: where it is taken, and what must be seen on it.
 SCREENS = {
-    "overview": ("", f"Messages waiting{WAITING}"),
+    "overview": ("", f"Tasks waiting{WAITING}"),
     "branches": ("branches", "branch2"),
     "app": ("apps/shop", "importer"),
     "instances": ("instances", "thumbnails"),

@@ -60,7 +60,7 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(heard).not_to_have_text(heard.inner_text())
     go(page, key="o")
     needs = page.get_by_role("region", name="Needs attention")
-    expect(needs).to_contain_text("Branch failed: branch2", timeout=FAILED_MS)
+    expect(needs).to_contain_text("The branch branch2 has failed", timeout=FAILED_MS)
     found["an alert"] = barriers(page, axe)
 
     needs.get_by_role("link", name="Open the branch").click()

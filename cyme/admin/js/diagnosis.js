@@ -13,6 +13,7 @@ import { waiting } from "./waiting.js";
 
 /** What was seen within so many seconds is as good as now. */
 const FRESH_S = 5;
+const INSTANCES_SHOWN = 6;
 /** After a remedy the question is asked again, when it has had this long to take effect. */
 const EFFECT_MS = 3_000;
 
@@ -59,16 +60,19 @@ export function openDiagnosis(context, subject) {
 
 function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
   return [
-    findings.length
-      ? h(
-          "ol",
-          { class: "findings" },
-          findings.map((finding) => h("li", {}, findingView(finding, context, done))),
-        )
-      : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
+    findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     textList("What cannot be known", unknown, true),
     textList("What it is not", ruledOut, false),
   ];
+}
+
+/** `done` is called when a remedy has been applied. */
+export function findingList(findings, context, done) {
+  return h(
+    "ol",
+    { class: "findings" },
+    findings.map((finding) => h("li", {}, findingView(finding, context, done))),
+  );
 }
 
 function findingView(finding, context, done) {
@@ -98,7 +102,7 @@ function age({ age_s: seconds }) {
 
 function placesOf({ app, queue, instances, tasks }, href, remedy) {
   const places = [
-    ...instances.map((name) => [name, href("instances", name)]),
+    ...instances.slice(0, INSTANCES_SHOWN).map((name) => [name, href("instances", name)]),
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
     ...tasks.slice(0, 1).map((uuid) => ["The task", href("tasks", app || "-", uuid)]),
   ];

@@ -96,6 +96,15 @@ function rest(value, unit) {
   return whole ? ` ${whole} ${unit}` : "";
 }
 
+/** Older figures of a queue show their age, in seconds. */
+const FRESH_S = 7;
+
+/** Returns how many tasks wait, in a queue and at its workers. */
+export function waitingText(usage) {
+  const text = count(usage?.waiting);
+  return usage?.age_s > FRESH_S ? `${text} (${duration(usage.age_s)} ago)` : text;
+}
+
 export function oldestWait(usage) {
   return usage?.depth ? duration(usage.oldest_s) : NOTHING;
 }

@@ -369,7 +369,7 @@ export class Shell {
   }
 
   #tellAlerts(vitals) {
-    const number = vitals?.alerts?.length ?? 0;
+    const number = vitals?.alerts?.filter((alert) => alert.holds !== false).length ?? 0;
     this.alerts.hidden = number === 0;
     write(this.alerts, number);
     this.alerts.setAttribute("title", `${number} alerts`);

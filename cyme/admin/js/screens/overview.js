@@ -3,11 +3,11 @@
 import { seriesChart, shareBar } from "../chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../event-row.js";
-import { bytes, count, figure, millis, oldestWait, percent, plural, rate } from "../format.js";
+import { bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { firstSteps } from "../first-steps.js";
-import { alertList } from "../alert-list.js";
 import { link, meter, notice, panel, screenHead } from "../parts.js";
 import { createTable } from "../table.js";
+import { verdictPanel } from "../verdict.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
@@ -43,9 +43,10 @@ export async function mount(root, context) {
   root.append(head, place);
   await live.ready;
   if (signal.aborted) return undefined;
+  const verdict = verdictPanel(context);
   const parts = [
     steps(context),
-    alerts(context),
+    verdict,
     silent(context),
     tiles(context),
     throughput(context),
@@ -73,6 +74,7 @@ export async function mount(root, context) {
   );
   return () => {
     ends.forEach((end) => end());
+    verdict.destroy();
     deepest.table.destroy();
   };
 }
@@ -91,21 +93,6 @@ function summary({ live, session }) {
 function steps(context) {
   const guide = firstSteps(context);
   return { node: guide.node, update: guide.update };
-}
-
-function alerts(context) {
-  const { live } = context;
-  const list = alertList(context);
-  const node = panel({ title: "Needs attention", flush: true }, list.node);
-  node.classList.add("alerts");
-  return {
-    node,
-    update: () => {
-      const found = live.vitals.get()?.alerts ?? [];
-      node.hidden = found.length === 0;
-      list.update(found);
-    },
-  };
 }
 
 /** Tells whose figures did not come, so that nobody takes the sums below for the whole. */
@@ -138,7 +125,8 @@ function silent({ live }) {
 function tiles({ live, href }) {
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
-  const queued = () => (live.vitals.get()?.queues ?? []).map((row) => row.depth).filter((depth) => depth !== null);
+  const queued = () =>
+    (live.vitals.get()?.queues ?? []).map((row) => row.waiting).filter((waiting) => waiting !== null);
   const usage = () => Object.values(live.vitals.get()?.instances ?? {});
   const memory = () => usage().reduce((sum, each) => sum + (each.memory_bytes ?? 0), 0);
   const cpu = () => usage().reduce((sum, each) => sum + (each.cpu ?? 0), 0);
@@ -169,7 +157,7 @@ function tiles({ live, href }) {
       () => "",
     ),
     tile(
-      "Messages waiting",
+      "Tasks waiting",
       href("queues"),
       () => count(queued().reduce((sum, each) => sum + each, 0)),
       () => `in ${plural(queued().length, "queue")}`,
@@ -287,8 +275,9 @@ function queues({ live, href, go }) {
         label: "Waiting",
         align: "end",
         sortable: false,
-        value: (row) => row.depth,
-        render: (row) => count(row.depth),
+        value: (row) => row.waiting,
+        watch: waitingText,
+        render: waitingText,
       },
       {
         id: "bar",
@@ -298,7 +287,7 @@ function queues({ live, href, go }) {
         hide: "medium",
         card: "none",
         width: "16%",
-        value: (row) => `${row.depth}/${deepest}`,
+        value: (row) => `${row.waiting}/${deepest}`,
         render: (row) => meterOf(row, deepest),
       },
       {
@@ -357,16 +346,16 @@ function queues({ live, href, go }) {
     table,
     update: () => {
       const rows = [...(live.vitals.get()?.queues ?? [])]
-        .sort((a, b) => (b.depth ?? -1) - (a.depth ?? -1))
+        .sort((a, b) => (b.waiting ?? -1) - (a.waiting ?? -1))
         .slice(0, QUEUES_SHOWN);
-      deepest = Math.max(1, ...rows.map((row) => row.depth ?? 0));
+      deepest = Math.max(1, ...rows.map((row) => row.waiting ?? 0));
       table.setRows(rows);
     },
   };
 }
 
 function meterOf(row, most) {
-  const bar = meter(row.depth, most, `${row.name} holds ${row.depth ?? "an unknown number of"} messages`).node;
+  const bar = meter(row.waiting, most, `${row.waiting ?? "An unknown number of"} tasks wait in ${row.name}`).node;
   delete bar.dataset.tone;
   return bar;
 }

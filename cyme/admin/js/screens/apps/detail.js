@@ -227,7 +227,7 @@ class AppScreen {
     const rows = this.context.live.queues
       .ofApp(this.name)
       .map((row) => ({ row, usage: this.context.live.queueUsage(row.app, row.name) }));
-    const mark = rows.map(({ row, usage }) => [row.name, usage && [usage.depth, usage.consumers, usage.error]]);
+    const mark = rows.map(({ row, usage }) => [row.name, usage && [usage.waiting, usage.consumers, usage.error]]);
     refill(this.panels.queues, mark, () => this.#queuesTold(rows));
   }
 
@@ -255,7 +255,7 @@ class AppScreen {
           h(
             "span",
             { class: "row-end" },
-            usage ? `${count(usage.depth)} waiting, ${plural(usage.consumers ?? 0, "consumer")}` : "",
+            usage ? `${count(usage.waiting)} waiting, ${plural(usage.consumers ?? 0, "consumer")}` : "",
           ),
         ),
       ),

@@ -287,8 +287,8 @@ class InstanceScreen {
 
   #drawWaiting() {
     for (const note of this.chips?.querySelectorAll(".chip-note") ?? []) {
-      const depth = this.context.live.queueUsage(this.row.app, note.dataset.queue)?.depth ?? null;
-      write(note, depth === null ? "" : `${count(depth)} waiting`);
+      const waits = this.context.live.queueUsage(this.row.app, note.dataset.queue)?.waiting ?? null;
+      write(note, waits === null ? "" : `${count(waits)} waiting`);
     }
   }
 

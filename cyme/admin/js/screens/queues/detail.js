@@ -2,7 +2,7 @@
 
 import { diagnosisView } from "../../diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
-import { count, oldestWait, rate } from "../../format.js";
+import { count, oldestWait, rate, waitingText } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import {
   button,
@@ -41,7 +41,8 @@ const back = ({ href }) => ({ href: href("queues"), label: "Queues" });
 
 /** @type {[label: string, words: (usage: any) => string][]} */
 const FIGURES = [
-  ["Waiting", (usage) => count(usage.depth)],
+  ["Waiting", waitingText],
+  ["Of these, taken by workers", (usage) => count(usage.reserved)],
   ["Oldest waits for", oldestWait],
   ["In", (usage) => rate(usage.in_rate)],
   ["Out", (usage) => rate(usage.out_rate)],

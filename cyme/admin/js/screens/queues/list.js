@@ -4,7 +4,7 @@ import { anApp } from "../../app-names.js";
 import { openDiagnosis } from "../../diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
 import { wordTest } from "../../filters.js";
-import { count, NOTHING, oldestWait, rate } from "../../format.js";
+import { count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../queue-actions.js";
@@ -117,7 +117,13 @@ class QueueList {
           render: (row) => link(row.name, href("queues", row.app, row.name)),
         },
         { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
-        { id: "depth", label: "Waiting", ...figureColumn("depth", count) },
+        {
+          id: "depth",
+          label: "Waiting",
+          ...figureColumn("waiting"),
+          watch: (row) => waitingText(usage(row)),
+          render: (row) => waitingText(usage(row)),
+        },
         {
           id: "oldest",
           label: "Oldest",
@@ -236,7 +242,7 @@ class QueueList {
     const { live } = this.context;
     const isNamed = wordTest(q, (row) => `${row.name} ${row.app} ${row.exchange ?? ""}`);
     const passes = (row) =>
-      (!app || row.app === app) && (!waiting || (live.queueUsage(row.app, row.name)?.depth ?? 0) > 0) && isNamed(row);
+      (!app || row.app === app) && (!waiting || (live.queueUsage(row.app, row.name)?.waiting ?? 0) > 0) && isNamed(row);
     this.table.filter(q || app || waiting ? passes : null);
     this.tally.update(this.table);
   }
