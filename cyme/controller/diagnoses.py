@@ -21,6 +21,7 @@ from cyme.errors import CymeError, NotFound, NotSupported
 from cyme.greenlets.gather import for_all
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
+from cyme.models.tasks import TaskState
 from cyme.monitoring.diagnosis.cluster import with_cluster
 from cyme.monitoring.diagnosis.compatibility import as_received, for_any_release
 from cyme.monitoring.diagnosis.diagnose import diagnose, over
@@ -117,6 +118,9 @@ class Diagnoses(UseCases):
             found = self._ask(self._wherever(queues), left_s)
             about = tuple(each for each in found.findings if subject in each.tasks)
             return replace(found, findings=about, state=state)
+        if is_one and tasks and (state := self._on_earlier_worker(tasks[0])):
+            return Diagnosis(state=state)
+        left_s = self._deadlines.left_s(deadline)
         if queues or is_one or self._is_task_name(subject):
             return self._ask(self._wherever(queues), left_s, task=subject if is_one else "")
         found = self._ask(self._wherever(frozenset({subject})), left_s)
@@ -124,6 +128,18 @@ class Diagnoses(UseCases):
         if not about:
             raise NotFound.of("queue, task, schedule, instance or app", subject)
         return replace(found, findings=about)
+
+    def _on_earlier_worker(self, task: TaskSighting) -> str:
+        """Return a sentence if a task runs on a worker that a restart has replaced; else empty."""
+        if task.state != TaskState.STARTED or task.instance is None:
+            return ""
+        for worker in self._controller.earlier_workers.list(instance=task.instance):
+            if any(each.uuid == task.uuid for each in worker.tasks):
+                return (
+                    f"{task.name} still runs on an earlier worker of {worker.instance}, process "
+                    f"{worker.pid}. 'cyme delete earlier-workers {worker.instance}' ends both."
+                )
+        return ""
 
     def _of_schedule(self, schedule: Schedule, deadline: float) -> Diagnosis:
         """Return why the last run of a schedule is not done: mostly its queue is stuck."""
@@ -289,6 +305,7 @@ class Diagnoses(UseCases):
         for access, known in there.items():
             names = known.queues.keys() | {direct_queue(name) for name in known.consumers}
             if queues is None or not queues.isdisjoint(names):
+                unconsumed = set(known.queues).difference(*known.consumers.values())
                 asked = Asked(
                     key=self._records.place_of(access[0]),
                     broker=brokers[access],
@@ -297,8 +314,8 @@ class Diagnoses(UseCases):
                     instances=tuple(name for name in instances if name in known.consumers),
                     consumed_at={
                         queue: self._consumers_elsewhere(queue, access, there, brokers)
-                        for queue in queues or ()
-                        if queue in known.queues
+                        for queue in (known.queues if queues is None else queues)
+                        if queue in unconsumed
                     },
                 )
                 found.append(asked)

@@ -11,7 +11,7 @@ from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.diagnosis.diagnose import diagnose
 from cyme.monitoring.diagnosis.doubled_runs import comes_every
-from cyme.monitoring.diagnosis.facts import BackendFault, DoubledSchedule
+from cyme.monitoring.diagnosis.facts import BackendFault, DoubledSchedule, TroubledTask
 from cyme.monitoring.diagnosis.findings import Cause
 from cyme.monitoring.recent_tasks import SeenTask
 from tests.rules.test_diagnosis import NOW, active, down, facts, reserved, scheduled, unrun, worker
@@ -78,6 +78,18 @@ STUCK = {
     "a worker without events falls behind": (
         facts(worker("w1", active(1.0), is_heard=False), queue={"is_growing": True}),
         Cause.SLOTS_BUSY, "More tasks come than go.",
+    ),
+    "a worker's process is stopped": (
+        facts(worker(answers=False, took_s=60.0), queue={"depth_before": 5}),
+        Cause.INSTANCE_NOT_RUNNING, "w1 does not answer, and takes no tasks from orders.",
+    ),
+    "a rate limit keeps tasks at their worker for hours": (
+        idle(worker(said={"rate_limits": {"mail": "1/h"}}, seen=(reserved(),))),
+        Cause.PREFETCH_FULL, "The rate limit of mail holds w1 up: 1/h.",
+    ),
+    "a task rejects itself for ever": (
+        idle(tasks=(TroubledTask(uuid="t9", name="mail", instance="w1", deliveries=40),)),
+        Cause.TASK_LOOPS, "goes back to its queue again and again",
     ),
     "the serializer is not accepted": (
         idle(not_run=(unrun("ContentDisallowed('pickle')"),)),
@@ -160,7 +172,13 @@ WELL = {
         worker("w1", active(0.1), said=FIVE), queue={"depth_before": 5}
     ),
     "a pool is growing": idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=1.0)),
-    "a worker is slow to answer for a moment": facts(worker(answers=False)),
+    "a worker is slow to answer for a moment": facts(worker(answers=False, took_s=1.0)),
+    "a solo worker gets through its queue": facts(
+        worker(answers=False, is_silent=True), queue={"per_minute": 60.0}
+    ),
+    "a rate limit lets the tasks through within a minute": idle(
+        worker(said={"rate_limits": {"mail": "10/m", "x": "?"}}, seen=(*SIX, reserved(name="x")))
+    ),
     "the only worker is starting": facts(replace(down(InstanceState.STARTING), state_s=3.0)),
     "tasks wait for their ETA": idle(worker("w1", active(60.0), scheduled(9.0))),
     "the worker knows the task by now": idle(not_run=(unrun("NotRegistered('mail')"),)),

@@ -7,8 +7,9 @@ from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-import gevent
 import redis
+
+from cyme.brokers.connection.calls import RunningTimeout
 
 #: The usual ports of the backends that are servers, by the scheme without its driver.
 _PORTS: Final = {
@@ -34,13 +35,17 @@ def backend_fault(url: str, timeout_s: float) -> str:
     is_one_server = not (parts.scheme.endswith(("+socket", "+srv")) or {",", ";"} & set(url))
     if scheme not in _PORTS or not host or port is None or not is_one_server:
         return ""
-    with gevent.Timeout(timeout_s, False):
-        try:
+    timeout = RunningTimeout(timeout_s)
+    try:
+        with timeout:
             socket.create_connection((host, port)).close()
-        except OSError as exc:
-            return exc.strerror or type(exc).__name__
-        return _fault_of_redis(url.partition("?")[0]) if scheme == "redis" else ""
-    return f"it does not answer within {timeout_s:.1f} s"
+            return _fault_of_redis(url.partition("?")[0]) if scheme == "redis" else ""
+    except OSError as exc:
+        return exc.strerror or type(exc).__name__
+    except RunningTimeout as exc:
+        if exc is not timeout:
+            raise
+        return f"it does not answer within {timeout_s:.1f} s"
 
 
 def _fault_of_redis(url: str) -> str:

@@ -19,7 +19,7 @@ from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.diagnosis.consuming import slips
+from cyme.monitoring.diagnosis.consuming import DEFAULT_QUEUE, slips
 from cyme.monitoring.diagnosis.facts import QueueFacts
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import QueueVitals
@@ -38,6 +38,8 @@ STRAYS_S: Final = 1.0
 
 #: Two looks at a queue that are so far apart show whether it moves, in seconds.
 BETWEEN_S: Final = 0.7
+
+_LATE: Final = "the broker did not answer in time"
 
 #: Stray queues that are remembered.
 REMEMBERED_MAX: Final = 200
@@ -60,6 +62,7 @@ class QueueFactFinder(UseCases):
         Raises:
             BrokerUnavailable: The broker does not answer.
         """
+        deadline = time.monotonic() + LOOK_S
         key_of = cache(lambda url: broker_key(Broker(url)))
         rows = self._parts.watching.rows() if asked.queues is None else ()
         known = {
@@ -75,10 +78,12 @@ class QueueFactFinder(UseCases):
             fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
         if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
             fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
-        found = [
-            self._facts(asked, self._look(asked, name) if name in fresh else known[name])
-            for name in sorted(fresh | known.keys())
-        ]
+        for name in sorted(fresh):
+            # A broker that hangs must leave time to report that.
+            if time.monotonic() < deadline:
+                known[name] = self._look(asked, name)
+        late = (QueueFacts(name=name, error=_LATE) for name in sorted(fresh - known.keys()))
+        found = [*(self._facts(asked, known[name]) for name in sorted(known)), *late]
         for each in found:
             if each.depth and each.name not in asked.there.queues:
                 self._remember(asked, each.name)
@@ -113,7 +118,10 @@ class QueueFactFinder(UseCases):
         if asked.broker.is_amqp and not asked.is_thorough:
             queues = [name for name in queues if name in remembered]
         sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
-        guesses = (*remembered, *sorted(sent), *(each for name in queues for each in slips(name)))
+        # RabbitMQ logs each name that it lacks, so slips are tried only for queues without work.
+        working = {row.name for row in self._parts.watching.known() if row.out_rate or row.waiting}
+        alike = [each for name in queues if name not in working for each in slips(name)]
+        guesses = (*remembered, *sorted(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
         search = StraySearch(
             known=known,
             queues=tuple(queues),

@@ -13,6 +13,7 @@ from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding
 
 _NEAREST: Final = {
     Cause.RESULT_BACKEND_DOWN: Cause.BROKER_AWAY,
+    Cause.TASK_LOOPS: Cause.TASK_ENDS_WORKERS,
     Cause.SUBTASK_DEADLOCK: Cause.TASK_HANGS,
     Cause.SLOTS_UNUSED: Cause.CONSUMER_STALLED,
     Cause.QUEUE_SHARED: Cause.TASK_NOT_REGISTERED,

@@ -25,6 +25,7 @@ class Cause(StrEnum):
     CONSUMER_TIMEOUT = "consumer-timeout"
     VISIBILITY_TIMEOUT = "visibility-timeout"
     TASK_ENDS_WORKERS = "task-ends-workers"
+    TASK_LOOPS = "task-loops"
     TASKS_STRANDED = "tasks-stranded"
     QUEUE_PAUSED = "queue-paused"
     INSTANCE_NOT_RUNNING = "instance-not-running"

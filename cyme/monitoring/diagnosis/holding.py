@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -11,6 +12,12 @@ from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
+
+#: Tasks that a rate limit keeps at their worker for so long are held up, in seconds.
+LIMITED_S: Final = 120.0
+
+_RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
+_UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 
 #: Tasks that are told of one by one.
 _TOLD_MAX: Final = 5
@@ -83,18 +90,27 @@ def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
 
 def prefetch_full(case: Case) -> Verdict:
     """Tasks that wait for their ETA, or for a rate limit, leave a worker no room for others."""
-    if not case.waits:
-        return None
     for worker in case.consuming:
         answer = worker.answer
         if answer is None or not worker.has_free_slot:
             continue
-        held = limited(worker, answer)
+        held = [each for each in limited(worker, answer) if case.came_by(each)]
+        if sum(_interval_s(answer.rate_limits[each.name]) for each in held) >= LIMITED_S:
+            return _full_of_limited(case, worker, answer.rate_limits, held)
+        if not case.waits:
+            continue
         if answer.prefetch and answer.scheduled >= answer.prefetch:
             return _full_of_etas(case, worker, answer)
         if held or (answer.rate_limits and not worker.is_heard and _idles(worker)):
             return _full_of_limited(case, worker, answer.rate_limits, held)
     return "no worker is full of tasks that wait for their ETA or a rate limit"
+
+
+def _interval_s(limit: str) -> float:
+    """Return the seconds between two tasks at a rate limit such as ``10/m``; 0 if it is none."""
+    found = _RATE.fullmatch(limit)
+    rate = float(found["count"]) if found else 0.0
+    return _UNITS_S[found["unit"]] / rate if found and rate else 0.0
 
 
 def _full_of_etas(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> Finding:

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
-from cyme.monitoring.diagnosis.case import Case, Verdict, names
+from cyme.monitoring.diagnosis.case import MINUTE_S, Case, Verdict, names
 from cyme.monitoring.diagnosis.facts import TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
@@ -20,6 +20,9 @@ VISIBILITY_TIMEOUT_S: Final = 3600.0
 
 #: A task that came to workers so often, and did not end, is not just unlucky.
 DELIVERIES_MIN: Final = 3
+
+#: A task that came so often goes round in a circle.
+LOOPS_MIN: Final = 10
 
 #: Tasks that are told of one by one.
 _TOLD_MAX: Final = 5
@@ -118,7 +121,7 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
 
 
 def task_ends_workers(case: Case) -> Verdict:
-    """One task ends each worker that takes it."""
+    """One task ends each worker that takes it, or goes back to its queue each time."""
     workers = {each.instance: each for each in case.workers}
     for task in case.facts.tasks:
         worker = workers.get(task.instance)
@@ -126,7 +129,24 @@ def task_ends_workers(case: Case) -> Verdict:
             continue
         if worker.failures or worker.losses:
             return _ends(task, worker)
+        if task.deliveries >= LOOPS_MIN and task.at_s < MINUTE_S:
+            return _loops(task, worker)
     return "no task came back after it had ended its worker"
+
+
+def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
+    seen = f"{task.uuid} was delivered {task.deliveries} times, last to {worker.instance}"
+    return Finding(
+        cause=Cause.TASK_LOOPS,
+        name=task.name,
+        reason=f"The task {task.name} goes back to its queue again and again, and never ends.",
+        evidence=(Evidence(seen, task.at_s),),
+        remedy=worker.remedy(Action.CANCEL, task.uuid),
+        advice="It raises Reject(requeue=True), or it fails with task_acks_on_failure_or_timeout "
+        "off. Use retry() with max_retries.",
+        instances=(worker.instance,),
+        tasks=(task.uuid,),
+    )
 
 
 def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:

@@ -40,12 +40,32 @@ def slots_busy(case: Case) -> Verdict:
     if not case.consuming or not case.waiting:
         return None
     silent = next((each for each in case.consuming if not (each.answer or each.is_busy)), None)
-    if silent is None:
-        return _all_busy(case)
-    if not case.waits or not (silent.is_silent or (case.queue.oldest_s or 0.0) >= BUSY_S):
+    return _all_busy(case) if silent is None else _without_answer(case, silent)
+
+
+def _without_answer(case: Case, worker: WorkerFacts) -> Finding | None:
+    if not case.waits:
         return None
-    takes_turns = silent.is_silent and (silent.slots or 1) > 1
-    return _blocks(case, silent) if takes_turns else _silent(case, silent)
+    if not worker.is_silent:
+        return _frozen(case, worker)
+    return _blocks(case, worker) if (worker.slots or 1) > 1 else _silent(case, worker)
+
+
+def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
+    """Return the finding of a worker that neither answers nor takes tasks."""
+    idle_s = worker.state_s if worker.took_s is None else worker.took_s
+    is_old = (case.queue.oldest_s or 0.0) >= BUSY_S
+    if idle_s < BUSY_S or not (is_old or (case.queue.depth_before and worker.is_heard)):
+        return None
+    return Finding(
+        cause=Cause.INSTANCE_NOT_RUNNING,
+        reason=f"{worker.instance} does not answer, and takes no tasks from {case.queue.name}.",
+        evidence=case.evidence(f"{worker.instance} has taken no task for {duration(idle_s)}"),
+        remedy=worker.remedy(Action.RESTART),
+        advice=f"Its process may be stopped or blocked: see 'cyme stack {worker.instance}'.",
+        instances=(worker.instance,),
+        is_certain=False,
+    )
 
 
 def _all_busy(case: Case) -> Finding | None:
