@@ -51,6 +51,12 @@ class Declaration:
     routing_key: str
     options: str | None = None
 
+    @property
+    def is_broadcast(self) -> bool:
+        """Whether each worker has a queue of its own in its place, as with ``Broadcast``."""
+        options = json.loads(self.options or "{}")
+        return self.exchange_type == "fanout" and bool(options.get("queue_auto_delete"))
+
     def of(self, queue: Queue) -> Queue:
         """Return a queue that is known by its name alone as it is declared here."""
         told = replace(

@@ -22,10 +22,12 @@ class BrokerQueues:
     Attributes:
         queues: Each with the apps that know it, sorted by name.
         consumers: For each instance on the broker the queues that it is to consume from.
+        broadcasts: Names that stand for a queue in each worker, and for none on the broker.
     """
 
     queues: Mapping[str, tuple[str, ...]]
     consumers: Mapping[str, frozenset[str]]
+    broadcasts: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,9 +73,12 @@ def queues_by_broker(
     found: dict[Access, dict[str, set[str]]] = {}
     consumers: dict[Access, dict[str, frozenset[str]]] = {}
     declared: list[tuple[AppName, str]] = [(queue.app, queue.name) for queue in queues]
+    broadcasts: defaultdict[Access, set[str]] = defaultdict(set)
     for app in records.values():
         if (its := said(app.spec)) is not None:
             declared += [(app.name, queue.name) for queue in its.queues]
+            names = {queue.name for queue in its.queues if queue.is_broadcast}
+            broadcasts[access(of_apps[app.name])] |= names
     for app_name, queue_name in declared:
         key = access(of_apps.get(app_name, default))
         found.setdefault(key, {}).setdefault(queue_name, set()).add(app_name)
@@ -89,6 +94,7 @@ def queues_by_broker(
         key: BrokerQueues(
             queues={name: tuple(sorted(apps)) for name, apps in sorted(found.get(key, {}).items())},
             consumers=consumers.get(key, {}),
+            broadcasts=frozenset(broadcasts[key]),
         )
         for key in {**found, **consumers}  # an instance may have its direct queue alone
     }

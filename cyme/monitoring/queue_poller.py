@@ -131,7 +131,7 @@ class BrokerQueuePoller(PeriodicTask):
     def ask(
         self, app: str, queue: str, *, with_reserved: bool = True, timeout_s: float
     ) -> QueueVitals:
-        statuses = self.probe.poll([queue], timeout_s=timeout_s)
+        statuses = self._statuses([queue], timeout_s)
         self._note(statuses, self._reserved(self.queues) if with_reserved else None)
         return replace(self._known[queue].row, app=app, age_s=0.0)
 
@@ -176,13 +176,23 @@ class BrokerQueuePoller(PeriodicTask):
         error = f"the broker did not tell within {POLL_S:g} s"
         statuses: Mapping[str, QueueStatus] = {}
         try:
-            statuses = self.probe.poll(names, timeout_s=POLL_S)
+            statuses = self._statuses(names, POLL_S)
         except CymeError as exc:
             error = exc.detail
         self._note(
             {name: statuses.get(name) or QueueStatus(error=error) for name in names},
             self._reserved(self.queues) if statuses else None,
         )
+
+    def _statuses(self, names: list[str], timeout_s: float) -> Mapping[str, QueueStatus]:
+        """Ask the broker. It has no queue for a broadcast, whose tasks go straight to workers."""
+        found = self.probe.poll(names, timeout_s=timeout_s)
+        return {
+            name: QueueStatus(depth=0)
+            if status.error and name in self.queues.broadcasts
+            else status
+            for name, status in found.items()
+        }
 
     def _note(
         self, statuses: Mapping[str, QueueStatus], reserved: Mapping[str, int] | None

@@ -45,7 +45,13 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
         """Give back the tasks that the worker has not begun; called first as it stops."""
         try:
             waiting = list(_waiting())
-            messages = [(each.message, queue_of(worker.consumer, each.message)) for each in waiting]
+            published = _subscriptions(worker.consumer.task_consumer.channel)
+            messages = []
+            for message in (each.message for each in waiting):
+                if message.delivery_info.get("exchange") in published:
+                    message.ack()  # given back, it would stay in lists that no worker reads
+                else:
+                    messages.append((message, queue_of(worker.consumer, message)))
             # Else the broker would give them to this very worker again.
             worker.consumer.task_consumer.cancel()
             _end_poll(worker.consumer.task_consumer.channel)
@@ -72,6 +78,11 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
         except Exception:  # another worker starts when this one has ended
             logger.exception("No other worker can start beside this one")
         report.send_events_at_once()
+
+
+def _subscriptions(channel: Any) -> set[str]:
+    """Return the fanout exchanges whose messages Redis publishes to this worker alone."""
+    return set(getattr(channel, "_fanout_to_queue", ()))
 
 
 def _end_poll(channel: Any) -> None:

@@ -3,6 +3,7 @@ from dataclasses import replace
 import pytest
 
 from cyme.brokers.keys import broker_key
+from cyme.models.application import Application, Declaration
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.queue_plan import (
@@ -34,6 +35,14 @@ def found(apps, queues, instances):
 
 
 # --- which queues there are -------------------------------------------------------------------
+
+
+def test_a_broadcast_is_known_as_one():
+    fanout = {"exchange": "x", "exchange_type": "fanout", "routing_key": ""}
+    own = Declaration(name="all", options='{"queue_auto_delete": true}', **fanout)
+    said = Application(queues=(own, Declaration(name="shared", **fanout)))
+    (plan,) = queues_by_broker([app()], [], [], BROKER, lambda _: said).values()
+    assert (set(plan.queues), plan.broadcasts) == ({"all", "shared"}, {"all"})
 
 
 def test_queues_are_on_the_brokers_of_their_apps():

@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis, pytest.
 
 PYTHON = os.environ.get("CYME_TEST_WORKER_PYTHON", sys.executable)
 WAIT_S = 40
+EXCHANGE = Exchange("all", "fanout")
 
 APPLICATION = """
 from celery import Celery
@@ -55,7 +56,7 @@ class Newsroom:
         """Return how often each worker runs one broadcast."""
         word = f"word{next(self._words)}"
         # On Redis a sender that has not declared the exchange takes it for a direct one.
-        self.celery.send_task("hear", (word,), queue="all", declare=[Exchange("all", "fanout")])
+        self.celery.send_task("hear", (word,), queue="all", declare=[EXCHANGE])
         # Each worker runs one task at a time, so two later tasks come after any second delivery.
         for later in (f"{word}a", f"{word}b"):
             for node in running:
@@ -92,16 +93,27 @@ def test_each_worker_runs_a_broadcast_once(request, branches, tmp_path, broker):
     assert room.queues_of(nodes[1]) == ["all", f"dq.{named}", "mail"]
     branch.put(f"/{app}/instances/{late}/queues/all/")
     hear_once(*nodes)
+    stats = branch.get(f"/{app}/queues/all/stats/")
+    assert (stats["depth"], stats["error"]) == (0, "")
+    sent = branch.post(f"/{app}/tasks/?name=hear&queue=all&args=%5B%22cyme%22%5D")
+    assert sent.status in {200, 201, 202}, sent.body
+    eventually(lambda: room.hearers("cyme") == dict.fromkeys(nodes, 1), WAIT_S)
 
     assert branch.post(f"/{app}/queues/all/pause/").status == 200
     hear_once()
     assert branch.post(f"/{app}/queues/all/resume/").status == 200
     hear_once(*nodes)
 
+    # A worker that stops leaves no broadcast behind that it has not begun.
+    room.celery.send_task("hear", ("late",), queue="all", declare=[EXCHANGE], countdown=3600)
+    hear_once(*nodes)
     assert branch.post(f"/{app}/instances/{named}/move/?branch=branch2").status == 200
     eventually(lambda: not branch.worker_processes(named), WAIT_S)
     nodes[1] = f"{named}@branch2"
     hear_once(*nodes)
     assert branch.member("/cluster/vitals/", "alerts") == []
+    if broker == "redis":
+        with room.celery.connection_for_read() as connection:
+            assert connection.default_channel.client.keys("bcast.*") == []
     for name in names:
         branch.put(f"/{app}/instances/{name}/", is_enabled=False)

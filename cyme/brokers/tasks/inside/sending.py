@@ -115,11 +115,27 @@ def _unknown(app: Any, name: str) -> dict[str, Any] | None:
     return {"refused": "name", "why": f"the application has no such task{meant}"}
 
 
+def _declare_broadcasts(app: Any) -> None:
+    """Make fanout exchanges known to the next producer, on a broker that has no exchanges itself.
+
+    Celery does not declare a ``Broadcast`` when it sends. On Redis kombu then takes the exchange
+    for a direct one, and puts the task into a list that no worker reads.
+    """
+    exchanges = [each.exchange for each in app.amqp.queues.values()]
+    fanouts = [each for each in exchanges if each is not None and each.type == "fanout"]
+    if fanouts:
+        with app.producer_or_acquire() as producer:
+            if producer.connection.transport.driver_type != "amqp":
+                for exchange in fanouts:
+                    exchange(producer.channel).declare()
+
+
 def _sent(app: Any, call: Call, task_id: str) -> dict[str, Any]:
     options = {**call.options, "task_id": task_id}
     task, result, error = app.tasks.get(call.task), None, None
     _published.clear()
     try:
+        _declare_broadcasts(app)
         if task is None:
             result = app.send_task(call.task, call.args, call.kwargs, **options)
         else:

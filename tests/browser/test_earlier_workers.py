@@ -1,0 +1,45 @@
+"""An earlier worker is shown with its task, and ended from the page."""
+
+from playwright.sync_api import expect
+
+from tests.browser.actions import dialog, press, told
+from tests.browser.chromium import violations
+from tests.system.branches import lives
+from tests.waiting import eventually
+
+APPLICATION = """
+import pathlib, time
+from celery import Celery
+app = Celery("slow")
+
+@app.task(name="slow.hang")
+def hang():
+    pathlib.Path("begun").touch()
+    time.sleep(3600)
+"""
+
+
+def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path):
+    (tmp_path / "slow.py").write_text(APPLICATION)
+    workshop.put("/slow/", celery_app="slow", workdir=str(tmp_path))
+    workshop.put("/slow/instances/slow1/", max_concurrency=2)
+    old = workshop.running("slow", "slow1")["pids"][0]
+    workshop.post("/slow/tasks/?name=slow.hang")
+    eventually((tmp_path / "begun").exists, 30)
+    page = open_page(workshop, "/admin/instances/slow1")
+    panel = page.locator(".earlier-workers")
+    expect(panel).to_be_hidden()
+
+    workshop.post("/slow/instances/slow1/restart/")
+    expect(panel).to_contain_text(f"slow1, process {old} on branch1")
+    expect(panel.get_by_role("link", name="slow.hang")).to_be_visible()
+    expect(page.locator("#main")).to_contain_text("with 1 earlier worker")
+    assert not violations(page, axe)
+
+    press(panel, "End now")
+    press(dialog(page, f"End process {old}?"), "End it")
+    told(page, "The earlier worker of slow1 is ending")
+    eventually(lambda: not lives(old), 30)
+    expect(panel).to_be_hidden()
+    assert workshop.instance("slow", "slow1")["state"] == "running"
+    workshop.put("/slow/instances/slow1/", is_enabled=False)
