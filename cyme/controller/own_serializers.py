@@ -84,7 +84,8 @@ class OwnSerializers(UseCases):
     def serialize_here(
         self, app: App, instance: str | None, body: str, *, timeout_s: float
     ) -> Serialized:
-        spec = told_spec(None if instance is None else self._records.instance(instance), app)
+        its = None if instance is None else self._records.instance(instance)
+        spec = self._controller.applications.spec_in_use(its, app)
         source, application = source_of(spec, OWN_PYTHON), self._records.said(spec)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")

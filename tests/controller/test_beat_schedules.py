@@ -71,7 +71,6 @@ def test_schedules_follow_their_application_and_no_others(house):
     house.clock.advance(5.0)
     house.service.beat_schedules.follow()
     assert schedule(house, "changed").every_s == 60.0  # it stands in the code, which is the same
-    house.code.loaded.clear()
     house.code.there["shop"] = replace(house.code.there["shop"], celery="5.9")
     house.service.beat_schedules.follow()
     names = [each.name for each in house.records.schedules_of("shop")]

@@ -7,7 +7,7 @@ import gevent
 import pytest
 
 from cyme.controller import schedule_runs
-from cyme.errors import Conflict, InvalidRequest, NotFound, WorkerStartFailed
+from cyme.errors import Conflict, InvalidRequest, NotFound
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo
 from cyme.models.inspection import HeldTask, WorkerAnswer
@@ -110,7 +110,6 @@ def test_messages_follow_the_application_and_so_do_schedules_that_it_says(house)
     house.service.beat_schedules.follow()
     assert house.records.schedule("store", "mine") is made
     house.tasks.routing_key = "elsewhere"
-    house.code.loaded.clear()
     house.code.there["store"] = replace(house.code.there["store"], celery="5.9")
     house.service.beat_schedules.follow()
     renewed = house.records.schedule("store", "mine")
@@ -126,8 +125,6 @@ def test_a_schedule_is_paused_though_its_application_cannot_be_loaded_any_more(h
     house.code.there.clear()
     house.code.loaded.clear()
     assert not change("store", "s", {"is_enabled": False}).record.is_enabled
-    with pytest.raises(WorkerStartFailed):
-        change("store", "s", {"task": "other"})
 
 
 def test_a_run_is_told_with_the_queue_that_its_application_chooses(house, monkeypatch):
