@@ -43,8 +43,8 @@ _PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
 #: An application may take so long to load and to answer, in seconds.
 ANSWER_S = 60.0
 
-#: A program that nobody has asked for so long may end by itself, in seconds.
-IDLE_S = 30.0
+#: Sending has at least so long, however long the application took to load, in seconds.
+SEND_S_MIN = 2.0
 
 #: After so long the application is loaded anew, as its routes may have changed, in seconds.
 LOADED_S_MAX = 300.0
@@ -88,7 +88,6 @@ class ApplicationTasks:
         self._turn = BoundedSemaphore(1)
         self._process: Any = None
         self._started_at = 0.0
-        self._used_at = 0.0
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         answer = self._ask({"ids": list(task_ids)}, ANSWER_S)
@@ -120,9 +119,11 @@ class ApplicationTasks:
     def _sent(
         self, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
     ) -> Sending:
-        answer = self._told(
-            "send the task", request, timeout_s, loaded_s_max=loaded_s_max, may_repeat=False
-        )
+        # Loading may be repeated, and has sent nothing if it fails. Neither is true of sending.
+        deadline = time.monotonic() + timeout_s
+        self._told("send the task", {"ready": None}, timeout_s, loaded_s_max=loaded_s_max)
+        left_s = max(deadline - time.monotonic(), SEND_S_MIN)
+        answer = self._told("confirm that it sent the task", request, left_s, may_repeat=False)
         why = answer.get("why") or answer.get("declined") or answer.get("failed") or ""
         return Sending(
             id=answer.get("sent", ""),
@@ -230,14 +231,10 @@ class ApplicationTasks:
         if not self._turn.acquire(timeout=timeout_s):
             raise RuntimeError("it is still busy with what it was asked before")
         try:
-            now = time.monotonic()
-            # A program that nobody asked for a while may end at this very moment.
-            may_end = not may_repeat and now - self._used_at > IDLE_S
-            if may_end or now - self._started_at > loaded_s_max:
+            if time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
             line = json.dumps(question).encode() + b"\n"
             told = self._answer(line, timeout_s) or (may_repeat and self._answer(line, timeout_s))
-            self._used_at = time.monotonic()
             answer: Mapping[str, Any] = json.loads(told or _NOTHING)
             if "error" in answer:
                 self.close()

@@ -40,7 +40,7 @@ _TAKEN = kinds.ResourceKind("schedules", "schedule", (), "name", (
     kinds.column("name", "SCHEDULE", flexible=True),
     kinds.column("done"),
     kinds.column("missed", "MISSED RUN"),
-    kinds.column("why", flexible=True),
+    kinds.column("why", flexible=True, folds=True),
 ))  # fmt: skip
 
 

@@ -285,3 +285,13 @@ def test_a_scheduler_with_entries_of_its_own_is_named(load, setting, why):
     named = entries.get("beat_scheduler")
     assert (named and named.why.partition(",")[0]) == why
     assert entries["often"].every_s == 60
+
+
+def test_tables_are_not_read_where_the_settings_of_django_name_redbeat(load, django):
+    django(ROWS, SETTINGS + "CELERY_BEAT_SCHEDULER = 'redbeat.RedBeatScheduler'")
+    configured = (
+        "app.config_from_object('django.conf:settings', namespace='CELERY')\napp.conf.update("
+    )
+    code = DJANGO + APPLICATION.replace("app.conf.update(", configured)
+    entries = entries_of(beat(load(code, BROKER="memory://"), is_dry_run=True))
+    assert ("beat_scheduler" in entries, "tick" in entries) == (True, False)

@@ -199,3 +199,10 @@ def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, r
     load("import missing")
     with pytest.raises(BrokerUnavailable, match="No module named 'missing'"):
         resident.loaded(source, 4, 60)
+
+
+def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
+    shop = load(SHOP + "signals.after_task_publish.connect(lambda **_: os._exit(1), weak=False)")
+    with pytest.raises(BrokerUnavailable, match="could not confirm that it sent the task"):
+        shop.send(TaskRequest(id="t", name="plain"), timeout_s=60)
+    assert [each["id"] for each in acts()] == ["t"]

@@ -13,40 +13,40 @@ from cyme.brokers.tasks.inside.django_beat import has_tables, read_tables
 _PLAIN = frozenset({"celery.beat.PersistentScheduler", "celery.beat.Scheduler"})
 _DJANGO = frozenset({"django", "django_celery_beat.schedulers.DatabaseScheduler"})
 
-_REDBEAT = "redbeat.RedBeatScheduler"
+_REDBEAT = "redbeat."
 
 
 def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> dict[str, Any]:
     """Return the fields of ``BeatSchedule``. An unknown scheduler becomes a refused entry."""
-    scheduler = _scheduler_of(app)
-    if has_tables() and scheduler not in _PLAIN and not scheduler.startswith("redbeat."):
+    scheduler = _configured(app)
+    if has_tables() and not scheduler.startswith(_REDBEAT):
         found = read_tables(app, known, is_new=is_new, is_dry_run=is_dry_run)
     else:
         entries = entries_of(app, declares=not is_dry_run)
         found = {"source": "application", "version": "", "entries": entries}
-    if scheduler and scheduler not in _PLAIN | _DJANGO and found["entries"] is not None:
+    # The default is no choice: many projects name their scheduler by ``celery beat -S`` alone.
+    if scheduler in _PLAIN and _has_redbeat(app):
+        scheduler = _REDBEAT
+    if scheduler not in _PLAIN | _DJANGO and found["entries"] is not None:
         found["entries"].append({"name": "beat_scheduler", "why": _warning(scheduler)})
     return found
 
 
-def _scheduler_of(app: Any) -> str:
-    """Return the scheduler's name; empty if beat's command line may be the only place for it."""
-    named = os.environ.get("CELERY_BEAT_SCHEDULER")
-    # The default of the setting is no choice: many projects name theirs by ``celery beat -S``.
-    if not named and app.conf.value_set_for("beat_scheduler"):
-        named = app.conf.beat_scheduler
+def _configured(app: Any) -> str:
+    named = os.environ.get("CELERY_BEAT_SCHEDULER") or app.conf.beat_scheduler
     if isinstance(named, type):
         return f"{named.__module__}.{named.__qualname__}"
-    if named:
-        return str(named).replace(":", ".")
-    has_settings = any("redbeat_" in str(name).lower() for name in app.conf)
-    return _REDBEAT if has_settings or "redbeat" in sys.modules else ""
+    return str(named or "celery.beat.Scheduler").replace(":", ".")
+
+
+def _has_redbeat(app: Any) -> bool:
+    return "redbeat" in sys.modules or any("redbeat_" in str(name).lower() for name in app.conf)
 
 
 def _warning(scheduler: str) -> str:
     keeps = (
         "RedBeat keeps entries in Redis"
-        if scheduler.startswith("redbeat.")
+        if scheduler.startswith(_REDBEAT)
         else f"{scheduler} may keep entries of its own"
     )
     return f"{keeps}, which Cyme does not read. They end with beat: create schedules for them first"
