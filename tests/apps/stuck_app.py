@@ -34,6 +34,12 @@ def deadly():
     os.kill(os.getppid() if os.environ.get("IN_A_CHILD") else os.getpid(), signal.SIGKILL)
 
 
+@app.task(name="broken")  # type: ignore[untyped-decorator]
+def broken():
+    """Fail."""
+    raise KeyError("customer")
+
+
 @control_command()  # type: ignore[untyped-decorator]
 def stall(state):
     """Stop to consume without knowing it, as after some lost connections."""

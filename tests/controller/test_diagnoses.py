@@ -5,10 +5,14 @@ from uuid import uuid4
 import pytest
 
 from cyme.controller.diagnosis import queues
+from cyme.controller.diagnosis.watch import IDLE_PERIOD_S, DiagnosisWatch
 from cyme.errors import NotFound
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.monitoring.alerts.rules import AlertKind
 from cyme.monitoring.diagnosis.findings import Cause
+from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
 
 TASK = str(uuid4())
@@ -171,6 +175,58 @@ def test_tasks_that_went_elsewhere_are_looked_for_only_where_a_queue_is_empty(to
     diagnoses = town["b1"].service.diagnoses
     assert cause(diagnoses.why("orders")) is Cause.SENT_ELSEWHERE
     assert cause(diagnoses.why("lonely")) is Cause.NO_CONSUMER
+
+
+def test_a_queue_that_one_question_found_is_checked_by_the_question_about_everything(town):
+    runs(town)
+    for house in town:
+        house.watching.depths = {"undeclared": 2}
+        house.inspections.stray_queues = [StrayQueue(name="undeclared", depth=2)]
+    diagnoses = town["b1"].service.diagnoses
+    assert not diagnoses.why().stuck, "it may be another program's"
+    assert diagnoses.why("undeclared").stuck
+    assert [each.queue for each in diagnoses.why().findings] == ["undeclared"]
+
+
+def test_the_branch_of_a_worker_checks_its_result_backend(town):
+    runs(town)
+    town["b2"].inspections.backend_faults[RESULTS] = "Connection refused"
+    for house in town:
+        found = house.service.diagnoses.why("orders")
+        assert cause(found) is Cause.RESULT_BACKEND_DOWN
+        assert "hush" not in repr(found)
+
+
+def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    about = {"name": "mail", "exception": "OSError('postgres://shop:hush@db')"}
+    now = leader.clock.wall()
+    failures = [TaskEvent(TaskEventKind.FAILED, f"t{n}", "w1@b2", now, **about) for n in range(4)]
+    leader.listeners.tell(BROKER, *failures)
+    for house in town:
+        found = house.service.diagnoses.why("mail")
+        assert found.summary == "mail fails every time: 4 of 4 tasks lately."
+        assert "hush" not in repr(found)
+
+
+def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    watch = DiagnosisWatch(leader.service)
+    assert watch.conditions() is None
+    watch.look()
+    assert [(each.key.kind, each.key.subject) for each in watch.conditions()] == [
+        (AlertKind.QUEUE_UNCONSUMED, "lonely")
+    ]
+    leader.watching.depths = {}
+    for _ in range(3):
+        watch.look()
+    assert (watch.conditions(), len(leader.inspections.asked)) == ([], 2)
+    leader.clock.advance(IDLE_PERIOD_S)
+    watch.look()
+    assert len(leader.inspections.asked) == 3
 
 
 def _leads(town, name):

@@ -8,6 +8,7 @@ from cyme.cluster.codec import calls
 from cyme.errors import BrokerUnavailable, Conflict
 from cyme.models.application import Application
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchState
+from cyme.models.inspection import WorkerAnswer
 from cyme.models.records import BranchId, Broker, BrokerOptions
 from cyme.models.status import InstanceState
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
@@ -41,6 +42,7 @@ class Watched(House):
             clock=self.clock,
             default_broker=BROKER,
             state_of=self._state_of,
+            inspections=self.inspections,
             ledgers=lambda: {broker_key(BROKER): self.ledger},
         )
 
@@ -189,6 +191,30 @@ def test_looks_are_taken_by_themselves(house):
         lambda: [row for row in house.watch.known() if row.name == "orders" and row.depth == 0]
     )
     assert house.probes.looks[-1][1] == ("orders",)  # and the others only when it is time
+
+
+def test_a_question_gets_a_fresh_look_and_older_figures_show_their_age(house):
+    house.declare("mails")
+    house.watch.start()
+    assert [row.depth for row in house.watch.rows()] == [0]
+    house.holds("mails", 4)
+    house.clock.advance(20.0)
+    assert (house.row("mails").depth, house.row("mails").age_s) == (0, 20.0)
+    assert [(row.depth, row.age_s) for row in house.watch.rows()] == [(4, 0.0)]
+
+
+def test_tasks_that_workers_have_taken_wait_too_and_idle_workers_are_not_asked(house):
+    house.declare("mails")
+    for name in ("w1", "w2", "w3"):
+        house.put(name, queues=["mails"])
+    now = house.clock.wall()
+    house.ledger.take(WorkerEvent("w3@b1", now, online=True, active=0), now)
+    take(house, 2, 0)  # w1 is silent, so its events count
+    house.inspections.answers["w2@b1"] = WorkerAnswer(reserved=6)
+    house.holds("mails", 3)
+    house.poll()
+    assert (house.row("mails").reserved, house.row("mails").waiting) == (8, 11)
+    assert house.inspections.asked[0] == ("w1@b1", "w2@b1")
 
 
 # --- who consumes, and what they take ---------------------------------------------------------

@@ -10,11 +10,12 @@ from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import EXPIRED, Follower, TaskEvent, TaskEventKind
 from cyme.monitoring import outcomes
 from cyme.monitoring.diagnosis.diagnose import diagnose
-from cyme.monitoring.diagnosis.facts import Facts, FailingName, Tally
+from cyme.monitoring.diagnosis.facts import Facts, FailingName, Tally, WorkerFacts
 from cyme.monitoring.diagnosis.failure_rates import fails_now_and_then, may_be_failing
 from cyme.monitoring.diagnosis.seen import awaits_result, longest_runtimes, parents, unrun
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.vitals import QueueVitals
 
 
 class Broker:
@@ -149,3 +150,15 @@ def test_reserved_tasks_are_counted_by_queue():
     assert reserved_by_queue(queues, None, seen) == {"orders": 2}
     cut = WorkerAnswer(tasks=tasks[:1], reserved=500)
     assert reserved_by_queue(queues, cut, ()) == {"orders": 500}
+    assert WorkerFacts(instance="w1", seen=seen).reserved == 2
+    row = QueueVitals(app="shop", name="orders", broker="", depth=3, reserved=2)
+    assert (row.waiting, QueueVitals(app="", name="", broker="").waiting) == (5, None)
+
+
+def test_a_broker_is_busy_while_a_task_runs_and_for_a_minute_after():
+    broker = Broker()
+    assert not broker.ledger.is_busy(broker.now)
+    broker.tell("started", "a")
+    assert broker.ledger.is_busy(broker.now + 100.0)
+    broker.tell("succeeded", "a")
+    assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]

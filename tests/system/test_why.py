@@ -4,7 +4,7 @@ import time
 from urllib.parse import quote
 
 import pytest
-from celery import Celery
+from celery import Celery, chain
 
 from tests.launches import APP_DIRECTORY
 from tests.own_servers import free_port
@@ -143,6 +143,8 @@ def test_all_slots_are_busy_and_then_one_worker_holds_what_another_could_do(shop
     shop.send("holder", "nap", 1, times=4)
     assert "nap" in shop.comes_to("holder", "slots-busy")["reason"]
     assert not shop.why(uuid)["stuck"]
+    stats = shop.branch.get("/shop/queues/holder/stats/")
+    assert (stats["waiting"], stats["depth"], stats["reserved"]) == (4, 2, 2)
 
     stack = shop.branch.get(f"/cluster/tasks/{uuid}/stack/")
     assert stack["threads"][0]["frames"][0]["function"] == "nap"
@@ -165,6 +167,25 @@ def test_no_worker_knows_the_task(shop):
     uuid = shop.send("spare", "napp")
     assert "it knows nap" in shop.comes_to("spare", "task-not-registered")["reason"]
     assert shop.comes_to(uuid, "task-not-registered")["tasks"] == [uuid]
+
+
+def test_workers_refuse_a_serializer_and_discard_what_has_expired(shop):
+    shop.add("picky", pool="solo")
+    shop.branch.running("shop", "picky")
+    shop.send("picky", "nap", 3)
+    late = shop.send("picky", "nap", 0, expires=1)
+    assert shop.comes_to("picky", "tasks-expired")["tasks"] == [late]
+    pickled = shop.send("picky", "nap", 0, serializer="pickle")
+    assert shop.comes_to("picky", "message-refused")["tasks"] == [pickled]
+
+
+def test_the_rest_of_a_failed_chain_is_never_sent(shop):
+    shop.add("chained")
+    with Celery(broker=shop.url, set_as_current=False) as celery:
+        steps = [celery.signature(name, queue="chained") for name in ("broken", "nap")]
+        last = chain(*steps, app=celery).apply_async()
+    assert shop.comes_to(last.id, "workflow-broken")["tasks"] == [last.parent.id]
+    assert "workflow-broken" in [each["cause"] for each in shop.why()["findings"]]
 
 
 def test_a_rate_limit_holds_others_up(shop):

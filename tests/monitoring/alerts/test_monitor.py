@@ -9,7 +9,7 @@ import pytest
 from cyme.brokers.monitor import BrokerView
 from cyme.cluster.codec import calls
 from cyme.controller.controller import CALLS
-from cyme.errors import StorageUnavailable
+from cyme.errors import ProtocolError, StorageUnavailable
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker
@@ -329,6 +329,23 @@ def test_a_finding_that_lasts_raises_an_alert_until_a_diagnosis_lacks_it(lookout
     lookout.wait(5.0)
     assert [each.holds for each in lookout.watch.firing()] == [False]
     assert lookout.wait() == []
+
+
+def test_a_branch_of_the_release_before_gets_the_kinds_that_it_knows(lookout):
+    kept = []
+
+    def old_branch(_branch, _call, arguments):
+        kinds = [each.kind for each in arguments["alerts"]]
+        if AlertKind.TASKS_FAILING in kinds:
+            raise ProtocolError("must be a member of AlertKind")
+        kept[:] = kinds
+        return ()
+
+    lookout.house.members.answer = old_branch
+    lookout.diagnosed = [Condition(AlertKey(AlertKind.TASKS_FAILING, "mail", "shop"), "so")]
+    lookout.status(InstanceState.DISABLED)
+    assert len(lookout.wait(5.0)) == 2
+    assert kept == [AlertKind.INSTANCE_DISABLED]
 
 
 def test_a_beat_beside_another_one_is_told_of(lookout):
