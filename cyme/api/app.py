@@ -10,6 +10,7 @@ from typing import Any
 import falcon
 import msgspec
 
+from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
 from cyme.api.branches import BranchesResource
@@ -77,6 +78,7 @@ _RESOURCES = (
     TaskActionsResource,
     BranchesResource,
     TokensResource,
+    AlertTargetsResource,
     VitalsResource,
     DiagnosisResource,
     UnmanagedWorkersResource,

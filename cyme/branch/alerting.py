@@ -13,7 +13,6 @@ from cyme.errors import SettingsError
 from cyme.monitoring.alerts.conditions import Thresholds
 from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition
 from cyme.monitoring.deliveries.http_sender import HttpSender
-from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.scheduler.unsent import UnsentSchedule
 from cyme.settings import Settings, take_alert_secret
 from cyme.store.files import is_private
@@ -37,14 +36,14 @@ def alert_secret(settings: Settings) -> bytes | None:
     return secret
 
 
-def outboxes_of(settings: Settings, secret: bytes | None) -> list[Outbox]:
-    """Return what brings alerts to each target."""
-    if settings.alert_urls and secret is None:
-        logger.warning(
-            "alerts are sent without a signature, and anybody could send such: name a secret with "
+def sender_of(url: str, *, secret: bytes | None) -> HttpSender:
+    """Return the sender of alerts to a URL."""
+    if secret is None:
+        logger.info(
+            "alerts are sent without a signature; if your own receiver checks one, set "
             "--alert-secret-file or CYME_ALERT_SECRET"
         )
-    return [Outbox(HttpSender(url, secret=secret)) for url in settings.alert_urls]
+    return HttpSender(url, secret=secret)
 
 
 def thresholds_of(settings: Settings) -> Thresholds:

@@ -19,13 +19,13 @@ import psutil
 
 from cyme.api.app import create_app
 from cyme.api.streaming.broadcaster import Broadcaster
-from cyme.branch.alerting import alert_secret, of_unsent, outboxes_of, thresholds_of
+from cyme.branch.alerting import alert_secret, of_unsent, sender_of, thresholds_of
 from cyme.branch.banner import BranchFacts, facts_of
 from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
-from cyme.branch.directory import CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
+from cyme.branch.directory import ALERT_TARGETS_FILE, CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.brokers.connection.serializers import Serialized
@@ -50,6 +50,7 @@ from cyme.http.server import HttpServer
 from cyme.models.records import Broker
 from cyme.monitoring.alerts.conditions import AlertSources
 from cyme.monitoring.alerts.monitor import AlertMonitor
+from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
 from cyme.monitoring.places import Places
@@ -176,6 +177,15 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         ledgers=lambda: controller.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
     )
+    alert_targets = AlertTargets(
+        base.directory / ALERT_TARGETS_FILE,
+        urls=settings.alert_urls,
+        sender_of=partial(sender_of, secret=secret),
+        members=cluster.members,
+        here=records.branch_id,
+        cluster=settings.cluster,
+        clock=clock,
+    )
     alerts = AlertMonitor(
         AlertSources(
             records=records,
@@ -196,7 +206,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         ),
         cluster=settings.cluster,
         journal=base.journal,
-        outboxes=outboxes_of(settings, secret),
+        targets=alert_targets,
     )
     history = None
     if settings.task_history_days and settings.task_history_bytes:
@@ -223,6 +233,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         tokens=base.tokens,
         alerts=alerts.firing,
         keep_alerts=alerts.keep,
+        alert_targets=alert_targets,
         machine=LocalMachine(),
         event_listeners=partial(CeleryEventListener, branch_id, TimeSlices()),
         cancelled_tasks=cancelled_tasks,

@@ -67,6 +67,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "login": Entry("Store a token for a branch.", "context"),
         "context": Entry("Choose among branches that have a name."),
         "token": Entry("Make, list and revoke tokens."),
+        "alert-target": Entry("Choose the chats that get alerts, and test them.", "alert_target"),
         "completion": Entry("Print a script for shell completion."),
         "shell": Entry("Start Python with the client at hand."),
         "version": Entry("Show the versions of this program and of the branch."),

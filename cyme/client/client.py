@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self
 
 from cyme.client.addresses import DEFAULT_URL, address_of
+from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
 from cyme.client.branches import Branch, Move, Tokens, moves
 from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of
@@ -138,6 +139,11 @@ class Client(Apps):
     def cluster(self) -> Info:
         """Return the cluster as the branch that is asked sees it."""
         return self._calls.info("GET", "/cluster/")
+
+    @property
+    def alert_targets(self) -> AlertTargets:
+        """The chats and other URLs that alerts are sent to."""
+        return AlertTargets(self._calls)
 
     def rebalance(self, *, dry_run: bool = False) -> list[Move]:
         """Have instances move until all branches are about equally full; return which do."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from cyme.controller.alerting import Alerting
 from cyme.controller.application_runs import ApplicationRuns
 from cyme.controller.applications import Applications
 from cyme.controller.apps import Apps
@@ -97,6 +98,7 @@ class Controller:
         )
         self.cancelled = parts.cancelled_tasks or CancelledTasks(None, clock)
         self.application_runs = ApplicationRuns(self)
+        self.alerting = Alerting(self)
         self.applications = Applications(self)
         self.apps = Apps(self)
         self.beat_schedules = BeatSchedules(self)

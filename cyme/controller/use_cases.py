@@ -25,6 +25,7 @@ from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Broker
 from cyme.monitoring.alerts.rules import Alert
+from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.unwatched import UNWATCHED, Unwatched
@@ -73,6 +74,7 @@ class ControllerParts:
     alerts: Callable[[], tuple[Alert, ...]] = tuple
     #: Keeps the open alerts of another branch, and returns the ids of those that were ended here.
     keep_alerts: Callable[[BranchId, tuple[Alert, ...]], tuple[str, ...]] = lambda *_: ()
+    alert_targets: AlertTargets | None = None  # None where no alert is sent
     machine: Machine | None = None  # None where this branch runs no workers
     cancelled_tasks: CancelledTasks | None = None  # None where they are remembered in memory alone
     learning: KnownApplications | None = None  # None where no Celery application is ever loaded

@@ -51,7 +51,8 @@ def role_meant(verb, template):
     """Return who may do it at the least."""
     if f"{verb} {template}" in PUBLIC:
         return "anybody"
-    if template.startswith(TOKENS):
+    is_alert_target = template == "/cluster/alert-targets/{name}"
+    if template.startswith(TOKENS) or is_alert_target:
         return "admin"
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"

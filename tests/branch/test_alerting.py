@@ -2,7 +2,7 @@ import os
 
 import pytest
 
-from cyme.branch.alerting import alert_secret, outboxes_of, thresholds_of
+from cyme.branch.alerting import alert_secret, sender_of, thresholds_of
 from cyme.errors import SettingsError
 from cyme.settings import Settings
 
@@ -47,11 +47,11 @@ def test_depths_are_for_all_queues_and_for_those_of_a_name():
     assert thresholds_of(Settings(alert_depths=(("big", 500),))).of("other") == 10_000
 
 
-def test_every_target_has_what_brings_alerts_to_it_and_none_is_signed_without_a_secret(caplog):
-    settings = Settings(alert_urls=("http://a.example/x", "http://b.example"))
-    assert len(outboxes_of(settings, SECRET)) == 2
+def test_the_log_says_when_alerts_are_not_signed(caplog):
+    caplog.set_level("INFO")
+    sender_of("http://a.example/x", secret=SECRET)
     assert caplog.text == ""
-    outboxes_of(settings, None)
+    sender_of("http://a.example/x", secret=None)
     assert "alerts are sent without a signature" in caplog.text
 
 

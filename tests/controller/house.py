@@ -14,6 +14,7 @@ from cyme.events.log import Journal
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
+from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.store.cancelled_tasks import CancelledTasks
 from cyme.store.records import RecordStore
 from cyme.testing import (
@@ -122,7 +123,11 @@ class House:
             self.code, "/python", self.clock, self.records
         )
         self.known.follow_records()
+        self.alert_targets = AlertTargets(
+            None, members=self.members, here=infos[0].id, cluster="test", clock=self.clock
+        )
         parts = ControllerParts(
+            alert_targets=self.alert_targets,
             records=self.records,
             supervisor=self.supervisor,
             brokers=self.controls,
@@ -156,6 +161,7 @@ class House:
     def stop(self):
         self.service.telemetry.stop(1.0)
         self.service.stop(5.0)
+        self.alert_targets.stop(0.1)
 
     def put(self, name="w1", app="shop", **changes):
         """Create or change an instance as an administrator."""

@@ -77,6 +77,7 @@ const CHANGES = {
 const PLACES = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
+  "test-alerts": () => ["Open the alert targets", "alerts"],
   "describe-instance": ({ instances }) => ["Open the instance", "instances", instances[0] ?? ""],
   "describe-app": ({ app }) => ["Open the app", "apps", app],
   "describe-branch": ({ branch }) => ["Open the branch", "branches", branch],

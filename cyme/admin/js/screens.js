@@ -34,6 +34,7 @@ export const SCREENS = [
   things("schedules", "Schedules", "s", 2),
   screen("logs", "Logs", "l", "Watch"),
   screen("events", "Events", "e", "Watch"),
+  screen("alerts", "Alerts", "n", "Watch"),
   screen("tokens", "Tokens", "k", "Settings"),
   screen("about", "About and keys", "h", "Settings"),
 ];

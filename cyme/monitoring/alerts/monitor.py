@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from typing import Final
-
-import gevent
 
 from cyme.events.event import EventFilter
 from cyme.events.log import Journal
@@ -19,11 +16,13 @@ from cyme.monitoring.alerts.rules import (
     ALERTS_MAX,
     Alert,
     AlertBook,
+    AlertKey,
     AlertKind,
     AlertState,
+    Condition,
     Notice,
 )
-from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.monitoring.deliveries.targets import AlertTargets
 
 PERIOD_S: Final = 5.0
 
@@ -37,30 +36,26 @@ class AlertMonitor(PeriodicTask):
         *,
         cluster: str,
         journal: Journal,
-        outboxes: Sequence[Outbox] = (),
+        targets: AlertTargets,
     ) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for trouble")
         self._sources = sources
         self._cluster = cluster
         self._journal = journal
-        self._outboxes = outboxes
+        self._targets = targets
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
         self._copies = AlertCopies(sources.members, self._me)
 
     def start(self) -> None:
-        for outbox in self._outboxes:
-            outbox.start()
+        self._targets.start()
         self.resume()
         super().start()
 
     def stop(self, timeout_s: float) -> None:
         """Look no more; what is to be told has ``timeout_s`` seconds to arrive."""
         super().stop(timeout_s)
-        gevent.joinall(
-            [gevent.spawn(outbox.stop, timeout_s) for outbox in self._outboxes],
-            timeout=2 * timeout_s,
-        )
+        self._targets.stop(timeout_s)
 
     def resume(self) -> None:
         """Go on with what an earlier life of this branch told, so that it is over some time."""
@@ -98,13 +93,16 @@ class AlertMonitor(PeriodicTask):
         self._share()  # what was ended while this branch was away is not to be told again
         clock = self._sources.clock
         observed = Observed(self._sources, self._book.is_open)
+        conditions = [*observed.conditions(), *self._undelivered()]
         self._tell(
-            self._book.see(
-                observed.conditions(), observed.unseen, now=clock.monotonic(), wall=clock.wall()
-            )
+            self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
         )
         self._tell((AlertState.RESOLVED, alert) for alert in self._copies.left_behind())
         self._share()
+
+    def _undelivered(self) -> Iterator[Condition]:
+        for name, reason in self._targets.failures():
+            yield Condition(AlertKey(AlertKind.ALERT_UNDELIVERED, name), reason)
 
     def _share(self) -> None:
         """Let others have copies of what is open, and end what they ended."""
@@ -135,8 +133,8 @@ class AlertMonitor(PeriodicTask):
                 "branch": self._me,
                 "cluster": self._cluster,
             }
-            for outbox in self._outboxes:
-                outbox.put(f"{alert.id}-{state}", json.dumps(told).encode())
+            is_of_target = alert.kind is AlertKind.ALERT_UNDELIVERED
+            self._targets.send(told, except_to=alert.subject if is_of_target else None)
 
 
 def _moment(seconds: float) -> str:

@@ -61,6 +61,7 @@ class AlertKind(StrEnum):
     SCHEDULE_DOUBLED = "schedule-doubled"
     BEAT_DOUBLED = "beat-doubled"
     CLOCK_DIFFERS = "clock-differs"
+    ALERT_UNDELIVERED = "alert-undelivered"
 
 
 #: A branch of the release before refuses a message that contains one of these kinds.
@@ -74,6 +75,7 @@ NEWER_KINDS: Final = frozenset(
         AlertKind.TASKS_FAILING,
         AlertKind.SCHEDULE_NOT_SENT,
         AlertKind.SCHEDULE_DOUBLED,
+        AlertKind.ALERT_UNDELIVERED,
     }
 )
 
@@ -110,6 +112,7 @@ DELAYS: Final = {
     AlertKind.BROKER_LOST: (15.0, 30.0),
     AlertKind.DATABASE_LOST: (10.0, 10.0),
     AlertKind.APP_NOT_LOADING: (0.0, 10.0),
+    AlertKind.ALERT_UNDELIVERED: (10.0, 0.0),
     # These come from a diagnosis every 30 s, so a delay over 30 s takes two diagnoses that agree.
     AlertKind.QUEUE_STUCK: (35.0, 35.0),
     AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),

@@ -115,6 +115,10 @@ _MEANINGS: Final = {
         Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
         "Synchronize the clock of its machine (chrony, systemd-timesyncd).",
     ),
+    AlertKind.ALERT_UNDELIVERED: _Meaning(
+        Cause.ALERT_UNDELIVERED, "Alerts do not reach the target {}: {}.", Action.TEST_ALERTS,
+        "Correct the URL of the target. A test that succeeds resolves this alert.",
+    ),
 }  # fmt: skip
 
 _OF_INSTANCES: Final = frozenset({AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED})

@@ -49,6 +49,7 @@ class Cause(StrEnum):
     BEAT_DOUBLED = "beat-doubled"
     BRANCH_FENCED = "branch-fenced"
     CLOCK_DIFFERS = "clock-differs"
+    ALERT_UNDELIVERED = "alert-undelivered"
     SCHEDULE_LATE = "schedule-late"
     SCHEDULE_FAILING = "schedule-failing"
     QUEUE_DEEP = "queue-deep"

@@ -23,6 +23,7 @@ class Action(StrEnum):
     RETRY = "retry"
     STACK = "stack"
     LOGS = "logs"
+    TEST_ALERTS = "test-alerts"
     FAILED_TASKS = "failed-tasks"
     DESCRIBE_INSTANCE = "describe-instance"
     DESCRIBE_APP = "describe-app"
@@ -45,6 +46,7 @@ _COMMANDS: Final = {
     Action.CANCEL: "cyme cancel {task}",
     Action.RETRY: "cyme retry {task}",
     Action.STACK: "cyme stack {task_or_instance}",
+    Action.TEST_ALERTS: "cyme alert-target test",
     Action.LOGS: "cyme logs {instances}",
     Action.FAILED_TASKS: "cyme get tasks --state FAILURE --name {name}",
     Action.DESCRIBE_INSTANCE: "cyme describe instance {instances}",

@@ -19,7 +19,7 @@ from cyme.monitoring.alerts.conditions import AlertSources, Thresholds
 from cyme.monitoring.alerts.copies import AWAY_S
 from cyme.monitoring.alerts.monitor import AlertMonitor
 from cyme.monitoring.alerts.rules import Alert, AlertKey, AlertKind, Condition
-from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
 from tests.controller.house import BROKER, House
@@ -61,10 +61,9 @@ class Lookout:
         self.is_schedule_known = True
         self.clock_fault = ""
         self.target = Target()
-        self.outbox = Outbox(self.target)
-        self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}), self.outbox)
+        self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}))
 
-    def of(self, thresholds, *outboxes):
+    def of(self, thresholds):
         house = self.house
         sources = AlertSources(
             records=house.records,
@@ -85,7 +84,11 @@ class Lookout:
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
             clock_fault=lambda: self.clock_fault,
         )
-        return AlertMonitor(sources, cluster="test", journal=house.journal, outboxes=outboxes)
+        self.targets = AlertTargets(
+            None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
+            members=house.members, here=house.records.branch_id, clock=house.clock,
+        )  # fmt: skip
+        return AlertMonitor(sources, cluster="test", journal=house.journal, targets=self.targets)
 
     def status(self, state, reason=""):
         self.house.supervisor.statuses["w1"] = InstanceStatus(
@@ -377,7 +380,7 @@ def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
         return lookout.rows
 
     monkeypatch.setattr(lookout, "read_rows", rows)
-    lookout.watch = lookout.of(Thresholds(), lookout.outbox)
+    lookout.watch = lookout.of(Thresholds())
     lookout.watch.start()
     lookout.status(InstanceState.DISABLED, "it failed")
     eventually(lambda: lookout.target.told)
@@ -387,6 +390,8 @@ def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
     lookout.watch.stop(1.0)
     began, ended = lookout.target.told
     assert began.pop("at") != ended.pop("at")
+    assert began.pop("text").startswith("[FIRING] instance-disabled: w1 (app shop)")
+    assert ended.pop("text").startswith("[RESOLVED] ")
     assert (began.pop("state"), ended.pop("state")) == ("firing", "resolved")
     assert began == ended
     assert len(str(began.pop("id"))) == 32
@@ -424,7 +429,7 @@ def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lo
     lookout.status(InstanceState.DISABLED)
     assert lookout.wait() == [AlertKind.INSTANCE_DISABLED]
     (told,) = lookout.watch.firing()
-    lookout.watch = lookout.of(Thresholds(100), lookout.outbox)
+    lookout.watch = lookout.of(Thresholds(100))
     lookout.watch.resume()
     if not holds:
         lookout.status(InstanceState.RUNNING)

@@ -1,0 +1,195 @@
+/* The alerts that are firing, and the chats and other URLs that they are sent to. */
+
+import { check, confirm, field, openDialog } from "../dialog.js";
+import { fill, h, refill } from "../dom.js";
+import { plural } from "../format.js";
+import { roleRefusal } from "../instance-actions.js";
+import { badge, button, empty, failed, link, notice, panel, screenHead, time } from "../parts.js";
+import { toast } from "../toast.js";
+
+const PATH = ["cluster", "alert-targets"];
+
+const FORMATS = [
+  ["auto", "Recognize it by the URL"],
+  ["json", "Slack, Mattermost, or your own receiver"],
+  ["teams", "Microsoft Teams"],
+  ["discord", "Discord"],
+  ["text", "Google Chat"],
+];
+
+export function mount(root, context) {
+  const screen = new AlertsScreen(root, context);
+  return context.live.vitals.subscribe(() => screen.update());
+}
+
+class AlertsScreen {
+  #context;
+  #firing = h("div");
+  #targets = h("div");
+  #answers = h("div", { class: "target-answers", role: "status" });
+
+  constructor(root, context) {
+    this.#context = context;
+    const { session, href } = context;
+    const add = session.may("admin")
+      ? button("Add a target", { kind: "primary", icon: "plus", run: () => this.#edit() })
+      : button("Log in to add a target", { icon: "tokens", run: context.logIn });
+    const history = link("Earlier alerts", href("events", { kind: "alert.*" }), { class: "button small" });
+    root.append(
+      screenHead({ title: "Alerts", lead: "The alerts of the cluster, and where they are sent.", actions: [add] }),
+      panel({ title: "Targets", note: "All branches use the same targets." }, this.#targets, this.#answers),
+      panel(
+        { title: "Firing", actions: [link("Causes and remedies", href(), { class: "button small" }), history] },
+        this.#firing,
+      ),
+    );
+    this.update();
+  }
+
+  update() {
+    const alerts = this.#context.live.vitals.get()?.alerts;
+    if (alerts) {
+      refill(this.#firing, alerts, () =>
+        alerts.length
+          ? h("ul", { class: "target-list" }, alerts.map(alertRow))
+          : h("p", { class: "quiet" }, "No alert is firing."),
+      );
+    }
+    if (!document.hidden) void this.#load();
+  }
+
+  async #load() {
+    const { api, signal } = this.#context;
+    try {
+      const targets = await api.get(api.path(...PATH), { signal });
+      refill(this.#targets, targets, () =>
+        targets.length
+          ? h(
+              "ul",
+              { class: "target-list" },
+              targets.map((target) => this.#row(target)),
+            )
+          : empty({
+              icon: "alert",
+              title: "Alerts are sent nowhere",
+              body: "Add the webhook URL of a chat: Slack, Mattermost, Teams, Discord or Google Chat.",
+            }),
+      );
+    } catch (error) {
+      if (!signal.aborted) refill(this.#targets, error.message, () => failed(error, () => this.#load()));
+    }
+  }
+
+  #row(target) {
+    const { session } = this.#context;
+    const refusal = roleRefusal(session);
+    const sent = `${plural(target.delivered, "alert")} delivered by ${session.branch} since its start`;
+    return h(
+      "li",
+      {},
+      h(
+        "div",
+        { class: "target-text" },
+        h("p", {}, h("strong", {}, target.name), " ", target.error && badge("failing", "bad")),
+        h("p", { class: "quiet" }, `${target.origin} · ${target.is_fixed ? "from --alert-url · " : ""}${sent}`),
+        target.error && h("p", { class: "problem-text" }, `The last delivery failed: ${target.error}`),
+      ),
+      h(
+        "div",
+        { class: "target-actions", role: "group", aria: { label: target.name } },
+        button("Send a test", {
+          small: true,
+          disabled: Boolean(refusal),
+          title: refusal,
+          run: () => this.#test(target.name),
+        }),
+        session.may("admin") &&
+          !target.is_fixed && [
+            button("Change", { small: true, icon: "edit", run: () => this.#edit(target) }),
+            button("Delete", { small: true, icon: "trash", run: () => this.#delete(target) }),
+          ],
+      ),
+    );
+  }
+
+  async #test(name) {
+    const { api } = this.#context;
+    fill(this.#answers, notice({ title: `Sending a test to ${name}` }));
+    const answer = await api.post(api.path(...PATH, name, "test")).finally(() => fill(this.#answers));
+    const verdict = answer.status === null ? "did not answer" : `${answer.ok ? "accepted" : "refused"} the test`;
+    fill(
+      this.#answers,
+      notice({
+        kind: answer.ok ? "ok" : "error",
+        title: `${name} ${verdict}`,
+        body: answer.status === null ? answer.text : `HTTP ${answer.status} ${answer.text}`,
+      }),
+    );
+    await this.#load();
+  }
+
+  async #edit(before = null) {
+    const { api } = this.#context;
+    const fields = {
+      url: field({
+        name: "url",
+        label: "Webhook URL",
+        type: "url",
+        required: true,
+        placeholder: "https://hooks.slack.com/services/…",
+        hint: "The URL is a secret. The page never shows it again.",
+      }),
+      name: field({ name: "name", label: "Name", value: before?.name ?? "", hint: "Empty: the host of the URL." }),
+      format: field({ name: "format", label: "Kind of target", type: "select", options: FORMATS }),
+    };
+    const save = async () => {
+      const url = fields.url.value().trim();
+      check({
+        url: !(URL.canParse(url) && /^https?:/i.test(url)) && "Enter a URL that begins with https:// or http://.",
+      });
+      const name = before?.name ?? (await this.#freeName(fields.name.value().trim(), url));
+      return api.put(api.path(...PATH, name), { body: { url, format: fields.format.value() } });
+    };
+    const saved = await openDialog({
+      title: before ? `Change ${before.name}` : "Add a target",
+      body: h("div", { class: "form" }, fields.url.node, !before && fields.name.node, fields.format.node),
+      actions: [{ label: "Cancel" }, { label: "Save and send a test", kind: "primary", run: save, fields }],
+    }).done;
+    if (saved) await this.#test(saved.name);
+  }
+
+  /** A new target must not replace another one: its URL could not be brought back. */
+  async #freeName(given, url) {
+    const { api } = this.#context;
+    const taken = new Set((await api.get(api.path(...PATH))).map((each) => each.name));
+    check({ name: taken.has(given) && "A target of this name exists." });
+    const host = new URL(url).hostname.replace(/[^\w.-]/g, "");
+    let name = given || host;
+    for (let number = 2; taken.has(name); number += 1) name = `${host}-${number}`;
+    return name;
+  }
+
+  async #delete({ name }) {
+    const { api } = this.#context;
+    const body = "The cluster sends no more alerts to this target.";
+    if (!(await confirm({ title: `Delete ${name}?`, body, action: "Delete", danger: true }))) return;
+    await api.delete(api.path(...PATH, name));
+    toast(`${name} is deleted`);
+    fill(this.#answers);
+    await this.#load();
+  }
+}
+
+function alertRow({ kind, subject, app, reason, since, holds }) {
+  return h(
+    "li",
+    {},
+    h(
+      "div",
+      { class: "target-text" },
+      h("p", {}, badge(kind, holds ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
+      h("p", { class: "quiet" }, reason, !holds && " (over; it is resolved shortly)"),
+    ),
+    h("span", { class: "quiet" }, time(since)),
+  );
+}

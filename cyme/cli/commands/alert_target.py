@@ -1,0 +1,96 @@
+"""``cyme alert-target``: the chats and other URLs that alerts are sent to."""
+
+from __future__ import annotations
+
+import sys
+
+import click
+
+from cyme.cli import environment
+from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.kinds import ResourceKind, column, number
+from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
+from cyme.cli.printing import print_rows, print_told
+from cyme.cli.session import Session
+from cyme.client.info import Info
+
+_TARGETS = ResourceKind("alert-targets", "alert-target", (), "name", (
+    column("name"),
+    column("origin", flexible=True),
+    column("format"),
+    number("delivered"),
+    number("waiting"),
+    column("error", flexible=True, folds=True),
+))  # fmt: skip
+
+_NONE = "Alerts are sent nowhere. 'cyme alert-target set NAME' adds a target."
+
+alert_target = Group(
+    name="alert-target",
+    help="Choose where the cluster sends alerts: Slack, Mattermost, Teams, Discord, Google Chat, "
+    "or any URL that accepts JSON. A change applies to all branches at once.",
+    examples="""
+    cyme alert-target set ops < webhook-url.txt
+    cyme alert-target test
+    cyme alert-target list
+    """,
+)
+
+
+@command(
+    "set",
+    "Create or replace a target. The URL is a secret, so it is read from standard input.",
+    group=alert_target,
+)
+@click.argument("name")
+@option(
+    "--format",
+    "The form of the body. auto recognizes chats by their URLs.",
+    name="form",
+    type=click.Choice(["auto", "json", "text", "teams", "discord"]),
+    default="auto",
+    show_default=True,
+)
+def set_target(session: Session, name: str, form: str) -> None:
+    if environment.is_terminal(sys.stdin):
+        url = click.prompt("URL", hide_input=True, err=True)
+    else:
+        url = sys.stdin.read()
+    if not (url := url.removeprefix("\N{BYTE ORDER MARK}").strip()):
+        raise BadUsage("Standard input has no URL.")
+    target = session.client.alert_targets.set(name, url, format=form)
+    session.say(f"Alerts are sent to {target.origin}. Try it: cyme alert-target test {name}")
+
+
+@command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
+@LISTED
+def list_targets(session: Session) -> None:
+    print_rows(session, _TARGETS, session.get("cluster", "alert-targets"), nothing=_NONE)
+
+
+@command("test", "Send a test to targets, or to all, and show the answers.", group=alert_target)
+@click.argument("names", nargs=-1, metavar="[NAME]...")
+@OUTPUT
+def test(session: Session, names: tuple[str, ...]) -> Exit:
+    targets = session.client.alert_targets
+    answers = [targets.test(name) for name in names or [each.name for each in targets.all()]]
+    if not answers:
+        raise CommandFailed(_NONE, Exit.NOT_FOUND)
+    print_told(session, {"items": [dict(each) for each in answers]}, list(map(_line, answers)))
+    return Exit.OK if all(each.ok for each in answers) else Exit.FAILED
+
+
+@command("delete", "Delete a target.", group=alert_target)
+@click.argument("name")
+@YES
+def delete(session: Session, name: str) -> None:
+    session.confirm(f"Send no more alerts to {name}", 1)
+    session.client.alert_targets.delete(name)
+    session.say(f"The alert target {name} is deleted.")
+
+
+def _line(answer: Info) -> str:
+    if answer.status is None:
+        return f"{answer.name} did not answer: {answer.text}"
+    verdict = "accepted" if answer.ok else "refused"
+    return f"{answer.name} {verdict} the test: HTTP {answer.status} {answer.text}".rstrip()
