@@ -37,6 +37,7 @@ from cyme.api.sessions import Authenticate, Sessions
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.api.task_actions import TaskActionsResource
 from cyme.api.task_charts import TaskChartsResource
+from cyme.api.task_failures import TaskFailuresResource
 from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
@@ -74,6 +75,7 @@ _RESOURCES = (
     QueuedUrlsResource,
     SchedulesResource,
     TaskChartsResource,
+    TaskFailuresResource,
     TasksResource,
     TaskActionsResource,
     BranchesResource,

@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
-from cyme.api.tasks import SeenTaskParameters, task_filter
+from cyme.api.tasks import SeenTaskParameters, TaskListParameters, task_filter
 from cyme.controller.task_cancelling import CANCEL_S
 from cyme.controller.task_limits import LIMITS, TaskType
 from cyme.controller.task_reports import SELECTED_MAX
@@ -35,7 +35,7 @@ class SendParameters(Struct, kw_only=True):
     priority: Annotated[int, whole(0, 255)] | None = None
 
 
-class RetryParameters(SeenTaskParameters, kw_only=True):
+class RetryParameters(TaskListParameters, kw_only=True):
     """Which failed tasks run again, and how many a second."""
 
     limit: Count = SELECTED_MAX
@@ -93,6 +93,15 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
     refused: int
     unsure: int
     not_kept: int | None
+    in_chord: int
+    cancelled: int
+
+
+class RetriedReply(Struct, frozen=True):
+    """A task or a group that runs again, and how that goes on each broker."""
+
+    uuid: str
+    retries: Sequence[TaskRetryReply]
 
 
 class CancelledReply(Struct, frozen=True, kw_only=True):
@@ -195,9 +204,10 @@ class TaskActionsResource(Resource):
         return [reply(TaskRetryReply, each) for each in stopped]
 
     @operation("Run a failed task again", "POST /cluster/tasks/{task}/retry", statuses=(202,))
-    def retry(self, req: ApiRequest, task: str) -> TaskSentReply:
-        self._service.task_retries.retry(task, **req.call)
-        return TaskSentReply(task)
+    def retry(self, req: ApiRequest, task: str) -> RetriedReply:
+        """Run a failed task again, or the failed tasks of the group with that id."""
+        retries = self._service.task_retries.retry(task, **req.call)
+        return RetriedReply(task, [reply(TaskRetryReply, each) for each in retries])
 
     @operation(
         "Cancel tasks",

@@ -58,6 +58,12 @@ class SeenTaskParameters(msgspec.Struct, kw_only=True):
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
 
+class TaskListParameters(SeenTaskParameters, kw_only=True):
+    """The same, and a ``failure`` as ``GET /cluster/failures/`` lists them."""
+
+    failure: Text | None = None
+
+
 class TaskStateReply(msgspec.Struct, frozen=True):
     """The state of a task."""
 
@@ -159,7 +165,7 @@ class TasksResource(Resource):
         return _result(task, outcome)
 
     @operation(
-        "List the tasks that were seen lately", "GET /cluster/tasks", takes=SeenTaskParameters
+        "List the tasks that were seen lately", "GET /cluster/tasks", takes=TaskListParameters
     )
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers told of, the newest first; ``Link`` has the next page."""
@@ -200,6 +206,7 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
         workers=given.get("worker"),
         releases=given.get("release"),
         group=given.get("group"),
+        failure=given.get("failure"),
         since=moment_meant(given.get("since"), now),
         until=moment_meant(given.get("until"), now),
         cursor=given.get("cursor"),

@@ -38,6 +38,17 @@ class FailedTask:
     message: object = field(repr=False)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class KeptDetails:
+    """What the kept message of a failed task says of it; empty if it does not say."""
+
+    name: str = ""
+    queue: str = ""  # the routing key, which is the queue's name unless the task was routed
+    group: str = ""
+    worker: str = ""
+    is_in_chord: bool = False  # whether a chord waited for it, and has failed with it
+
+
 class FailedTasks(Protocol):
     """One pass over the failed tasks that are kept at a broker, those that failed first at first.
 
@@ -55,6 +66,8 @@ class FailedTasks(Protocol):
     def unsure(self) -> frozenset[str]: ...
 
     def __iter__(self) -> Iterator[FailedTask]: ...
+
+    def details(self, task: FailedTask) -> KeptDetails: ...
 
     def send(self, task: FailedTask) -> None:
         """Send a task again as it was sent; it is not kept any more once the broker has it."""

@@ -302,6 +302,18 @@ ALERTS = ResourceKind("alerts", "alert", ("al",), "subject", (
     age("since"),
     column("reason", flexible=True, folds=True),
 ))  # fmt: skip
+FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
+    column("id"),
+    number("count"),
+    column("exception", flexible=True),
+    column("place", flexible=True),
+    column("names", "TASKS", flexible=True),
+    column("apps", wide=True, flexible=True),
+    age("first_at", "FIRST"),
+    age("last_at", "LAST"),
+    column("example", wide=True),
+    column("message", flexible=True),
+))  # fmt: skip
 UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node", (
     column("node", flexible=True),
     state(),
@@ -329,6 +341,7 @@ EARLIER_WORKERS = ResourceKind("earlier-workers", "earlier-worker", ("earlier",)
 KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
     EARLIER_WORKERS,
+    FAILURES,
     UNMANAGED_WORKERS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}

@@ -44,6 +44,7 @@ class Wanted:
     state: str | None = None
     text: str | None = None  # tasks in which this is found
     name: str | None = None  # tasks that are called so
+    failure: str | None = None  # tasks of this group of failures
     release: str | None = None  # tasks of workers that run it
     since: float | datetime | None = None  # tasks that were heard of last then or later
     until: float | datetime | None = None  # tasks that were heard of last before that
@@ -184,7 +185,7 @@ def _tasks(session: Session, wanted: Wanted) -> list[Row]:
     query = {
         "app": session.app, "queue": wanted.queue, "state": wanted.state, "q": wanted.text,
         "limit": min(limit, _TASKS_MAX) or None, "name": wanted.name, "since": wanted.since,
-        "until": wanted.until, "release": wanted.release,
+        "until": wanted.until, "release": wanted.release, "failure": wanted.failure,
     }  # fmt: skip
     reply = session.calls.ask("GET", path_of("cluster", "tasks"), query=query)
     rows: list[Row] = list(value_of(reply))
@@ -192,6 +193,22 @@ def _tasks(session: Session, wanted: Wanted) -> list[Row]:
         reply = session.calls.ask("GET", reply.headers["link"].partition(">")[0].lstrip("<"))
         rows += value_of(reply)
     return rows[: wanted.limit]
+
+
+def _failures(session: Session, wanted: Wanted) -> list[Row]:
+    found = session.get(
+        "cluster", "failures", app=session.app, queue=wanted.queue, q=wanted.text,
+        name=wanted.name, since=wanted.since, until=wanted.until, release=wanted.release,
+    )  # fmt: skip
+    if not found["is_complete"]:
+        session.warn("There are too many failures to list them all; choose fewer with --since.")
+    by_id = {str(row["id"]): row for row in found["groups"]}
+    for name in wanted.names:
+        if name not in by_id:
+            raise CommandFailed(
+                f"No failed task belongs to {name!r}.{did_you_mean(name, by_id)}", Exit.NOT_FOUND
+            )
+    return [by_id[name] for name in wanted.names or by_id]
 
 
 def _events(session: Session, wanted: Wanted) -> list[Row]:
@@ -305,6 +322,7 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.CONSUMERS: _consumers,
     kinds.BRANCHES: _branches,
     kinds.TASKS: _tasks,
+    kinds.FAILURES: _failures,
     kinds.EVENTS: _events,
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,

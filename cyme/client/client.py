@@ -11,7 +11,7 @@ from cyme.client.addresses import DEFAULT_URL, address_of
 from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
 from cyme.client.branches import Branch, Move, Tokens, moves
-from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of
+from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of, object_of
 from cyme.client.events import Event, Row
 from cyme.client.info import Info
 from cyme.client.instances import Instances
@@ -167,6 +167,7 @@ class Client(Apps):
         since: float | datetime | None = None,
         until: float | datetime | None = None,
         group: str | None = None,
+        failure: str | None = None,
     ) -> list[Info]:
         """Return tasks that are known by their events, newest first.
 
@@ -181,9 +182,22 @@ class Client(Apps):
         """Return all that is known of a task by its events."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid))
 
-    def retry(self, uuid: str) -> None:
-        """Run a failed task again as it was sent; ``Conflict`` if nothing was kept of it."""
-        self._calls.ask("POST", path_of("cluster", "tasks", uuid, "retry"), is_idempotent=False)
+    def failures(self, **filters: Any) -> Info:
+        """Return the failed tasks as ``groups``, by exception and place in the code.
+
+        The filters are those of ``tasks``. A group's ``id`` is the ``failure`` by which ``tasks``
+        lists its tasks and ``retry_tasks`` runs them again.
+        """
+        return self._calls.info("GET", "/cluster/failures/", query=filters)
+
+    def retry(self, uuid: str) -> list[Info]:
+        """Run a failed task again, or those of a group; the result is as of ``retry_tasks``.
+
+        Raises ``Conflict`` if the message of the task was not kept.
+        """
+        path = path_of("cluster", "tasks", uuid, "retry")
+        reply = object_of(self._calls.ask("POST", path, is_idempotent=False))
+        return [Info(each) for each in reply.get("retries", ())]
 
     def retry_tasks(
         self, *, rate: float | None = None, dry_run: bool = False, **filters: Any

@@ -10,14 +10,15 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
+from itertools import islice
 from typing import Final
 
 import gevent
 
-from cyme.brokers.task_interfaces import FailedTask, FailedTasks, TaskGateway
+from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails, TaskGateway
 from cyme.errors import BrokerUnavailable
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
@@ -38,6 +39,9 @@ AHEAD_S: Final = 0.05
 
 #: So much of what a retry is late is made up for, in seconds.
 LATE_S_MAX: Final = 1.0
+
+#: The events are asked about this many kept tasks at a time.
+LOOKED_UP_AT_A_TIME: Final = 100
 
 
 class RetryState(StrEnum):
@@ -73,6 +77,8 @@ class TaskRetry:
     unsure: int = 0
     #: Tasks that match and of which nothing was kept; None until that is known.
     not_kept: int | None = None
+    in_chord: int = 0  # kept tasks of a chord that has failed; its callback will not run
+    cancelled: int = 0  # tasks that match and were cancelled; they are left out
 
 
 class RetryRun:
@@ -80,6 +86,8 @@ class RetryRun:
 
     Args:
         wanted: The ids of the tasks that are to run again.
+        unreported: Returns those of some kept tasks whose failure no event has reported.
+        is_wanted: Decides by its message whether such a task is to run again too.
         since: Those that failed before are left alone, seconds since 1970 UTC.
         has_succeeded: Tells whether a task that is not wanted has succeeded since it failed.
         rate: Tasks a second; 0 only counts them.
@@ -93,6 +101,8 @@ class RetryRun:
         clock: Clock,
         *,
         wanted: Collection[str],
+        unreported: Callable[[Sequence[FailedTask]], Container[str]] | None = None,
+        is_wanted: Callable[[FailedTask, KeptDetails], bool] = lambda _task, _details: False,
         since: float = 0.0,
         has_succeeded: Callable[[str], bool],
         rate: float,
@@ -101,7 +111,9 @@ class RetryRun:
         self._tasks = tasks
         self.broker = broker
         self._clock = clock
-        self.wanted = wanted
+        self.wanted = set(wanted)
+        self._unreported = unreported
+        self._is_wanted = is_wanted
         self._since = since
         self._has_succeeded = has_succeeded
         self._rate = rate
@@ -116,6 +128,7 @@ class RetryRun:
         self.succeeded: set[str] = set()
         self.refused: set[str] = set()
         self.unsure: set[str] = set()
+        self.in_chord: set[str] = set()
 
     @property
     def kept(self) -> int:
@@ -164,10 +177,10 @@ class RetryRun:
     def _deal_with_all(self, kept: FailedTasks, ends_at: float) -> bool:
         """Deal with task after task; tell whether the pass came to its end."""
         began = self._clock.monotonic()
-        for task in kept:
+        for task in self._with_unreported(kept):
             self._deal_with(task, kept)
             self._moved_at = self._clock.monotonic()
-            if self._rate and len(self._seen) == len(self.wanted):
+            if self._unreported is None and len(self._seen) == len(self.wanted):
                 return True
             if self._moved_at >= ends_at:
                 return False
@@ -176,11 +189,24 @@ class RetryRun:
                 began = self._clock.monotonic()
         return True
 
+    def _with_unreported(self, kept: FailedTasks) -> Iterator[FailedTask]:
+        """Yield the kept tasks, and add to the wanted ones those that only their message shows."""
+        tasks = iter(kept)
+        while some := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
+            others = [each for each in some if each.id not in self.wanted]
+            unreported = self._unreported(others) if self._unreported and others else ()
+            for task in some:
+                if task.id in unreported and self._is_wanted(task, kept.details(task)):
+                    self.wanted.add(task.id)
+                yield task
+
     def _deal_with(self, task: FailedTask, kept: FailedTasks) -> None:
         if task.id in self._seen:
             self._meet_again(task, kept)
         elif task.id in self.wanted and task.failed_at >= self._since:
             self._seen[task.id] = task.failed_at
+            if kept.details(task).is_in_chord:
+                self.in_chord.add(task.id)
             if self._rate:
                 self._wait_for_turn(kept)
                 self._on_sent(task.id, True)  # a worker may be quick

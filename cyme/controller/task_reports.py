@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import reduce
-from itertools import chain
+from itertools import chain, islice
 from statistics import median
 from typing import Final, TypeVar
 
@@ -23,6 +23,8 @@ from cyme.models.records import BranchId
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.diagnosis.seen import usual_runtimes
+from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_feed import TaskPage
@@ -83,6 +85,11 @@ class TaskReports(UseCases):
 
     def page(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> TaskList:
         """Return the same, and where the next page begins."""
+        if wanted.failure is not None:
+            matches = list(self.matching(replace(wanted, limit=wanted.limit + 1)))
+            tasks = tuple(matches[: wanted.limit])
+            cursor = position_of(tasks[-1].at, tasks[-1].uuid) if matches[wanted.limit :] else None
+            return TaskList(tasks=tasks, cursor=cursor)
         parts = self._owners.gather(
             self._members.ids(),
             self.find_tasks_here,
@@ -112,6 +119,12 @@ class TaskReports(UseCases):
 
     def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
         """Yield the tasks that are wanted, the newest first, up to its limit."""
+        if wanted.failure is not None:
+            states = wanted.states or (str(TaskState.FAILURE),)
+            failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
+            members = (each for each in failed if failure_id(each) == wanted.failure)
+            yield from islice(members, wanted.limit)
+            return
         left = min(wanted.limit, SELECTED_MAX)
         while left > 0:
             some = replace(wanted, limit=min(left, FOUND_AT_A_TIME))

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection, Sequence
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 from uuid import uuid4
@@ -18,13 +18,16 @@ import gevent
 from gevent.pool import Group
 
 from cyme.brokers.keys import shares_queues
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails
 from cyme.controller.retry_run import RetryRun, RetryState, TaskRetry
+from cyme.controller.task_reports import SELECTED_MAX
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import TaskState
-from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_filter import TaskFilter, matcher
+from cyme.monitoring.vitals import TaskSighting
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -44,6 +47,7 @@ RATE_DEFAULT: Final = 50.0
 
 #: What may run again; of those that are lost nothing is kept.
 _FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
+_UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final)
 
 
 class TaskRetries(UseCases):
@@ -58,7 +62,7 @@ class TaskRetries(UseCases):
         self._greenlets.kill(timeout=timeout_s)
 
     def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
-        """Run one failed task again, if anything was kept of it."""
+        """Run a failed task again if its message was kept, or the failed tasks of a group."""
         require(caller, Role.OPERATOR, "run tasks again")
         if uuid in self._controller.cancelled:
             raise Conflict(
@@ -68,8 +72,15 @@ class TaskRetries(UseCases):
         try:
             seen = self._controller.task_reports.find(uuid)
         except NotFound:
-            pass  # it may be kept for longer than it is known
+            members = TaskFilter(group=uuid, limit=SELECTED_MAX)
+            if self._controller.task_reports.recent(replace(members, limit=1)):
+                return self.retry_all(
+                    members, rate=RATE_DEFAULT, dry_run=False, caller=caller, timeout_s=timeout_s
+                )
+            # A task may be kept for longer than it is known.
         else:
+            if seen.group in self._controller.cancelled:
+                raise Conflict(f"The group of the task {uuid!r} was cancelled. Send it anew.")
             wanted = TaskFilter(apps=None if seen.app is None else (seen.app,))
             if seen.state not in _FAILED:  # but perhaps since, while no branch listened
                 wanted, other_state = replace(wanted, since=seen.at), seen.state
@@ -113,12 +124,14 @@ class TaskRetries(UseCases):
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
         leaders = {self._owners.leader_of(broker) for broker in self._brokers_of(wanted)}
+        # A branch of release 0.1 would ignore the failure, and send all failed tasks.
+        call = self.retry_tasks_here if wanted.failure is None else self.retry_failure_here
         return [
             retry
             for leader in sorted(leaders)
             for retry in self._owners.at(
                 leader,
-                self.retry_tasks_here,
+                call,
                 wanted=wanted,
                 uuid=uuid,
                 rate=rate,
@@ -153,6 +166,13 @@ class TaskRetries(UseCases):
         if uuid is not None or not rate:
             gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
         return tuple(self._as_it_is(retry) for retry, _ in begun)
+
+    @remote(writes=True)
+    def retry_failure_here(
+        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
+    ) -> tuple[TaskRetry, ...]:
+        """Do the same for a filter that names a group of failures."""
+        return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
 
     def retries(self) -> Sequence[TaskRetry]:
         """Return the latest retries of all branches, the newest first."""
@@ -201,24 +221,26 @@ class TaskRetries(UseCases):
         for old in ended[: max(0, len(self._retries) - REMEMBERED_MAX + 1)]:
             del self._retries[old]
         self._retries[retry.id] = retry
+        wanted = self._of_broker(broker, wanted)
         run = self._running[retry.id] = RetryRun(
             self._gateway,
             broker,
             self._clock,
             wanted=() if uuid is None else (uuid,),
+            unreported=partial(self._unreported, retry.began_at) if uuid is None else None,
+            is_wanted=partial(self._is_wanted, wanted),
             since=0.0 if uuid is None else wanted.since or 0.0,
             has_succeeded=self._has_succeeded,
             rate=rate,
             on_sent=self._note_resent,
         )
-        return retry.id, self._greenlets.spawn(
-            self._run, retry, run, self._of_broker(broker, wanted), caller
-        )
+        return retry.id, self._greenlets.spawn(self._run, retry, run, wanted, caller)
 
     def _run(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter, caller: Caller) -> None:
         state, reason = RetryState.STOPPED, ""
         try:
-            run.wanted = run.wanted or self._failed(wanted)
+            if not run.wanted:
+                reason = self._select(retry, run, wanted)
             run.run()
             state = RetryState.DONE
         except CymeError as exc:
@@ -250,19 +272,53 @@ class TaskRetries(UseCases):
             succeeded=len(run.succeeded),
             refused=len(run.refused),
             unsure=len(run.unsure),
+            in_chord=len(run.in_chord),
         )
 
     # --- which tasks -----------------------------------------------------------------------------
 
-    def _failed(self, wanted: TaskFilter) -> Collection[str]:
+    def _select(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter) -> str:
+        """Give a run the tasks whose events match; return a sentence if the limit cut them off."""
         states = (TaskState.FAILURE,) if wanted.states is None else wanted.states
         states = tuple(str(state) for state in states if state in _FAILED)
-        if not states:
-            return frozenset()
-        tasks = self._controller.task_reports.matching(replace(wanted, states=states))
-        found = (each.uuid for each in tasks)
-        # Workers discard what was cancelled.
-        return frozenset(each for each in found if each not in self._controller.cancelled)
+        reports = self._controller.task_reports
+        found = list(reports.matching(replace(wanted, states=states))) if states else []
+        cancelled = {each.uuid for each in found if self._is_cancelled(each.uuid, each.group)}
+        run.wanted = {each.uuid for each in found} - cancelled
+        self._retries[retry.id] = replace(retry, cancelled=len(cancelled))
+        if len(found) < min(wanted.limit, SELECTED_MAX):
+            return ""
+        return f"A retry takes the newest {len(found)} tasks; more may match. Retry again."
+
+    def _is_cancelled(self, uuid: str, group: str | None) -> bool:
+        return uuid in self._controller.cancelled or group in self._controller.cancelled
+
+    def _unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Collection[str]:
+        """Return the kept tasks that failed while no branch listened, or whose event was lost."""
+        earlier = [each for each in tasks if each.failed_at < began_at]
+        known = self._controller.task_reports.sightings([each.id for each in earlier])
+        return {
+            each.id
+            for each in earlier
+            if (seen := known.get(each.id)) is None
+            or (seen.state in _UNDER_WAY and seen.at <= each.failed_at)
+        }
+
+    def _is_wanted(self, wanted: TaskFilter, task: FailedTask, details: KeptDetails) -> bool:
+        if wanted.failure is not None or self._is_cancelled(task.id, details.group):
+            return False
+        if not details.name or wanted.limit < SELECTED_MAX:
+            return False  # it cannot be compared, or only the newest tasks are wanted
+        sighting = TaskSighting(
+            uuid=task.id,
+            name=details.name,
+            queue=details.queue,
+            group=details.group,
+            worker=details.worker,
+            state=TaskState.FAILURE,
+            at=task.failed_at,
+        )
+        return matcher(wanted, self._telemetry.place_of)(sighting)
 
     def _note_resent(self, uuid: str, is_sent: bool) -> None:
         at = self._clock.wall() if is_sent else None

@@ -10,6 +10,7 @@ import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
@@ -39,6 +40,8 @@ REFUSALS: Final = frozenset(
 EXPIRED: Final = "TaskRevokedError('expired')"
 
 _QUEUED_URL = re.compile(r"""['"]url['"]: (['"])(.*?)\1""")
+_CALL = re.compile(r'^[ |]*File "([^"\n]+)", line (\d+), in (\S+)', re.MULTILINE)
+_LIBRARY = re.compile(r"/(?:site|dist)-packages/|/lib(?:64)?/python3[^/]*/|^<")
 _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
 
@@ -186,6 +189,20 @@ def frames_of(traceback: str) -> str:
     while lines and not lines[-1].startswith(" "):
         lines.pop()
     return "\n".join(lines)[-TRACEBACK_CHARS_MAX:]
+
+
+@lru_cache(maxsize=256)
+def place_in(traceback: str) -> str:
+    """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
+
+    Libraries are passed over unless all calls are theirs. The directory is left out, because it
+    differs between machines and releases. A traceback without calls has no place.
+    """
+    calls = _CALL.findall(traceback)
+    own = [call for call in calls if not _LIBRARY.search(call[0])]
+    for path, line, function in (own or calls)[-1:]:
+        return f"{path.rpartition('/')[2]}:{line} in {function}"[:NAME_CHARS_MAX]
+    return ""
 
 
 def exception_class(exception: str) -> str:

@@ -20,7 +20,7 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final
 
-from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind
+from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind, place_in
 from cyme.monitoring.vitals import TaskSighting
 
 #: Tasks that are remembered, those that are not over and those that are; who was not heard of for
@@ -50,7 +50,7 @@ _TOLD: Final = (
     *("uuid", "name", "worker", "state", "at", "sent_at", "received_at", "started_at", "ended_at"),
     *("runtime_s", "retries", "resent_at"),
 )
-_TOLD_IF_KNOWN: Final = ("queue", "exception", "url", "root", "parent", "group", "release")
+_TOLD_IF_KNOWN: Final = ("queue", "exception", "place", "url", "root", "parent", "group", "release")
 
 #: After these a worker has a task.
 _HELD: Final = frozenset({TaskEventKind.RECEIVED, TaskEventKind.STARTED})
@@ -87,6 +87,7 @@ class SeenTask:
     args: str = ""
     kwargs: str = ""
     exception: str = ""
+    place: str = ""
     retries: int = 0
     deliveries: int = 0
     runtime_s: float | None = None
@@ -152,6 +153,7 @@ class SeenTask:
         if latest:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
             self.exception = event.exception
+            self.place = place_in(event.traceback)
             if kind is TaskEventKind.RECEIVED:  # another try, of which nothing else is known
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
@@ -162,7 +164,7 @@ class SeenTask:
         told: dict[str, Any] = {field: getattr(self, field) for field in _TOLD}
         told |= {field: getattr(self, field) or None for field in _TOLD_IF_KNOWN}
         if self.waits_again:
-            last_try = ("received_at", "started_at", "ended_at", "runtime_s", "exception")
+            last_try = ("received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
             told |= dict.fromkeys(last_try)
             told["sent_at"] = self.resent_at
         return TaskSighting(app=self.app or app, instance=instance, **told)

@@ -43,6 +43,7 @@ class TaskFilter:
         since: The latest was heard of it then or later, seconds since 1970 UTC.
         until: The latest was heard of it before that.
         root: The first task of the workflow that it belongs to.
+        failure: The id of a group of failures. ``TaskReports`` applies it; ``matcher`` does not.
         cursor: The position of the last task of the page before, as from ``position_of``.
     """
 
@@ -61,6 +62,7 @@ class TaskFilter:
     group: str | None = None
     cursor: int | None = None
     in_arguments: bool = False
+    failure: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -140,6 +140,7 @@ class TaskSighting:
         root: The first task of the workflow that it belongs to; None if that is itself.
         parent: The task that sent it, or that it follows in a chain.
         release: Which release of the code its worker runs, where that tells.
+        place: The call in the application's code in which it failed.
         traceback: Where it failed. This and the arguments are told where one task is asked for.
         args: Its positional arguments, cut short as Celery's events tell them; None unless the
             settings of its app let them be shown.
@@ -169,6 +170,7 @@ class TaskSighting:
     traceback: str | None = None
     args: str | None = None
     kwargs: str | None = None
+    place: str | None = None
 
     @property
     def waited_s(self) -> float | None:

@@ -135,7 +135,7 @@ def give_back(app: Any, messages: Sequence[tuple[Any, str]]) -> None:
     for message, queue in messages:
         if not isinstance(message.channel, Channel) or not message.channel.connection:
             message.requeue()
-        elif _is_worn(message) and queue:
+        elif is_worn(message) and queue:
             worn.append((message, queue))
         else:
             _nack(message)
@@ -143,10 +143,10 @@ def give_back(app: Any, messages: Sequence[tuple[Any, str]]) -> None:
         _replace(app, worn)
 
 
-def _is_worn(message: Any) -> bool:
+def is_worn(message: Any) -> bool:
     """Return whether a message has used up deliveries, and returning it would use one more."""
     counts = version_of(message.channel.connection) < _NACK_IS_FREE
-    return counts and bool(message.headers.get(_DELIVERY_COUNT))
+    return counts and bool((message.headers or {}).get(_DELIVERY_COUNT))
 
 
 def _nack(message: Any) -> None:
@@ -162,7 +162,9 @@ def _replace(app: Any, messages: list[tuple[Any, str]]) -> None:
             channel = connection.channel()
             while messages:
                 message, queue = messages[0]
-                channel.basic_publish_confirm(_copy(channel, message), "", queue, timeout=ANSWER_S)
+                channel.basic_publish_confirm(
+                    copy_of(channel, message), "", queue, timeout=ANSWER_S
+                )
                 del messages[0]
                 message.ack()
     except Exception:  # whatever the broker does, the other messages go back as they are
@@ -171,7 +173,8 @@ def _replace(app: Any, messages: list[tuple[Any, str]]) -> None:
         _nack(message)
 
 
-def _copy(channel: Any, message: Any) -> Any:
+def copy_of(channel: Any, message: Any) -> Any:
+    """Return a copy of a message whose count of deliveries begins anew."""
     # RabbitMQ accepts a user's name from that user alone.
     left_out = {"application_headers", "content_type", "content_encoding", "priority", "user_id"}
     return channel.prepare_message(

@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from uuid import uuid4
 
 from cyme.brokers.connection.serializers import Serialized
-from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.application import ApplicationSource
 from cyme.models.prepared_tasks import (
@@ -239,12 +239,14 @@ class FakeFailedTasks:
 
     Attributes:
         kept: The tasks that are kept.
+        described: Their details, by id.
         resent: The ids of the tasks that were sent again, in order.
         fails_at: Before how many steps the broker goes away once; None for never.
     """
 
     def __init__(self, *ids: str) -> None:
         self.kept = [FailedTask(each, float(at), None) for at, each in enumerate(ids)]
+        self.described: dict[str, KeptDetails] = {}
         self.resent: list[str] = []
         self.fails_at: int | None = None
         self.sent: set[str] = set()
@@ -253,6 +255,9 @@ class FakeFailedTasks:
 
     def __iter__(self) -> Iterator[FailedTask]:
         yield from list(self.kept)
+
+    def details(self, task: FailedTask) -> KeptDetails:
+        return self.described.get(task.id, KeptDetails())
 
     def send(self, task: FailedTask) -> None:
         if self.fails_at is not None and len(self.resent) >= self.fails_at:

@@ -38,7 +38,9 @@ def test_sends_a_task_with_arguments_as_they_are_meant(cli, branch, failed):
 def test_runs_failed_tasks_again(cli, failed, monkeypatch):
     monkeypatch.setenv("CYME_APP", "foo")
     assert "Which tasks?" in cli("retry", code=2).err, "the usual app chooses none"
-    assert "2 failed tasks match." in cli("retry --name shop.add --dry-run").err
+    assert (
+        "2 failed tasks match, 2 would be sent again." in cli("retry --name shop.add --dry-run").err
+    )
     assert "Not done: 1." in cli("retry task/nope task/a", code=8).err
     assert failed.resent == ["a"]
     ran = cli("retry --all --rate 1000 --yes -o json")

@@ -2,7 +2,9 @@
 
 Laws:
 
-* no message is acknowledged, changed or removed, and those of a queue keep their order;
+* no task is lost or changed, and those of a queue keep their order;
+* a quorum queue drops a message after some deliveries, so a message that was returned before is
+  replaced by a copy at the end of its queue;
 * a task that waits from the beginning of a pass to its end is yielded, or counted as unread.
 """
 
@@ -14,13 +16,14 @@ import time
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 import gevent
 import redis
 from amqp import spec
-from amqp.exceptions import ChannelError
+from amqp.exceptions import ChannelError, NotFound
 from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
@@ -30,6 +33,7 @@ from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
+from cyme.tasks.rabbitmq import copy_of, is_absent, is_worn
 
 CONNECT_S: Final = 5.0
 #: The broker has this long for one step, in seconds.
@@ -46,6 +50,11 @@ SILENCE_S: Final = 0.5
 #: Celery keeps a task with an ETA for a quorum queue in these queues; it moves towards the last.
 DELAY_LEVELS: Final = 28
 DELAY_QUEUES: Final = tuple(f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS)))
+
+#: Messages are replaced by copies for at most this long, in seconds, and up to this much memory.
+REPLACE_S: Final = 15.0
+WORN_BYTES_MAX: Final = 64 * 1024 * 1024
+_MESSAGE_BYTES: Final = 3_000
 
 #: A pass gets the messages before the workers do.
 _FIRST: Final = {"x-priority": 1_000}
@@ -68,7 +77,7 @@ class KombuBrowser:
                 connect(connection)
                 reader = _reader(connection, sorted(queues), may_take, deadline)
             yield _Pass(reader, broker)
-            with answering(broker, ANSWER_S):
+            with answering(broker, REPLACE_S + ANSWER_S):
                 reader.give_back()
         finally:
             leave(connection, LEAVE_S)
@@ -116,17 +125,54 @@ class _AmqpReader:
         # A broker closes a channel on which it refuses something, and returns its messages.
         self._asking = connection.channel()
         self._taking: list[Any] = []
+        self._worn: list[tuple[Any, str]] = []
+        self._worn_bytes = 0
 
     def read(self) -> Iterator[OpenTask | None]:
-        has_delays = self._depth(DELAY_QUEUES[0]) is not None
+        has_delays = False
+        with suppress(ChannelError):  # this user may not look at those queues
+            has_delays = self._depth(DELAY_QUEUES[0]) is not None
         for queue in (*(DELAY_QUEUES if has_delays else ()), *self._queues):
             yield from self._read_queue(queue)
 
     def give_back(self) -> None:
+        if self._worn:
+            self._replace_worn()
         for channel in self._taking:
             # Unlike the end of a channel, this counts as no failed delivery since RabbitMQ 4.3.
             channel.send_method(spec.Basic.Nack, "Lbb", (0, True, True))
             channel.close()
+
+    def _replace_worn(self) -> None:
+        """Publish copies, and acknowledge each original once the broker has confirmed its copy."""
+        unconfirmed: dict[int, Any] = {}
+
+        def settle(tag: int, multiple: bool, *, is_taken: bool) -> None:
+            for each in [each for each in unconfirmed if each == tag or (multiple and each < tag)]:
+                original = unconfirmed.pop(each)
+                if is_taken:
+                    original.ack()
+
+        channel = self._connection.channel()
+        channel.confirm_select()
+        channel.events["basic_ack"].add(partial(settle, is_taken=True))
+        channel.events["basic_nack"].add(partial(settle, is_taken=False))
+        deadline = time.monotonic() + REPLACE_S
+        for tag, (message, queue) in enumerate(self._worn, start=1):
+            unconfirmed[tag] = message
+            # Not the channel's basic_publish, which waits for each confirm if the app asks for it.
+            channel._basic_publish(copy_of(channel, message), "", queue)  # noqa: SLF001
+            if tag % PAGE == 0 or tag == len(self._worn):
+                while unconfirmed:
+                    self._connection.drain_events()
+                if time.monotonic() > deadline:
+                    return
+
+    def _note_if_worn(self, message: Any, queue: str) -> None:
+        # The copy of a delayed message would wait anew.
+        if is_worn(message) and queue not in DELAY_QUEUES and self._worn_bytes < WORN_BYTES_MAX:
+            self._worn_bytes += len(message.body) + _MESSAGE_BYTES
+            self._worn.append((message.channel.message_to_python(message), queue))
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:
         depth = self._depth(queue) or 0
@@ -140,6 +186,7 @@ class _AmqpReader:
             with suppress(ChannelError):  # an exclusive consumer has the queue
                 for message in self._window(channel, queue, min(depth, WINDOW)):
                     count += 1
+                    self._note_if_worn(message, queue)
                     yield self._task(message, queue)
             budget -= count
             depth = self._depth(queue) or 0
@@ -176,8 +223,10 @@ class _AmqpReader:
     def _depth(self, queue: str) -> int | None:
         try:
             return int(self._asking.queue_declare(queue, passive=True).message_count)
-        except ChannelError:  # it does not exist; the channel opens itself again
-            return None
+        except NotFound as exc:  # the channel opens itself again
+            if is_absent(exc):
+                return None
+            raise  # the node that has the queue is down
 
 
 class _RedisReader:

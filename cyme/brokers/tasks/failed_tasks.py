@@ -23,7 +23,7 @@ from cyme.brokers.connection.connections import (
     connection_to,
     leave,
 )
-from cyme.brokers.task_interfaces import FailedTask, FailedTasks
+from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails
 from cyme.brokers.tasks.failed_tasks_amqp import FailedTaskQueue
 from cyme.brokers.tasks.failed_tasks_redis import FailedTaskHash
 from cyme.errors import NotSupported
@@ -73,6 +73,9 @@ class _Answering:
     @property
     def unsure(self) -> frozenset[str]:
         return self._kept.unsure
+
+    def details(self, task: FailedTask) -> KeptDetails:
+        return self._take(self._kept.details, task)
 
     def send(self, task: FailedTask) -> None:
         self._take(self._kept.send, task)

@@ -18,7 +18,8 @@ from amqp.exceptions import NotFound
 from kombu import Connection
 from kombu.utils.json import loads
 
-from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
 from cyme.tasks.failed_tasks import COUNT_MAX, QUEUE
 from cyme.tasks.rabbitmq import is_absent
@@ -105,6 +106,10 @@ class FailedTaskQueue:
     @property
     def unsure(self) -> frozenset[str]:
         return frozenset(task.id for task in self._unconfirmed.values())
+
+    def details(self, task: FailedTask) -> KeptDetails:
+        _, sent, body = cast(_Kept, task.message)
+        return kept_details(sent, sent["headers"], sent["routing_key"], body)
 
     def send(self, task: FailedTask) -> None:
         kept = cast(_Kept, task.message)

@@ -11,7 +11,8 @@ from kombu import Connection
 from kombu.utils.json import dumps, loads
 
 from cyme.brokers.connection.redis_routes import lists_for
-from cyme.brokers.task_interfaces import FailedTask
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
 from cyme.tasks.failed_tasks import MESSAGES, MOMENTS, evaluate
 
@@ -53,6 +54,17 @@ class FailedTaskHash:
             gevent.sleep(PAUSE_S)
         for task_id in sorted(moments, key=moments.__getitem__):
             yield FailedTask(task_id.decode(), moments[task_id], None)
+
+    def details(self, task: FailedTask) -> KeptDetails:
+        kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
+        if kept is None:
+            return KeptDetails()
+        about = loads(kept)
+        message = about["message"]
+        properties = message["properties"]
+        body = self._channel.decode_body(message.get("body") or "", properties.get("body_encoding"))
+        routing_key = properties.get("delivery_info", {}).get("routing_key")
+        return kept_details(about, message.get("headers") or {}, routing_key, body)
 
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)

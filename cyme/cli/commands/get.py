@@ -35,12 +35,13 @@ _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
     "state": ("--state", (kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES, kinds.TASKS)),
     "branch": ("--branch", (kinds.INSTANCES, kinds.CONSUMERS, kinds.EVENTS, kinds.TOKENS)),
-    "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, kinds.TASKS)),
-    "text": ("--search", (kinds.TASKS,)),
-    "name": ("--name", (kinds.TASKS,)),
-    "release": ("--release", (kinds.TASKS,)),
-    "since": ("--since", (kinds.TASKS,)),
-    "until": ("--until", (kinds.TASKS,)),
+    "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, kinds.TASKS, kinds.FAILURES)),
+    "failure": ("--failure", (kinds.TASKS,)),
+    "text": ("--search", (kinds.TASKS, kinds.FAILURES)),
+    "name": ("--name", (kinds.TASKS, kinds.FAILURES)),
+    "release": ("--release", (kinds.TASKS, kinds.FAILURES)),
+    "since": ("--since", (kinds.TASKS, kinds.FAILURES)),
+    "until": ("--until", (kinds.TASKS, kinds.FAILURES)),
     "limit": ("--limit", (kinds.TASKS, kinds.EVENTS)),
 }
 
@@ -52,8 +53,8 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @command(
     "get",
     "List things of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
-    "events, alerts, tokens, earlier-workers or unmanaged-workers, by singular, plural or "
-    "short name (a, i, q, s, c, b, t, e).",
+    "failures, events, alerts, tokens, earlier-workers or unmanaged-workers, by singular, plural "
+    "or short name (a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -63,6 +64,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get schedules                          periodic tasks: the next run, how the last one went
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
+    cyme get failures --since 1d                failed tasks by exception and place
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get instances -w                       and every change from now on
     """,
@@ -77,6 +79,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("-q, --search TEXT", "Show tasks that contain this text.", name="text")
 @option("--name NAME", "Show tasks of this name.")
 @option("--release RELEASE", "Show tasks of workers that run this release of the code.")
+@option("--failure ID", "Show the tasks of this row of 'cyme get failures'.")
 @since("tasks")
 @until("tasks")
 @option("--limit N", "Show at most this many tasks or events.", type=click.IntRange(1, 10000))

@@ -31,9 +31,22 @@ from cyme.cli.options import (
 from cyme.cli.parameters import json_or_text
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.session import Session, present
+from cyme.cli.text import figures
 from cyme.client.info import Info, plain
 from cyme.client.schedules import Schedules
 from cyme.client.tasks import AppTasks
+
+#: A retry reports its progress this often, in seconds.
+PROGRESS_S = 2.0
+
+_CHORD = "The callback of a chord that has failed will not run; send the chord anew for that."
+_LEFT_OUT = (
+    ("not_kept", "cannot run again, as nothing was kept of them"),
+    ("refused", "have no queue any more"),
+    ("unsure", "may have been sent before the broker went away, and are kept"),
+    ("cancelled", "more were cancelled"),
+    ("succeeded", "others have succeeded since they failed"),
+)
 
 _TAKEN = kinds.ResourceKind("schedules", "schedule", (), "name", (
     kinds.column("entry", flexible=True),
@@ -159,19 +172,22 @@ def _chosen(
 
 @command(
     "retry",
-    "Run failed tasks again, each as it was sent: with the same id and arguments. Workers keep "
-    "what that takes for seven days.",
+    """Run failed tasks again, by their ids, by the id of their group, or by options.
+
+Each is sent as it was sent first, with the same id and arguments. Workers keep the messages for
+seven days, also those that they could not run at all.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run
-    cyme retry -a shop --name shop.tasks.charge --since 2h --rate 200
-    cyme retry --stop                           end those that go on
+    cyme retry --failure 3f7b0c61d2 --rate 200  a row of 'cyme get failures'
+    cyme retry --stop                           stop a retry that is under way
     """,
 )
 @_TASKS
 @_FILTERS
+@option("--failure ID", "Choose the tasks of this row of 'cyme get failures'.")
 @option("--rate N", "Send at most this many a second.  [default: 50]", type=float)
-@option("--stop", "Stop running tasks again; those that were not sent yet stay as they are.")
+@option("--stop", "Stop a retry that is under way. Tasks that it has not sent stay failed.")
 @YES
 @NOWAIT
 @OUTPUT
@@ -188,31 +204,58 @@ def retry(
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
 
     def again(uuid: str) -> None:
-        session.client.retry(uuid)
+        retries = session.client.retry(uuid)
+        is_one = all(each["ended_at"] for each in retries) and _sum(retries, "sent") == 1
+        if retries and not is_one:  # a group, or a broker that takes its time
+            _tell(session, retries if session.given.nowait else _ended(session, retries))
+            return
         session.say(f"The task {uuid} runs again.")
+        if _sum(retries, "in_chord"):
+            session.warn(f"It belongs to a chord. {_CHORD}")
 
     if uuids:
         return each_of(session, uuids, again)
     counted = _ended(session, session.client.retry_tasks(dry_run=True, **chosen))
     if dry_run:
         return _tell(session, counted)
-    count = sum(each["kept"] for each in counted)
-    session.confirm(f"Run {count} failed tasks again", count)
+    count = _sum(counted, "kept")
+    chords = f" ({_sum(counted, 'in_chord')} without their chord's callback)"
+    session.confirm(
+        f"Run {count} failed tasks again{chords if _sum(counted, 'in_chord') else ''}", count
+    )
     begun = session.client.retry_tasks(rate=rate, **chosen) if count else counted
     return _tell(session, begun if session.given.nowait else _ended(session, begun))
 
 
+def _sum(retries: Sequence[Info], name: str) -> int:
+    """Add up a count of retries; a branch of release 0.1 lacks some."""
+    return sum(each.get(name) or 0 for each in retries)
+
+
 def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
-    """Wait for the end of retries; who gives up waiting leaves them going on."""
+    """Wait for the end of retries and report their progress. They go on if the wait is ended."""
     ids = {each["id"] for each in retries}
+    reported_at = time.monotonic()
 
     def poll(_is_last: bool) -> bool:
-        nonlocal retries
+        nonlocal retries, reported_at
         retries = [each for each in session.client.task_retries() if each["id"] in ids]
-        return all(each["ended_at"] is not None for each in retries)
+        is_over = all(each["ended_at"] is not None for each in retries)
+        sent, matched = _sum(retries, "sent"), _sum(retries, "matched")
+        if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
+            reported_at = time.monotonic()
+            left = figures.age(max(0, matched - sent) / sum(each["rate"] for each in retries))
+            session.say(f"{sent} of {matched} sent; about {left} to go.")
+        return is_over
 
     if any(each["ended_at"] is None for each in retries):
         waiting.until(session, math.inf, poll, answered_at=time.monotonic())
+    if len(retries) < len(ids):
+        raise CommandFailed(
+            "The branch that sent the tasks has stopped. Those that it did not send are still "
+            "failed; retry again.",
+            Exit.FAILED,
+        )
     return retries
 
 
@@ -220,22 +263,17 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
     if session.given.output is not None:
         print_data(session, [plain(each) for each in retries])
     for each in retries:
-        parts = [f"{each['matched']} failed tasks match"]
-        if not each["dry_run"]:
-            parts.append(f"{each['sent']} were sent again")
-        parts += [
-            f"{each[name]} {told}"
-            for name, told in (
-                ("succeeded", "have succeeded since"),
-                ("not_kept", "cannot run again, as nothing was kept of them"),
-                ("refused", "have no queue any more"),
-                ("unsure", "may have been sent before the broker went away, and are kept"),
-            )
-            if each[name]
-        ]
-        session.say(f"{each['broker']}: {', '.join(parts)}.")
+        sent = f"{each['kept']} would be" if each["dry_run"] else f"{each['sent']} were"
+        parts = [f"{each['matched']} failed tasks match", f"{sent} sent again"]
+        parts += [f"{each[name]} {words}" for name, words in _LEFT_OUT if each.get(name)]
+        so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each["state"], "")
+        session.say(f"{each['broker']}: {', '.join(parts)}{so_far}.")
+        if each.get("in_chord"):
+            session.warn(f"Tasks that belong to a chord: {each['in_chord']}. {_CHORD}")
         if each["state"] == "failed":
             raise CommandFailed(str(each["reason"]), Exit.FAILED)
+        if each["reason"]:
+            session.warn(each["reason"])
     return Exit.OK
 
 

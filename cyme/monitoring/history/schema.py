@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
 
+from cyme.models.task_events import place_in
 from cyme.models.tasks import TaskState
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.vitals import TaskSighting
@@ -174,14 +175,14 @@ def _prepare(db: sqlite3.Connection) -> None:
 
 # --- how a task is written and read -------------------------------------------------------------
 
-#: The columns of a task as ``sighting`` reads them; long ones follow where one task is asked for.
+#: The columns of a task as ``sighting`` reads them; the arguments follow for a single task.
 COLUMNS: Final = """
     tasks.position, tasks.uuid, labels.name, labels.queue, labels.worker, labels.instance,
     labels.app, labels.state, labels."release", sent, received, started, run_us, retries,
     (SELECT text FROM texts WHERE id = tasks.exception), (SELECT text FROM texts WHERE id = url),
-    root, parent, in_group
+    root, parent, in_group, (SELECT text FROM texts WHERE id = traceback)
 """
-DETAILS: Final = "(SELECT text FROM texts WHERE id = traceback), args, kwargs"
+DETAILS: Final = "args, kwargs"
 
 _HASH_BYTES: Final = 8
 
@@ -225,7 +226,8 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
     def moment(before_ms: int | None) -> float | None:
         return None if before_ms is None else at - before_ms / 1000
 
-    traceback, args, kwargs = details or (None, None, None)
+    frames, *arguments = details
+    args, kwargs = arguments or (None, None)
     return TaskSighting(
         uuid=told_id(uuid),
         name=name,
@@ -247,7 +249,8 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         parent=None if parent is None else told_id(parent),
         group=None if group is None else told_id(group),
         release=release or None,
-        traceback=traceback,
+        place=place_in(frames or "") or None,
+        traceback=frames if arguments else None,
         args=args,
         kwargs=kwargs,
     )

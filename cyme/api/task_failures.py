@@ -1,0 +1,69 @@
+"""Failed tasks, grouped by their exception and the place in the code."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import replace
+from datetime import datetime
+from typing import Annotated
+
+import msgspec
+
+from cyme.api.inputs import whole
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.replies import reply
+from cyme.api.tasks import SeenTaskParameters, task_filter
+from cyme.controller.task_reports import SELECTED_MAX
+from cyme.models.access import Role
+from cyme.models.tasks import TaskState
+from cyme.monitoring.failure_groups import grouped
+
+#: A reply has at most this many groups.
+GROUPS_MAX = 200
+
+
+class FailureParameters(SeenTaskParameters, kw_only=True):
+    """Which failed tasks are grouped; ``limit`` is how many of the newest."""
+
+    limit: Annotated[int, whole(1, SELECTED_MAX)] = SELECTED_MAX
+
+
+class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
+    """Tasks that failed with one exception class at one ``place``, which viewers are not shown.
+
+    ``example`` is the id of the latest, and ``message`` its exception. ``failure=<id>`` chooses the
+    group's tasks in the task list and in a retry.
+    """
+
+    id: str
+    exception: str
+    place: str | None
+    count: int
+    names: Sequence[str]
+    apps: Sequence[str]
+    first_at: datetime
+    last_at: datetime
+    example: str
+    message: str
+
+
+class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
+    """The groups, the largest first; ``is_complete`` is false if a limit left tasks out."""
+
+    groups: Sequence[FailureGroupReply]
+    is_complete: bool
+
+
+class TaskFailuresResource(Resource):
+    @operation("List failed tasks by cause", "GET /cluster/failures", takes=FailureParameters)
+    def list_failures(self, req: ApiRequest) -> FailuresReply:
+        """Group the failed tasks by exception class and by the place in the code."""
+        wanted = task_filter(req.given, self._service.events.now())
+        wanted = replace(wanted, states=wanted.states or (str(TaskState.FAILURE),))
+        groups = grouped(self._service.task_reports.matching(wanted))
+        hidden = {} if req.caller.role >= Role.OPERATOR else {"place": None}
+        return FailuresReply(
+            groups=[reply(FailureGroupReply, each, **hidden) for each in groups[:GROUPS_MAX]],
+            is_complete=len(groups) <= GROUPS_MAX
+            and sum(each.count for each in groups) < wanted.limit,
+        )

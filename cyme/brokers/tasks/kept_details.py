@@ -1,0 +1,31 @@
+"""Reads what a worker has kept beside the message of a failed task."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from typing import Any
+
+from cyme.brokers.task_interfaces import KeptDetails
+
+
+def kept_details(
+    about: Mapping[str, Any], headers: Mapping[str, Any], routing_key: object, body: bytes
+) -> KeptDetails:
+    """Return the details; workers of release 0.1 noted neither their name nor the chord."""
+    is_in_chord = about.get("is_in_chord")
+    return KeptDetails(
+        name=str(headers.get("shadow") or headers.get("task") or ""),
+        queue=str(routing_key or ""),
+        group=str(headers.get("group") or ""),
+        worker=str(about.get("worker") or ""),
+        is_in_chord=_names_chord(body) if is_in_chord is None else bool(is_in_chord),
+    )
+
+
+def _names_chord(body: bytes) -> bool:
+    try:
+        *_, workflow = json.loads(body)
+        return bool(workflow["chord"])
+    except (ValueError, TypeError, KeyError, RecursionError):  # it is not JSON, or no task
+        return False

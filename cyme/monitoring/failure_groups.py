@@ -1,0 +1,74 @@
+"""Groups failed tasks by their exception class and the place in the code that raised it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final
+
+from cyme.models.task_events import exception_class
+from cyme.monitoring.vitals import TaskSighting
+
+#: A group names at most this many tasks and apps, the most frequent first.
+NAMED_MAX: Final = 10
+
+_ID_BYTES: Final = 5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailureGroup:
+    """Tasks that failed in the same way.
+
+    Attributes:
+        id: The same on every branch and at any time.
+        place: As from ``place_in``; None for tasks without a traceback, which are grouped by name.
+        message: The whole exception of ``example``, the task that failed last.
+    """
+
+    id: str
+    exception: str
+    place: str | None
+    count: int
+    names: tuple[str, ...]
+    apps: tuple[str, ...]
+    first_at: float
+    last_at: float
+    example: str
+    message: str
+
+
+def failure_id(task: TaskSighting) -> str:
+    """Return the id of the group that a failed task belongs to."""
+    key = f"{exception_class(task.exception or '')}\n{task.place or task.name}"
+    return blake2b(key.encode("utf-8", "replace"), digest_size=_ID_BYTES).hexdigest()
+
+
+def grouped(tasks: Iterable[TaskSighting]) -> list[FailureGroup]:
+    """Return the groups of failed tasks, the largest first."""
+    members: dict[str, list[TaskSighting]] = {}
+    for task in tasks:
+        members.setdefault(failure_id(task), []).append(task)
+    groups = [_group(key, its) for key, its in members.items()]
+    return sorted(groups, key=lambda each: (-each.count, -each.last_at))
+
+
+def _group(key: str, tasks: list[TaskSighting]) -> FailureGroup:
+    latest = max(tasks, key=lambda each: each.at)
+    return FailureGroup(
+        id=key,
+        exception=exception_class(latest.exception or ""),
+        place=latest.place,
+        count=len(tasks),
+        names=_frequent(each.name for each in tasks),
+        apps=_frequent(each.app for each in tasks),
+        first_at=min(each.at for each in tasks),
+        last_at=latest.at,
+        example=latest.uuid,
+        message=latest.exception or "",
+    )
+
+
+def _frequent(values: Iterable[str | None]) -> tuple[str, ...]:
+    return tuple(value for value, _ in Counter(filter(None, values)).most_common(NAMED_MAX))

@@ -1,0 +1,63 @@
+"""Failed tasks are grouped by cause and run again, and a retry says what it cannot do."""
+
+import json
+
+import pytest
+from celery import chord, group
+
+from tests.system.post_office import PostOffice
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+
+
+@pytest.fixture(params=["rabbitmq", "redis"])
+def post(request, start_branch, room, redis_url):
+    office = PostOffice(
+        start_branch(), room, request.getfixturevalue(f"{request.param}_url"), redis_url
+    )
+    yield office
+    office.app.close()
+
+
+def test_failures_run_again_by_cause_by_group_and_without_events(post):
+    def weigh(label):
+        return post.app.signature("post.weigh", (label,))
+
+    def failures():
+        return json.loads(post.cyme("get failures -o json"))["items"]
+
+    for number in range(5):
+        post.send("weigh", number)
+    post.send("renamed", "x")
+    members = group([weigh("g1"), weigh("g2")], app=post.app).apply_async().id
+    callback = post.app.signature("post.stamp", ("callback",), immutable=True)
+    whole = chord([weigh("c1"), post.app.signature("post.mail", ("c2",))], callback, app=post.app)
+    result = whole.apply_async()
+    eventually(lambda: len(post.tasks("state=FAILURE")) == 9 and result.failed(), 30)
+    scales, unknown = failures()
+    assert (scales["count"], scales["exception"]) == (8, "ValueError")
+    assert scales["place"].startswith("post.py:")
+    assert (unknown["count"], unknown["names"]) == (1, ["post.renamed"])
+
+    post.branch.stop()  # the worker goes on, and nobody reads its events
+    unheard = post.send("weigh", "unheard")
+    post.send("stamp", "after")
+    eventually(lambda: post.runs("stamp") == ["after"], 30)
+    post.branch.start()
+    assert [each["id"] for each in failures()] == [scales["id"], unknown["id"]]
+    assert len(post.tasks(f"failure={scales['id']}")) == 8
+
+    (post.place / "mended").touch()
+    assert "2 were sent again" in post.cyme(f"retry {members}")
+    forecast = post.cyme(f"retry --failure {scales['id']} --dry-run")
+    assert "6 would be sent again" in forecast
+    assert "Tasks that belong to a chord: 1." in forecast
+    done = post.cyme(f"retry --failure {scales['id']} --rate 1.5 --yes")
+    assert " of 6 sent; about " in done
+    assert "6 were sent again" in done
+    assert "1 were sent again" in post.cyme("retry -a post --name post.weigh --yes")
+    eventually(lambda: len(post.runs("weigh")) == 9, 30)
+    assert post.branch.get(f"/cluster/tasks/{unheard}/")["name"] == "post.weigh"
+    post.send("stamp", "last")
+    eventually(lambda: post.runs("stamp") == ["after", "last"], 30)
