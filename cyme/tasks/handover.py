@@ -43,6 +43,8 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
 
     def close(self, worker: Any) -> None:
         """Give back the tasks that the worker has not begun; called first as it stops."""
+        if getattr(worker.consumer, "task_consumer", None) is None:
+            return  # it has not reached its broker, so it has no tasks
         try:
             waiting = list(_waiting())
             published = _subscriptions(worker.consumer.task_consumer.channel)

@@ -164,3 +164,13 @@ def test_a_broker_that_refuses_transient_queues_names_the_version_of_celery():
         "By default, this feature is not permitted anymore.",
     ]
     assert "Celery 5.7 or later" in hindrance_in(lines).text
+
+
+def test_an_error_during_the_shutdown_does_not_hide_the_one_that_caused_it():
+    log = (
+        "[2026-12-18 17:15:17,276: CRITICAL/MainProcess] Unrecoverable error: VersionMismatch()\n"
+        f"{TRACEBACK}kombu.exceptions.VersionMismatch: redis-py is too old\n"
+        "[2026-12-18 17:15:17,300: ERROR/MainProcess] Error on stopping Consumer\n"
+        f"{TRACEBACK}AttributeError: 'NoneType' object has no attribute 'cancel'\n"
+    )
+    assert cause_in(log.splitlines()).text.endswith("redis-py is too old")

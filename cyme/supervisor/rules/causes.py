@@ -70,7 +70,7 @@ def cause_in(lines: Sequence[str]) -> ExitCause:
             "its application accepts pickle, which Celery refuses to read as root; run the branch "
             "as another user (--uid), or give the application C_FORCE_ROOT=1 in env"
         )
-    text = _exception(lines) or _words_of_command(lines) or _last_error(lines)
+    text = _exception(_without_aftermath(lines)) or _words_of_command(lines) or _last_error(lines)
     return explained(text) if text else UNKNOWN
 
 
@@ -121,6 +121,14 @@ def explained(text: str) -> ExitCause:
             "parameter python to one that has it"
         )
     return ExitCause(text, passes=_PASSING.search(text) is not None)
+
+
+def _without_aftermath(lines: Sequence[str]) -> Sequence[str]:
+    """Leave out what was logged after an unrecoverable error: the shutdown may fail, too."""
+    records = [number for number, line in enumerate(lines) if _LOG_PREFIX.match(line)]
+    fatal = [number for number in records if "Unrecoverable error" in lines[number]]
+    later = [number for number in records if fatal and number > fatal[-1]]
+    return lines[: later[0]] if later else lines
 
 
 def _exception(lines: Sequence[str]) -> str:
