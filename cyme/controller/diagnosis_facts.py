@@ -175,6 +175,7 @@ class DiagnosisFacts(UseCases):
             now=now,
             broker=asked.broker.masked_url,
             driver=_driver(asked.broker),
+            rabbitmq_version=inspection.rabbitmq_version,
             queues=tuple(_with_done(each, workers, seen, now) for each in queues),
             instances=asked.instances,
             workers=tuple(workers),

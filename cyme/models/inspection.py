@@ -18,6 +18,10 @@ class Holding(StrEnum):
     SCHEDULED = "scheduled"
 
 
+#: Begins the error of a queue whose node of a RabbitMQ cluster is down.
+UNREACHABLE = "it exists, but the broker cannot reach it"
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldTask:
     """A task that a worker has received and not ended, without its arguments."""
@@ -110,3 +114,4 @@ class Inspection:
     #: Tasks that Redis has given to workers, those of long ago first.
     unacknowledged: tuple[DeliveredTask, ...] = ()
     failure: str = ""  # why the broker could not be asked, in words; empty if it could
+    rabbitmq_version: tuple[int, ...] = ()  # major and minor; empty for other brokers

@@ -29,8 +29,10 @@ _DIFFERENCE = re.compile(
 )
 #: A queue has fewer arguments that RabbitMQ compares.
 _ARGUMENTS_MAX = 20
-#: How it says that a queue does not exist. Its other 404s mean that the queue's node is down.
-_IS_ABSENT = re.compile(r"\bno (?:queue|exchange) '")
+#: How it says in a 404 that a queue exists and cannot be reached.
+_IS_UNREACHABLE = re.compile(
+    "down or inaccessible|has crashed|stopped by supervisor|due to timeout"
+)
 _BOOLEANS: Mapping[str, object] = {"true": True, "false": False}
 _NO_GLOBAL_QOS = "does not support global qos"
 
@@ -94,7 +96,7 @@ def version_of(connection: Any) -> tuple[int, ...]:
 
 def is_absent(not_found: Exception) -> bool:
     """Return whether a 404 means that a queue or an exchange does not exist."""
-    return _IS_ABSENT.search(str(not_found)) is not None
+    return _IS_UNREACHABLE.search(str(not_found)) is None
 
 
 def is_quorum(connection: Any, name: str, arguments: Mapping[str, Any] | None = None) -> bool:

@@ -9,8 +9,9 @@ from amqp.exceptions import NotFound
 from kombu import Connection, Exchange, Queue
 
 from cyme.brokers.connection.declarations import compare, declare
-from cyme.brokers.queues.readers import MISSING, UNREACHABLE, statuses
+from cyme.brokers.queues.readers import MISSING, statuses
 from cyme.errors import BrokerRefused, Conflict
+from cyme.models.inspection import UNREACHABLE
 from cyme.tasks.control import ANSWER_IN
 from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
 from tests.waiting import eventually

@@ -24,9 +24,10 @@ from cyme.brokers.control.result_backends import backend_fault
 from cyme.brokers.control.strays import strays
 from cyme.brokers.control.unacknowledged import unacknowledged
 from cyme.errors import BrokerUnavailable, CymeError
-from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
+from cyme.models.inspection import DeliveredTask, Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.stacks import FRAMES_MAX, StackFrame
+from cyme.tasks.rabbitmq import version_of
 from cyme.tasks.stacks import COMMAND as STACK
 
 T = TypeVar("T")
@@ -44,10 +45,12 @@ class CeleryInspections:
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
         asked = _commands(QUESTIONS, nodes)
         try:
-            delivered = self._ask(broker, asked, unacknowledged, timeout_s)
+            delivered, version = self._ask(broker, asked, _of_broker, timeout_s)
         except CymeError as exc:
             return Inspection(failure=getattr(exc, "reason", "") or exc.detail)
-        return Inspection(workers=_answers(asked), unacknowledged=delivered)
+        return Inspection(
+            workers=_answers(asked), unacknowledged=delivered, rabbitmq_version=version
+        )
 
     def reserved(
         self, broker: Broker, nodes: Sequence[str], *, with_rate_limits: bool, timeout_s: float
@@ -113,6 +116,12 @@ class CeleryInspections:
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         return backend_fault(url, timeout_s)
+
+
+def _of_broker(connection: Connection) -> tuple[tuple[DeliveredTask, ...], tuple[int, ...]]:
+    """Return the tasks that Redis has delivered, and the version of RabbitMQ."""
+    is_amqp = connection.transport.driver_type == "amqp"
+    return unacknowledged(connection), version_of(connection.connection) if is_amqp else ()
 
 
 def _commands(questions: Iterable[str], nodes: Sequence[str]) -> list[PendingCommand]:

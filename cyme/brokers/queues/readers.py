@@ -20,6 +20,7 @@ from amqp.exceptions import ChannelError, NotFound
 from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.interfaces import QueueStatus
 from cyme.errors import NotSupported
+from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.tasks.failed_tasks import evaluate
 from cyme.tasks.rabbitmq import is_absent
@@ -32,8 +33,6 @@ AT_ONCE = 100
 
 #: What is said of a queue that does not exist.
 MISSING = "it is not on the broker yet; a worker that consumes from it makes it"
-#: The same for a queue that exists, on a node of a cluster that is down.
-UNREACHABLE = "it exists, but the broker cannot reach it"
 
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """

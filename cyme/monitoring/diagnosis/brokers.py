@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from cyme.models.inspection import StrayQueue
+from cyme.models.inspection import UNREACHABLE, StrayQueue
 from cyme.monitoring.diagnosis.case import Case, Verdict
 from cyme.monitoring.diagnosis.facts import BackendFault, Facts
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
@@ -68,6 +68,20 @@ def broker_trouble(facts: Facts) -> Finding | None:
         reason=f"The broker {facts.broker} cannot be used: {facts.failure}.",
         evidence=(Evidence(f"it does not answer{since or ' now'}"),),
         advice="Start it, or correct its URL or password. Workers reconnect by themselves.",
+    )
+
+
+def queue_unreachable(case: Case) -> Verdict:
+    """The queue is on a node of a RabbitMQ cluster that is down."""
+    if not case.queue.error.startswith(UNREACHABLE):
+        return None
+    return Finding(
+        cause=Cause.BROKER_AWAY,
+        broker=case.facts.broker,
+        reason=f"RabbitMQ cannot reach the queue {case.queue.name}: its node is down.",
+        evidence=(Evidence(case.queue.error),),
+        command="rabbitmqctl cluster_status",
+        advice="Start that node. Until then, tasks that are sent to the queue are lost or refused.",
     )
 
 

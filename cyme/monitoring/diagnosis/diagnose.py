@@ -15,7 +15,12 @@ from dataclasses import replace
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
-from cyme.monitoring.diagnosis.brokers import backend_down, broker_trouble, sent_elsewhere
+from cyme.monitoring.diagnosis.brokers import (
+    backend_down,
+    broker_trouble,
+    queue_unreachable,
+    sent_elsewhere,
+)
 from cyme.monitoring.diagnosis.case import Case, Rule
 from cyme.monitoring.diagnosis.consuming import (
     FAILING,
@@ -45,6 +50,7 @@ from cyme.monitoring.vitals import TaskSighting
 
 RULES: Final[tuple[Rule, ...]] = (
     lambda _case: "the broker answers and takes messages",  # or nothing else would be asked
+    queue_unreachable,
     not_running,
     no_consumer,
     consumer_timeout,

@@ -259,6 +259,7 @@ class Facts:
     now: float
     broker: str = ""
     driver: str = "amqp"
+    rabbitmq_version: tuple[int, ...] = ()
     failure: str = ""
     failure_s: float = 0.0
     queues: tuple[QueueFacts, ...] = ()

@@ -15,6 +15,9 @@ from cyme.monitoring.diagnosis.words import counted, duration
 #: RabbitMQ's ``consumer_timeout``, unless its configuration says otherwise, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
 
+#: From this version of RabbitMQ on, that timeout applies to quorum queues alone.
+_QUORUM_TIMEOUT_ONLY: Final = (4, 3)
+
 #: Celery's ``visibility_timeout`` on Redis, unless the application says otherwise, in seconds.
 VISIBILITY_TIMEOUT_S: Final = 3600.0
 
@@ -39,6 +42,8 @@ def consumer_timeout(case: Case) -> Verdict:
         for task in worker.active
         if not task.is_acknowledged and case.facts.age(task.began_at) > CONSUMER_TIMEOUT_S
     ]
+    if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
+        held = []  # the type of the queue is not known, so a long task alone is no evidence
     if not (told or held):
         return "RabbitMQ ended no delivery for its consumer_timeout"
     worker = told[0] if told else held[0][0]
