@@ -32,6 +32,7 @@ from cyme.api.operations import ASYNC_SEGMENT, SLASH_IN_NAME, ApiRequest, Route,
 from cyme.api.page_files import ROOT, PageResource, is_page, is_visit
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
+from cyme.api.releases import ReleasesResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.sessions import Authenticate, Sessions
 from cyme.api.streaming.broadcaster import Broadcaster
@@ -73,6 +74,7 @@ _RESOURCES = (
     ConsumersResource,
     QueuesResource,
     QueuedUrlsResource,
+    ReleasesResource,
     SchedulesResource,
     TaskChartsResource,
     TaskFailuresResource,

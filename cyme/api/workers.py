@@ -112,7 +112,7 @@ def app_reply(
     app: App, instances: Sequence[str], clearance: Clearance, *, broker: Broker
 ) -> AppReply:
     """Return an app with the broker that it uses, which may be its application's or the default."""
-    shown = _shown(replace(app.spec, broker=broker), clearance)
+    shown = spec_shown(replace(app.spec, broker=broker), clearance)
     return reply(AppReply, app, told=_named_in(app.spec), instances=instances, **shown)
 
 
@@ -132,7 +132,7 @@ def instance_reply(
         pids=status.pids,
         restarts=status.restarts,
         as_of=fresh.as_of,
-        **_shown(spec, clearance),
+        **spec_shown(spec, clearance),
     )
 
 
@@ -140,7 +140,7 @@ def _named_in(spec: WorkerSpec) -> Sequence[str]:
     return [name for name in WORKER_PARAMETERS if getattr(spec, name) is not None]
 
 
-def _shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
+def spec_shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
     sees_all = clearance is Clearance.ALL
     shown = {name: getattr(spec, name) for name in WORKER_PARAMETERS}
     shown["broker"] = _broker_reply(spec.broker.url, clearance) if spec.broker else None

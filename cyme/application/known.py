@@ -10,12 +10,13 @@ from typing import Protocol, TypeVar
 
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
-from cyme.application.launch import source_of, told_spec
+from cyme.application.launch import source_of
+from cyme.application.released import is_held, next_spec, wanted_spec
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.load_failures import LoadFailure
-from cyme.models.records import App, Instance, Record, WorkerSpec
+from cyme.models.records import App, Instance, Record, Release, WorkerSpec
 from cyme.store.records import RecordStore
 
 _T = TypeVar("_T")
@@ -101,17 +102,18 @@ class KnownApplications:
 
     def _follow(self, records: Iterable[Record]) -> None:
         for record in records:
-            if isinstance(record, App):
-                self._want((record.name, ""), None)
-                for instance in self._records.instances_of(record.name):
-                    self._want((record.name, instance.name), instance)
+            if isinstance(record, App | Release):
+                app = record.name if isinstance(record, App) else record.app
+                self._want((app, ""), None)
+                for instance in self._records.instances_of(app):
+                    self._want((app, instance.name), instance)
             elif isinstance(record, Instance) and record.deleted:
                 self._code.forget((record.app, record.name))
             elif isinstance(record, Instance):
                 self._want((record.app, record.name), record)
 
     def _want(self, user: User, instance: Instance | None) -> None:
-        told = told_spec(instance, self._records.app(user[0]))
+        told = wanted_spec(self._records, instance, self._records.app(user[0]))
         source = self._source(told)
         self._code.want(user, told, None if source is None else self.known(source))
 
@@ -129,7 +131,8 @@ class KnownApplications:
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """See ``SpecInUse``."""
-        told, good = told_spec(instance, app), self._code.fallback(_user(instance, app))
+        told = wanted_spec(self._records, instance, app)
+        good = self._code.fallback(_user(instance, app))
         return told if good is None else with_code(told, good.spec)
 
     def last_good(self, instance: Instance | None, app: App | None) -> LastGood | None:
@@ -151,7 +154,7 @@ class KnownApplications:
 
     def is_due(self, instance: Instance | None, app: App) -> bool:
         """Return whether other branches should be asked for the application of an instance."""
-        told = told_spec(instance, app)
+        told = wanted_spec(self._records, instance, app)
         source = self._source(told)
         if source is None:
             return False
@@ -163,7 +166,7 @@ class KnownApplications:
 
     def hear(self, instance: Instance | None, app: App, good: LastGood) -> None:
         """Note the last good code that another branch has for an instance, or for an app."""
-        source = self._source(told_spec(instance, app))
+        source = self._source(wanted_spec(self._records, instance, app))
         if source is None:
             return
         if self._source(good.spec) != source:
@@ -200,6 +203,10 @@ class KnownApplications:
         """Load the application of a spec on this machine; raises as ``load``."""
         if (source := self._source(told)) is not None:
             self.load(source)
+
+    def check_for(self, told: WorkerSpec) -> Application | None:
+        """Try the application of a spec, and change no answers; raises as ``load``."""
+        return None if (source := self._source(told)) is None else self.check(source)
 
     def break_off_for(self, told: WorkerSpec) -> None:
         if (source := self._source(told)) is not None:
@@ -238,7 +245,7 @@ class KnownApplications:
         """Return the code that the enabled instances of this branch should run."""
         found: dict[ApplicationSource, list[Instance]] = defaultdict(list)
         for instance in self._records.instances_owned():
-            told = told_spec(instance, self._records.app(instance.app))
+            told = next_spec(self._records, instance)
             if told.is_enabled is not False and (source := self._source(told)) is not None:
                 found[source].append(instance)
         return found
@@ -252,6 +259,7 @@ class KnownApplications:
             for each in instances if source in self._failures else ():
                 good = self._code.fallback((each.app, each.name))
                 has_fallback = good is not None and not self.has_failed(self._source(good.spec))
+                has_fallback |= is_held(self._records, each)
                 names[each.app, source, has_fallback].append(each.name)
         return [
             LoadFailure(

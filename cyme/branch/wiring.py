@@ -309,6 +309,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         ),
     ):
         run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
+    run(controller.release_driver)
     run(parts.queues)
     run(parts.diagnoses)
     run(parts.runs)

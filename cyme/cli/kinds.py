@@ -158,6 +158,16 @@ def _of_last_run(title: str, column: Column) -> Column:
     return replace(column, title=title, value=value)
 
 
+def change_text(change: Row) -> str:
+    """Return one change of a release, as ``workdir: /srv/42 -> /srv/43``."""
+    before, after = (text_of(change[side]) or "(not set)" for side in ("before", "after"))
+    return f"{change['parameter']}: {before} -> {after}"
+
+
+def _changes(release: Row) -> str:
+    return "; ".join(map(change_text, release["changes"])) or "new code in the same place"
+
+
 def _data(row: Row, name: str) -> str:
     data = row.get("data")
     return text_of(data.get(name)) if isinstance(data, Mapping) else ""
@@ -314,6 +324,19 @@ FAILURES = ResourceKind("failures", "failure", ("f",), "id", (
     column("example", wide=True),
     column("message", flexible=True),
 ))  # fmt: skip
+RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
+    column("app", flexible=True),
+    number("number"),
+    state(),
+    column("by"),
+    age("created_at"),
+    Column("CHANGES", _changes, flexible=True, folds=True),
+    column("kind", wide=True),
+    column("gate", wide=True, flexible=True),
+    column("first", wide=True, flexible=True),
+    column("driver", wide=True, flexible=True),
+    column("reason", flexible=True, folds=True),
+))  # fmt: skip
 UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node", (
     column("node", flexible=True),
     state(),
@@ -342,6 +365,7 @@ KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
     EARLIER_WORKERS,
     FAILURES,
+    RELEASES,
     UNMANAGED_WORKERS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}

@@ -211,6 +211,19 @@ def _failures(session: Session, wanted: Wanted) -> list[Row]:
     return [by_id[name] for name in wanted.names or by_id]
 
 
+def _releases(session: Session, wanted: Wanted) -> list[Row]:
+    """Return releases by their numbers; any other name is that of an app."""
+    rows: list[Row] = []
+    for name in wanted.names:
+        if name.isdecimal():
+            rows.append(session.get(session.need_app(), "releases", name))
+        else:
+            rows += session.get(name, "releases")
+    if not wanted.names:
+        rows = session.get(session.app or "cluster", "releases")
+    return [row for row in rows if wanted.fits(row)][: wanted.limit]
+
+
 def _events(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = session.get(
         "events", follow=0, app=session.given.app, limit=wanted.limit,
@@ -327,5 +340,6 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.TOKENS: _tokens,
     kinds.ALERTS: _alerts,
     kinds.EARLIER_WORKERS: _earlier_workers,
+    kinds.RELEASES: _releases,
     kinds.UNMANAGED_WORKERS: _unmanaged_workers,
 }

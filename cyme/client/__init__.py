@@ -29,6 +29,7 @@ if TYPE_CHECKING:
         NotFound,
         NotSupported,
         PreconditionFailed,
+        ReleaseFailed,
         ServerFailed,
         TaskPending,
         Timeout,
@@ -41,6 +42,7 @@ if TYPE_CHECKING:
     from cyme.client.logs import LogStream
     from cyme.client.messages import Reply, Request, Transport
     from cyme.client.queues import Consumers, Queue, Queues
+    from cyme.client.releases import Release, Releases, SettingChange
     from cyme.client.schedules import NextRun, PastRun, Schedule, Schedules
     from cyme.client.streams import EventStream
     from cyme.client.tasks import Task, TaskResult
@@ -48,14 +50,14 @@ if TYPE_CHECKING:
 __all__ = [
     "Client",
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
-    "Schedule", "Schedules", "NextRun", "PastRun",
+    "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
     "Branch", "Move", "Token", "Tokens", "Task", "TaskResult",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
     "Forbidden", "InvalidRequest", "Misdirected", "NotAuthenticated", "NotFound",
     "NotSupported", "PreconditionFailed", "ServerFailed", "TaskPending", "Timeout", "TooLarge",
-    "Unavailable",
+    "Unavailable", "ReleaseFailed",
 ]  # fmt: skip
 
 #: Where each is, errors aside: a program loads what it uses, and the command must answer at once.
@@ -69,6 +71,7 @@ _MODULES = {
     "logs": ("LogStream",),
     "messages": ("Reply", "Request", "Transport"),
     "queues": ("Consumers", "Queue", "Queues"),
+    "releases": ("Release", "Releases", "SettingChange"),
     "schedules": ("NextRun", "PastRun", "Schedule", "Schedules"),
     "streams": ("EventStream",),
     "tasks": ("Task", "TaskResult"),

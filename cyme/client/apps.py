@@ -10,6 +10,7 @@ from cyme.client.instances import Instances
 from cyme.client.messages import path_of
 from cyme.client.models import RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
+from cyme.client.releases import Releases
 from cyme.client.schedules import Schedules
 from cyme.client.sections import Section
 from cyme.client.tasks import AppTasks, Task, queue_url
@@ -41,6 +42,11 @@ class App(RunsWorkers):
     def schedules(self) -> Schedules:
         """Its periodic tasks."""
         return Schedules(self._calls, (self.name, "schedules"))
+
+    @property
+    def releases(self) -> Releases:
+        """Its releases; ``add`` deploys and ``rollback`` goes back."""
+        return Releases(self._calls, self.name)
 
     @property
     def tasks(self) -> AppTasks:

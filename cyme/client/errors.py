@@ -41,6 +41,10 @@ class ServerFailed(ClientError):
     """The branch met an error of its own; its log tells more."""
 
 
+class ReleaseFailed(ClientError):
+    """A release failed or was reverted; the message is its reason."""
+
+
 class Timeout(ClientError, TimeoutError):
     """The answer did not come in time; what was asked for may still happen."""
 

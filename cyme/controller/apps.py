@@ -50,7 +50,8 @@ class Apps(UseCases):
         """Create an app, or change it.
 
         ``changes`` are fields of ``WorkerSpec``; what is not given stays, None resets. An app keeps
-        the URL of the broker that it was created with, be it the default one.
+        the URL of the broker that it was created with, be it the default one. A change that
+        restarts workers starts a release.
         """
         require(caller, Role.OPERATOR, "create or change apps")
         check_name("app", name)
@@ -68,7 +69,12 @@ class Apps(UseCases):
             instances = self._records.instances_of(name)
             check_fits(after, instances, self._default_broker, self._records.said)
             allow_change(caller, {key: changes[key] for key in changed if key in changes})
-            self._writes.commit([after], deadline)
+            releases = self._controller.releases
+            release = None if before is None else releases.of_change(before, after, caller.name)
+            if release is None:
+                self._writes.commit([after], deadline)
+            else:
+                releases.start(after, release, deadline, after)
             if before is None:
                 self._writes.record("app.created", caller, "created", app=name)
             else:
@@ -78,14 +84,18 @@ class Apps(UseCases):
 
     def _after(self, name: str, before: App | None, changes: Mapping[str, object]) -> App:
         start = before or self._new_app(name)
-        spec = spec_with(start.spec, changes)
-        if spec.celery_app is None:
-            spec = replace(spec, broker=spec.broker or self._default_broker)
-        elif start.spec.celery_app is None and "broker" not in changes:
-            spec = self._left_to_its_application(spec)
+        spec = self.spec_after(start, changes)
         if before is None:
             return replace(start, spec=spec)
         return before if spec == before.spec else self._writes.next_version(before, spec=spec)
+
+    def spec_after(self, app: App, changes: Mapping[str, object]) -> WorkerSpec:
+        spec = spec_with(app.spec, changes)
+        if spec.celery_app is None:
+            return replace(spec, broker=spec.broker or self._default_broker)
+        if app.spec.celery_app is None and "broker" not in changes:
+            return self._left_to_its_application(spec)
+        return spec
 
     def _new_app(self, name: str) -> App:
         if len(self._records.apps()) >= APPS_MAX:
@@ -145,7 +155,9 @@ class Apps(UseCases):
             tombstone = self._writes.tombstone
             queues = map(tombstone, self._records.queues_of(name))
             schedules = map(tombstone, self._records.schedules_of(name))
-            self._delete(instances, [*queues, *schedules, tombstone(app)], caller, deadline)
+            releases = map(tombstone, self._records.releases_of(name))
+            rest: list[Record] = [*queues, *schedules, *releases, tombstone(app)]
+            self._delete(instances, rest, caller, deadline)
             self._writes.record("app.deleted", caller, "deleted", app=name)
 
     @remote(writes=True)

@@ -26,6 +26,9 @@ from cyme.controller.moves import Moves
 from cyme.controller.own_serializers import OwnSerializers
 from cyme.controller.owner_calls import OwnerCalls
 from cyme.controller.queues import Queues
+from cyme.controller.release_checks import ReleaseChecks
+from cyme.controller.release_driver import ReleaseDriver
+from cyme.controller.releases import Releases
 from cyme.controller.running_tasks import RunningTasks
 from cyme.controller.schedule_runs import ScheduleRuns
 from cyme.controller.schedules import Schedules
@@ -115,6 +118,9 @@ class Controller:
         self.moves = Moves(self)
         self.own_serializers = OwnSerializers(self)
         self.queues = Queues(self)
+        self.release_checks = ReleaseChecks(self)
+        self.release_driver = ReleaseDriver(self)
+        self.releases = Releases(self)
         self.running_tasks = RunningTasks(self)
         self.schedule_runs = ScheduleRuns(self)
         self.schedules = Schedules(self)

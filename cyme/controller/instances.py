@@ -10,6 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from cyme.application.launch import effective_spec, told_spec
+from cyme.application.released import next_spec
 from cyme.controller.results import FreshStatus, Written
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import allow_change, check_match
@@ -338,7 +339,7 @@ class Instances(UseCases):
             )
         restart, action = partial(self._supervisor.restart, name), "restart asked"
         if self._supervisor.status(name).pids:
-            told = told_spec(instance, self._records.app(app))
+            told = next_spec(self._records, instance)
             if name in self._loading:  # it may hang, and have been mended
                 self._controller.applications.break_off(told)
             try:

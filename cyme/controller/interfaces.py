@@ -8,6 +8,7 @@ from typing import Protocol
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals
+from cyme.supervisor.rules.rollout import WorkerProgress
 
 
 class Supervision(Protocol):
@@ -25,6 +26,9 @@ class Supervision(Protocol):
 
     def restart(self, instance: str) -> None:
         """Restart a worker gracefully, and reset its restart policy."""
+
+    def progress(self, instance: str) -> WorkerProgress:
+        """Return how far a worker is with the revision that its app's release gives it."""
 
     def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
         """Take the turn to restart that is kept here, or give it back; return who else has it."""

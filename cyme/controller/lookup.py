@@ -20,6 +20,7 @@ from cyme.models.records import (
     QueueName,
     WorkerSpec,
 )
+from cyme.models.releases import released
 from cyme.models.worker_options import suggestion
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
@@ -130,7 +131,9 @@ class Lookup:
 
     def effective(self, instance: Instance) -> WorkerSpec:
         """Return how an instance is run: its own spec over its app's over the defaults."""
-        app = self._records.app(instance.app)
+        app, release = self._records.app(instance.app), self._records.release(instance.app)
+        if app is not None and release is not None and not release.is_declared:
+            app = released(app, release, instance.name)  # a deploy changes the app last
         known = self._effective.get(instance.name)
         if known is not None and (known.instance is not instance or known.app is not app):
             known = None

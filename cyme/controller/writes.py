@@ -13,11 +13,11 @@ from cyme.models import changes
 from cyme.models.access import Caller, Role, require
 from cyme.models.clock import Clock
 from cyme.models.parameters import role_needed
-from cyme.models.records import App, Instance, Queue, Record, Schedule
+from cyme.models.records import App, Instance, Queue, Record, Release, Schedule
 from cyme.store.locks import Locks
 from cyme.store.records import RecordStore
 
-R = TypeVar("R", App, Queue, Schedule, Instance)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release)
 
 
 class Deadlines:

@@ -274,6 +274,8 @@ class Release:
     first: str = ""  # the instance that runs with ``after`` first
     reached: str = ""  # all instances with names up to this one run with ``after``
     excused: tuple[str, ...] = ()  # instances that did not run before, and are not judged
+    has_passed: bool = False  # whether the first worker has passed
+    hung: str = ""  # an instance whose new worker hangs, and would never end by itself
     stamp: Stamp
     version: int = 1
     created_at: float = 0.0

@@ -17,8 +17,9 @@ from cyme.application.launch import (
     source_of,
     told_spec,
 )
+from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
 from cyme.errors import InvalidRequest
-from cyme.models.records import App, Broker, Instance, Queue, Record
+from cyme.models.records import App, Broker, Instance, Queue, Record, Release
 from cyme.models.restart_order import RestartOrder, restart_strategy
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instance import ManagedInstance
@@ -33,10 +34,10 @@ def follow_record(
     default_broker: Broker,
     spec_in_use: SpecInUse = told_spec,
 ) -> None:
-    """Have an instance follow its record, its app and its application's last good answers."""
-    app = records.app(record.app)
-    told = spec_in_use(record, app)
-    source = source_of(told_spec(record, app), defaults.python)
+    """Have an instance follow its records, its release and its application's last good answers."""
+    app = released_app(records, record)
+    told, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
+    source = source_of(wanted, defaults.python)
     in_use, application = source_of(told, defaults.python), records.said(told)
     fallback = None if in_use == source else in_use
     spec = effective_spec(replace(record, spec=told), None, default_broker, records.said)
@@ -54,6 +55,11 @@ def follow_record(
         if source is None or application is not None:
             queues_allowed = [queue for queue in queues if queue.name in allowed]
             launch = launch_of(record, spec, queues_allowed, defaults, application)
+            digest, named = launch.digest, as_named(spec, wanted, told_spec(record, app))
+            if named != spec:
+                digest = launch_of(record, named, queues_allowed, defaults, application).digest
+            digest = digest_with_code(digest, records.release(record.app), record.name)
+            launch = replace(launch, digest=digest)
     except InvalidRequest as exc:
         # A newer Cyme knows more options than an older one that reads its records.
         why_not = exc.detail
@@ -61,6 +67,7 @@ def follow_record(
         why_not = "it was deleted"
     pool, strategy = pool_of(spec), restart_strategy(told, application)
     limits = spec.min_concurrency or 1, spec.max_concurrency or 1
+    digest_before = managed.desired.digest
     managed.desired = DesiredState(
         runs=not why_not,
         removed=record.deleted,
@@ -77,7 +84,8 @@ def follow_record(
         may_overlap=strategy.order is RestartOrder.START_FIRST,
         is_exclusive=strategy.is_exclusive,
     )
-    if (source, fallback) != (managed.source, managed.fallback):
+    is_changed = managed.desired.digest != digest_before  # a release may have mended the code
+    if is_changed or (source, fallback) != (managed.source, managed.fallback):
         managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
     managed.fallback = fallback
     managed.record, managed.broker = record, spec.broker or default_broker
@@ -101,6 +109,8 @@ def concerned(changed: Iterable[Record], records: RecordStore) -> set[str]:
             names.add(record.name)
         elif isinstance(record, App):
             names.update(each.name for each in records.instances_of(record.name))
+        elif isinstance(record, Release):
+            names.update(each.name for each in records.instances_of(record.app))
         elif isinstance(record, Queue):
             its = records.instances_of(record.app)
             names.update(each.name for each in its if record.name in each.queues)

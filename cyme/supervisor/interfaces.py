@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Sequence
 from typing import Protocol
 
+from cyme.models.records import WorkerSpec
+from cyme.models.releases import CodePlace
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
 from cyme.models.workers import Launch, Process, ProcessStatus
@@ -111,6 +113,12 @@ class Machine(Protocol):
 
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         """Tell whether a worker runs a beat; False unless that process is the worker, and here."""
+
+    def place_of(self, spec: WorkerSpec) -> CodePlace:
+        """Return the directories that a worker would run from if it started now."""
+
+    def place_of_worker(self, pid: int) -> CodePlace | None:
+        """Return the directories that a worker was started in; None if it is gone."""
 
     def lacks(self, python: str | None, workdir: str | None) -> str:
         """Return what a worker would lack on this machine, in words; empty if it lacks nothing.

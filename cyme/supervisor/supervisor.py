@@ -23,6 +23,7 @@ from cyme.brokers.monitor import Brokers, BrokerView
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
+from cyme.models.releases import is_paced
 from cyme.models.status import NO_SUCCESSOR, UNSEEN, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
@@ -32,8 +33,10 @@ from cyme.supervisor.desired_state import concerned
 from cyme.supervisor.earlier_workers import earlier_workers, task_holders
 from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance, watched
 from cyme.supervisor.managed_instances import ManagedInstances
+from cyme.supervisor.release_progress import progress_of, why_held
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.restart_policy import is_asked, why_restart
+from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.supervisor.rules.running import trouble_of
 from cyme.supervisor.rules.state import Policy, Situation
 from cyme.supervisor.turns import RestartTurns
@@ -247,7 +250,9 @@ class Supervisor:
         may_work = is_well or (managed.is_alive and memory.state is InstanceState.UNKNOWN)
         # An instance whose code does not load must not keep the others waiting.
         if desired.runs and why_restart(desired, memory) is not None and not managed.load_error:
-            return self._turns.take(managed.app, managed.name) if may_work else ""
+            release = self._instances.records.release(managed.app)
+            needs_turn = may_work and not (release and is_paced(release, managed.name))
+            return self._turns.take(managed.app, managed.name) if needs_turn else ""
         if is_well or not desired.runs:
             self._turns.leave(managed.app, managed.name)
         return ""
@@ -324,7 +329,7 @@ class Supervisor:
         if managed.managed_as is ManagedAs.GONE:
             managed.told = None
             return
-        status, told = managed.status(), managed.told
+        status, told = self._status_of(managed), managed.told
         if told == (managed.managed_as, status):
             return
         is_same = told and (told[0], told[1].state) == (managed.managed_as, status.state)
@@ -341,7 +346,22 @@ class Supervisor:
 
     def status(self, instance: str) -> InstanceStatus:
         managed = self._managed.get(instance)
-        return UNSEEN if managed is None else managed.status()
+        return UNSEEN if managed is None else self._status_of(managed)
+
+    def _status_of(self, managed: ManagedInstance) -> InstanceStatus:
+        status = managed.status()
+        why = why_held(managed, self._instances.records.release(managed.app))
+        if not why or status.state is not InstanceState.RUNNING:
+            return status
+        return replace(status, reason=f"{status.reason}; {why}")
+
+    def progress(self, instance: str) -> WorkerProgress:
+        managed = self._managed.get(instance)
+        if managed is None or instance in self._instances.outdated:
+            return WorkerProgress(instance=instance)
+        is_up = not managed.is_understood or self._brokers.view_of(managed.broker).up is not False
+        now, wall = self._clock.monotonic(), self._clock.wall()
+        return progress_of(managed, is_broker_up=is_up, now=now, wall=wall)
 
     def trouble(self, instance: str) -> str:
         if (managed := self._managed.get(instance)) is None:

@@ -13,6 +13,7 @@ from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
+from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.testing.clock import WALL_S
 
 #: What others hold a branch to be that looks after no worker.
@@ -54,6 +55,19 @@ class FakeSupervisor:
 
     def status(self, instance: str) -> InstanceStatus:
         return self.statuses.get(instance, UNSEEN)
+
+    def progress(self, instance: str) -> WorkerProgress:
+        """Derive the progress from the status: a worker that runs has run for long."""
+        status = self.status(instance)
+        is_running, is_failing = (status.state == state for state in ("running", "backoff"))
+        return WorkerProgress(
+            instance=instance,
+            is_current=is_running,
+            is_failing=is_failing,
+            failures=FAILURES_FATAL if is_failing else 0,
+            trouble=status.reason,
+            up_s=3600.0 if is_running else 0.0,
+        )
 
     def trouble(self, instance: str) -> str:
         return self.troubles.get(instance, "")

@@ -7,6 +7,8 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cyme.errors import WorkerStartFailed
+from cyme.models.records import WorkerSpec
+from cyme.models.releases import CodePlace
 from cyme.models.workers import (
     Finishing,
     Launch,
@@ -227,6 +229,8 @@ class FakeMachine:
         self.missing: set[str] = set()  # interpreters and directories
         self.size = 4  # processors
         self.free_bytes = 8 * 1024**3
+        self.links: dict[str | None, str] = {}  # the targets of working directories
+        self.places: dict[int, CodePlace] = {}  # of workers, by their pids
 
     def processors(self) -> int:
         return self.size
@@ -237,6 +241,12 @@ class FakeMachine:
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         del pid, uptime_s
         return False
+
+    def place_of(self, spec: WorkerSpec) -> CodePlace:
+        return CodePlace(workdir=self.links.get(spec.workdir, spec.workdir))
+
+    def place_of_worker(self, pid: int) -> CodePlace | None:
+        return self.places.get(pid, CodePlace())
 
     def lacks(self, python: str | None, workdir: str | None) -> str:
         lacking = next((each for each in (python, workdir) if each in self.missing), None)

@@ -38,6 +38,7 @@ WAITING = frozenset({"/events", "/{app}/query/{task}/wait"})
 NAMES = {
     "app": "foo",
     "name": "i1",
+    "number": "1",
     "queue": "q",
     "branch": "branch1",
     "task": "0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa",

@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from cyme.cli import actions, waiting
+from cyme.application.released import wanted_spec
+from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
-from cyme.client.errors import Unavailable
 from cyme.errors import StorageFull
 from tests.api.branch import ADMIN
 from tests.cli.conftest import put_in_state, shown
@@ -226,11 +226,12 @@ class Workers:
         for name in names:
             branch.supervisor.runs(name, 1)
         branch.supervisor.status = self.status
+        branch.service.release_driver.start()
 
     def _given(self, name):
         find = self._branch.service.find
-        own, of_app = find.instance(name).spec, find.app("shop").spec
-        return own.pool or of_app.pool, own.arguments or of_app.arguments
+        spec = wanted_spec(self._branch.records, find.instance(name), find.app("shop"))
+        return spec.pool, spec.arguments
 
     def status(self, name):
         if name in self._with and self._given(name) != self._with[name]:
@@ -238,7 +239,7 @@ class Workers:
             self.restarts[name] += 1
             self.first.pop(name, lambda: None)()
             self._branch.supervisor.runs(name, 1 + self.restarts[name])
-            if name in self.failing:
+            if name in self.failing and any(self._with[name]):
                 put_in_state(self._branch, name, "backoff", "no such pool")
         return self._status(name)
 
@@ -251,7 +252,8 @@ def workers(cli, url, branch, file):
     cli("stop w4")
     file.write_text(IN_TURN.replace("w4]", "w4]\nis_enabled = false"))
     put_in_state(branch, "w4", "stopped", "it is disabled")
-    return Workers(branch, ["w1", "w2", "w3"])
+    yield Workers(branch, ["w1", "w2", "w3"])
+    branch.service.release_driver.stop(1.0)
 
 
 @pytest.mark.usefixtures("workers")
@@ -263,61 +265,30 @@ def test_whose_worker_restarts_is_told_before(cli, file):
         assert "3 to restart." in ran.err
 
 
-def test_a_file_is_taken_up_in_turn(cli, file, branch, workers):
-    ran = cli("apply -f fleet.toml --rolling")
-    told = ran.err.splitlines()
-    changed = ["The instance w1 is changed.", "The instance w2 is changed."]
-    steps = [told.index(line) for line in (*changed, "done: update instance shop/w3")]
-    for name, next_step in zip(("w1", "w2"), steps[1:], strict=True):
-        assert told.index(f"{name}: running: it answers") < next_step
+def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file, branch, workers):
+    told = cli("apply -f fleet.toml --rolling").err.splitlines()
     assert [line for line in told if line.startswith("done: ")] == [
-        "done: update instance shop/w3", "done: update app shop", "done: create queue shop/mails",
+        "done: w1 answers, and no task came to judge it by",
+        "done: update app shop", "done: create queue shop/mails", "done: update instance shop/w3",
     ]  # fmt: skip
-    assert told.index("3 instances run anew.") < told.index("done: update app shop")
-    assert workers.restarts == {"w1": 1, "w2": 1, "w3": 1}
+    assert workers.restarts == {"w1": 1, "w2": 1, "w3": 2}
     assert told[-1] == "3 changes are made."
     assert shown(branch, "/shop/")["max_concurrency"] == 8
     assert shown(branch, "/instances/w1/")["own"] == []
     assert cli("diff -f fleet.toml").out == ""
 
 
-def test_instances_restart_once_for_what_is_their_own_and_what_is_not_any_more(
-    cli, file, branch, workers
-):
-    cli("create queue orders -a shop")  # another app's new queue of that name is another one
-    cli("set instance w1 w2 pool=eventlet")
-    assert workers.restarts == {"w1": 1, "w2": 1, "w3": 0}
-    file.write_text(
-        '[apps.shop]\nmax_concurrency = 4\npool = "threads"\n'
-        'arguments = "-l ERROR"\n[apps.shop.queues.mails]\n'
-        "[apps.shop.queues.orders]\n[apps.other.queues.orders]\n"
-        '[apps.shop.instances.w1]\n[apps.shop.instances.w2]\npool = "gevent"\nqueues = ["orders"]\n'
-        '[apps.shop.instances.w3]\narguments = "-l INFO"\nqueues = ["mails"]\n'
-    )
-    cli("apply -f fleet.toml --rolling")
-    rows = [shown(branch, f"/instances/{name}/") for name in ("w1", "w2", "w3")]
-    assert [row["pool"] for row in rows] == ["threads", "gevent", "threads"]
-    assert [row["arguments"] for row in rows] == ["-l ERROR", "-l ERROR", "-l INFO"]
-    assert [row["own"] for row in rows] == [[], ["pool"], ["arguments"]]
-    assert rows[2]["queues"] == ["mails"]
-    assert (workers.restarts["w1"], workers.restarts["w2"]) == (2, 2)
-    assert cli("diff -f fleet.toml").out == ""
-
-
-def test_a_file_is_taken_up_no_further_than_it_works(cli, file, branch, workers):
-    workers.failing.add("w2")
-    ran = cli("apply -f fleet.toml --rolling", code=Exit.PARTLY)
-    told = ran.err.splitlines()
-    assert "The instance w2 did not come back: no such pool. 'cyme logs w2' shows" in ran.err
-    assert "not restarted: w3" in told
-    assert "The app is not changed" in ran.err
-    assert told[-4:] == [
-        "0 of 3 changes are made.", "not made: update app shop",
+@pytest.mark.parametrize(("failing", "code"), [("w1", Exit.FAILED), ("w2", Exit.PARTLY)])
+def test_a_file_is_taken_up_no_further_than_it_works(cli, branch, workers, failing, code):
+    workers.failing.add(failing)
+    told = cli("apply -f fleet.toml --rolling", code=code).err.splitlines()
+    assert f"reverted: release 1 failed on {failing}: no such pool" in told
+    assert told[-5:] == [
+        "The app is not changed.", "0 of 3 changes are made.", "not made: update app shop",
         "not made: create queue shop/mails", "not made: update instance shop/w3",
     ]  # fmt: skip
     assert shown(branch, "/shop/")["pool"] is None
-    own = {name: shown(branch, f"/instances/{name}/")["own"] for name in ("w1", "w2", "w3")}
-    assert own == {"w1": ["pool"], "w2": [], "w3": []}
+    assert (workers.restarts[failing], workers.restarts["w3"]) == (2, 0)
     assert shown(branch, "/shop/queues/") == []
 
 
@@ -334,30 +305,43 @@ def test_instances_that_do_not_run_with_their_own_stop_it_too(cli, file, branch,
     assert shown(branch, "/instances/w2/")["own"] == []
 
 
-def test_what_somebody_else_changed_meanwhile_is_left_and_told(cli, file, branch, workers):
+def test_what_somebody_else_changed_meanwhile_is_left(cli, branch, workers):
     workers.first["w3"] = lambda: branch.client.simulate_put("/shop/?max_concurrency=3")
-    ran = cli("apply -f fleet.toml --rolling", code=Exit.PARTLY)
-    assert "max_concurrency of the app 'shop' has changed since the plan was made" in ran.err
-    assert "'cyme set instance NAME PARAMETER=' takes it back" in ran.err
-    assert shown(branch, "/shop/")["pool"] is None
-    assert shown(branch, "/instances/w1/")["own"] == ["pool"]
+    cli("apply -f fleet.toml --rolling")
+    assert [shown(branch, "/shop/")[name] for name in ("pool", "max_concurrency")] == ["threads", 3]
 
 
-def test_a_change_in_turn_goes_on_when_a_branch_is_restarted(cli, branch, workers, monkeypatch):
-    change, away = actions.change, []
+def test_a_rolling_change_that_stalls_is_taken_back(cli, branch, workers, monkeypatch):
+    monkeypatch.setattr(releases, "ROLLING_WATCH_S", 0.0)
+    put_in_state(branch, "w2", "starting")
+    branch.supervisor.status = lambda name: branch.supervisor.statuses["w2"]
+    cli("set app shop pool=threads --rolling --wait-timeout 0.5", code=Exit.TIMED_OUT)
+    assert shown(branch, "/shop/releases/1/")["state"] == "reverting"
 
-    def once_away(session, kind, app, name, members, **options):
-        if [name, *members.values()] not in away:
-            away.append([name, *members.values()])
-            raise Unavailable("Branch 'branch2' has left and was not asked.")
-        return change(session, kind, app, name, members, **options)
 
-    monkeypatch.setattr(actions, "change", once_away)
-    ran = cli("set app shop pool=threads --rolling")
-    assert len(away) == 7, "three are given it, the app, and three give way to the app"
-    assert "has left and was not asked. It is asked again." in ran.err
+def test_a_rolling_change_to_the_same_value_restarts_nothing(cli, branch, workers):
+    for _ in range(2):
+        cli("set app shop pool=threads --rolling")
+    assert workers.restarts == {"w1": 1, "w2": 1, "w3": 1}
+    assert len(shown(branch, "/shop/releases/")) == 1
+
+
+def test_deploy_and_rollback_report_each_step(cli, branch, workers):
+    told = cli("deploy shop pool=threads --at-a-time 100%").err.splitlines()
+    assert told[:3] == [
+        "Release 1 of shop begins.", "~ pool: (not set) -> threads", "Going back restores pool.",
+    ]  # fmt: skip
+    assert told[-1].startswith("done: w1 answers")
+    assert "Release 2 of shop would begin, to undo release 1." in cli("rollback shop --dry-run").err
     assert shown(branch, "/shop/")["pool"] == "threads"
-    assert [shown(branch, f"/instances/{name}/")["own"] for name in ("w1", "w3")] == [[], []]
+    cli("rollback shop --release 7", code=Exit.CONFLICT)
+    cli("rollback shop")
+    assert shown(branch, "/shop/")["pool"] is None
+    workers.failing.add("w1")
+    assert "failed on w1: no such pool" in cli("deploy shop pool=gevent", code=Exit.FAILED).err
+    rows = [line.split()[:3] for line in cli("get releases").lines[1:] if line.startswith("shop")]
+    assert rows == [["shop", "3", "reverted"], ["shop", "2", "done"], ["shop", "1", "done"]]
+    assert cli("get release 1 -a shop -o jsonpath={.changes[0].after}").out.strip() == "threads"
 
 
 @pytest.mark.usefixtures("workers")
@@ -371,14 +355,13 @@ def test_whom_a_change_of_the_app_does_not_reach_is_told(cli):
 
 
 @pytest.mark.usefixtures("workers")
-def test_who_interrupts_it_is_told_what_has_changed(cli, monkeypatch):
+def test_a_release_goes_on_when_the_command_is_interrupted(cli, monkeypatch):
     def interrupted(*_, **__):
         raise KeyboardInterrupt
 
     monkeypatch.setattr(waiting, "until", interrupted)
     ran = cli("set app shop pool=threads --rolling", code=Exit.INTERRUPTED)
-    assert "not restarted: w1" in ran.err
-    assert "The app is not changed. Those that were restarted have" in ran.err
+    assert "The cluster carries release 1 on." in ran.err
 
 
 @pytest.mark.usefixtures("workers")

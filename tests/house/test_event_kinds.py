@@ -2,6 +2,7 @@
 
 import re
 
+from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.alerts.rules import AlertState
 from tests.house.checkout import ROOT
@@ -24,6 +25,7 @@ _MADE = {
     *(f"instance.{word}" for word in ("moved", "not-moved", "taken-back", "not-taken-back")),
     *(f"instance.{word}" for word in ("pending", "unknown", "unresponsive")),
     *(f"schedule.{word}" for word in ("created", "changed", "refused", "skipped")),
+    *(f"release.{state}" for state in ReleaseState if state is not ReleaseState.CHECKING),
     *(f"alert.{state}" for state in AlertState),
     *(f"task.{action}" for action in TaskEventKind),
 }
@@ -46,6 +48,6 @@ def documented(document):
 def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
-        *("schedule", "schedules"),
+        *("schedule", "schedules", "release"),
         *("alert", "task", "tasks"),
     }

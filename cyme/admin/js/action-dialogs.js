@@ -83,7 +83,7 @@ const WARNINGS = {
   ],
   restart: [
     "Its worker finishes what it does, ends, and is started again.",
-    "Their workers finish what they do, end, and are started again.",
+    "Their workers restart one after the other, and finish their tasks. It ends if one does not come back.",
   ],
 };
 
@@ -176,8 +176,14 @@ async function many({ api, live }, action, rows, options) {
     onClose: () => stop.abort(),
     busy: false,
   });
-  const outcome = await inTurn(rows, async (row) => keep(live, action, row, await action.run(api, row, options)), {
+  const job = async (row) => {
+    const before = live.instances.get(row.name) ?? row;
+    keep(live, action, row, await action.run(api, row, options));
+    await action.finish?.(api, before, stop.signal);
+  };
+  const outcome = await inTurn(rows, job, {
     signal: stop.signal,
+    isOneByOne: Boolean(action.finish),
     told: (done, failures) => {
       bar.update(done + failures, rows.length);
       write(words, `${done} of ${rows.length} ${action.done}${failures ? `, ${failures} failed` : ""}`);

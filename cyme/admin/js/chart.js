@@ -6,6 +6,7 @@
      unit: "/s", height: 180,
    });
    chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
+   chart.mark([{ at: unix_s, label, text, tone }])   draws a line at each moment, such as a release
    chart.node
    const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a bar of parts
 
@@ -17,6 +18,8 @@ import { clock, count, figure } from "./format.js";
 const WIDTH = 720;
 const BOTTOM = 22;
 const TOP = 8;
+/** The label of a mark needs this part of the width. */
+const LABEL_PART = 0.12;
 
 export function seriesChart({ label, series, unit = "", height = 180 }) {
   const drawing = svg("svg", {
@@ -28,8 +31,16 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
   const axis = h("div", { class: "chart-axis", aria: { hidden: "true" } });
   const feet = h("div", { class: "chart-feet", aria: { hidden: "true" } });
   const tip = h("div", { class: "chart-tip", hidden: true });
+  const flags = h("div", { class: "chart-flags" });
   const words = h("p", { class: "hidden", role: "status" });
-  const plot = h("div", { class: "chart-plot", tabindex: "0", role: "img", aria: { label } }, drawing, axis, tip);
+  const plot = h(
+    "div",
+    { class: "chart-plot", tabindex: "0", role: "img", aria: { label } },
+    drawing,
+    axis,
+    flags,
+    tip,
+  );
   const legend = h(
     "ul",
     { class: "legend" },
@@ -38,7 +49,29 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
   const node = h("figure", { class: "chart" }, plot, feet, words, legend);
   plot.style.setProperty("--chart-height", `${height}px`);
   let points = [];
+  let moments = [];
   let at = null;
+
+  /** A moment in the step that has not ended yet stands at the right edge. */
+  const partOf = (moment) => Math.min(1, (moment.at - points[0][0]) / (points.at(-1)[0] - points[0][0]));
+  const visible = () => (points.length > 1 ? moments.filter((each) => partOf(each) >= 0) : []);
+  const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);
+  const mark = (fresh) => {
+    moments = fresh;
+    let labelledAt = Infinity;
+    const flagOf = (each) => {
+      const hasRoom = labelledAt - partOf(each) > LABEL_PART;
+      if (hasRoom) labelledAt = partOf(each);
+      const props = { class: "chart-flag", dataset: { tone: each.tone }, style: { "--at": String(partOf(each)) } };
+      return h("span", props, hasRoom && h("span", {}, each.label));
+    };
+    fill(
+      flags,
+      visible()
+        .toSorted((one, other) => other.at - one.at)
+        .map(flagOf),
+    );
+  };
 
   const tell = (index, aloud) => {
     at = index;
@@ -62,12 +95,11 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
           `${each.name} ${figure(point[nth + 1])}${unit}`,
         ),
       ),
+      momentsAt(index).map((each) => h("span", {}, each.text)),
     );
+    const values = series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`);
     if (aloud)
-      write(
-        words,
-        `${clock(point[0])}: ${series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`).join(", ")}`,
-      );
+      write(words, `${clock(point[0])}: ${[...values, ...momentsAt(index).map((each) => each.text)].join(", ")}`);
   };
   plot.addEventListener("pointermove", (event) => {
     const box = plot.getBoundingClientRect();
@@ -108,6 +140,7 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
       ];
     });
     fill(drawing, lines, areas);
+    mark(moments);
     fill(
       axis,
       [1, 0.5, 0].map((part) =>
@@ -127,7 +160,7 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
     );
     if (at !== null) tell(Math.min(at, points.length - 1), false);
   };
-  return { node, update };
+  return { node, update, mark };
 }
 
 export function shareBar({ label }) {

@@ -2,9 +2,13 @@
 
    ACTIONS.restart.refusal(row)        why it cannot be done to this one, "" if it can
    await ACTIONS.restart.run(api, row, options)
+   await ACTIONS.restart.finish(api, row, signal)   waits for the effect; several go one after the other
    roleRefusal(session)              why somebody of this role can do nothing, "" if they can */
 
 const MOVE_TIMEOUT_MS = 75_000;
+/** A worker has this long to run again, as with the command. */
+const RESTART_MS_MAX = 120_000;
+const LOOK_MS = 500;
 
 /** Why a session may change nothing; empty if it may. */
 export function roleRefusal(session) {
@@ -17,6 +21,18 @@ const put = (row, body) => (api) => api.put(pathOf(api, row), { body });
 
 function pathOf(api, row, ...more) {
   return api.path(row.app, "instances", row.name, ...more);
+}
+
+/** Waits until an instance runs with another worker than `before` shows; throws if it does not come back. */
+async function runsAnew(api, before, signal) {
+  const deadline = Date.now() + RESTART_MS_MAX;
+  while (!signal.aborted) {
+    await new Promise((resolve) => setTimeout(resolve, LOOK_MS));
+    const row = await api.get(pathOf(api, before));
+    if (row.state === "running" && row.pids[0] !== before.pids[0]) return;
+    const hasFailed = ["backoff", "disabled"].includes(row.state) && row.since !== before.since;
+    if (hasFailed || Date.now() > deadline) throw new Error(`did not come back: it is ${row.state} (${row.reason})`);
+  }
 }
 
 export const ACTIONS = {
@@ -44,6 +60,7 @@ export const ACTIONS = {
     done: "asked to restart",
     refusal: (row) => (row.is_enabled ? "" : "It is stopped: start it instead."),
     run: (api, row) => api.post(pathOf(api, row, "restart")),
+    finish: runsAnew,
   },
   move: {
     title: "Move",

@@ -15,6 +15,7 @@ from cyme.monitoring.vitals import InstanceVitals
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
+from cyme.supervisor.rules.rollout import WorkerProgress
 
 #: Workers are looked for anew after so long, in seconds: a look goes through all processes.
 _POLL_S = 1.0
@@ -89,6 +90,9 @@ class OfflineSupervisor(OnlyOnline):
 
     def vitals(self) -> Sequence[InstanceVitals]:
         return ()
+
+    def progress(self, instance: str) -> WorkerProgress:
+        return WorkerProgress(instance=instance)
 
     def take_turn(self, *_: object, **__: object) -> str:
         return ""

@@ -67,21 +67,21 @@ def diff(session: Session, file: str, env_file: str | None, prune: str | None) -
     "apply",
     "Make the cluster as a file says, after showing what changes and whose workers restart. "
     "Applied twice, the second time changes nothing. Where something fails it is told what was "
-    "done and what was not. With --rolling, what workers are started with is taken up by some of "
-    "an app's instances at a time; where one does not run with it nothing more is done, and what "
-    "the app gave it is set back.",
+    "done and what was not. With --rolling it waits for the release of each app, and restarts "
+    "instances with changed parameters of their own a few at a time. If a worker does not run with "
+    "a change, nothing more is done, and the app keeps its parameters.",
     """
     cyme apply -f fleet.toml                    shows what changes, and asks
     cyme apply -f fleet.toml --dry-run
     cyme apply -f fleet.toml --yes --wait       in a pipeline
     cyme apply -f fleet.toml --prune            and delete what the file does not have
-    cyme apply -f fleet.toml --rolling          some workers restart at a time, not all
+    cyme apply -f fleet.toml --rolling          stop at the first change that fails
     """,
 )
 @_WANTED
 @option("--dry-run", "Only show what would change.")
 @YES
-@option("--rolling", "Restart the instances of an app in turn.")
+@option("--rolling", "Wait until the workers run with each change.")
 @AT_A_TIME
 @kept("--wait", "Wait until what was created or changed runs.")
 @wait_timeout("Give up after this many seconds, for each turn too.")

@@ -28,12 +28,17 @@ _STATES = (
 )  # fmt: skip
 
 #: What is listed by what it is about, of which there may be several.
-_ABOUT_NAMES = frozenset({kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS, kinds.EARLIER_WORKERS})
+_ABOUT_NAMES = frozenset(
+    {kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS, kinds.EARLIER_WORKERS, kinds.RELEASES}
+)
 
 #: What things can be chosen by: the option, and the kinds of those that have it.
 _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
-    "state": ("--state", (kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES, kinds.TASKS)),
+    "state": (
+        "--state",
+        (kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES, kinds.TASKS, kinds.RELEASES),
+    ),
     "branch": ("--branch", (kinds.INSTANCES, kinds.CONSUMERS, kinds.EVENTS, kinds.TOKENS)),
     "queue": ("--queue", (kinds.INSTANCES, kinds.CONSUMERS, kinds.TASKS, kinds.FAILURES)),
     "failure": ("--failure", (kinds.TASKS,)),
@@ -42,7 +47,7 @@ _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "release": ("--release", (kinds.TASKS, kinds.FAILURES)),
     "since": ("--since", (kinds.TASKS, kinds.FAILURES)),
     "until": ("--until", (kinds.TASKS, kinds.FAILURES)),
-    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS)),
+    "limit": ("--limit", (kinds.TASKS, kinds.EVENTS, kinds.RELEASES)),
 }
 
 
@@ -62,6 +67,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get instances -o 'jsonpath={.items[?(@.state=="running")].name}'
     cyme get queues -o wide                     with rates and declarations too
     cyme get schedules                          periodic tasks: the next run, how the last one went
+    cyme get releases -a shop                   what changed, who did it, and how it went
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
     cyme get failures --since 1d                failed tasks by exception and place
@@ -82,7 +88,9 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("--failure ID", "Show the tasks of this row of 'cyme get failures'.")
 @since("tasks")
 @until("tasks")
-@option("--limit N", "Show at most this many tasks or events.", type=click.IntRange(1, 10000))
+@option(
+    "--limit N", "Show at most this many tasks, events or releases.", type=click.IntRange(1, 10000)
+)
 @option("--sort MEMBER", "Sort by this field; -FIELD reverses the order.")
 def get(
     session: Session, words: Sequence[str], watch: bool, sort: str | None, **filters: Any
@@ -102,6 +110,7 @@ def get(
     if sort:
         rows = _sorted(kind, rows, sort.lstrip("-"), reverse=sort.startswith("-"))
     is_one = len(names) == 1 and kind not in _ABOUT_NAMES
+    is_one |= kind is kinds.RELEASES and len(names) == 1 and names[0].isdecimal()
     print_rows(session, kind, rows, single=is_one, is_part=bool(given))
 
 

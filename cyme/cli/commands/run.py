@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from cyme.cli import actions, kinds, rolling, waiting
+from cyme.cli import actions, kinds, restarts, waiting
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
     AT_A_TIME,
@@ -133,7 +133,7 @@ def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
         return _run(session, rows, actions.restart, goal, _ANEW)
     if are_named or session.given.yes:
         session.say(f"{_count(rows)} restart{how}.")
-    code = rolling.in_turn(session, list(before), partial(actions.restart, session))
+    code = restarts.in_turn(session, list(before), partial(actions.restart, session))
     if session.given.wait and not code:
         waiting.wait_for(session, list(before), goal, _ANEW)
     return code

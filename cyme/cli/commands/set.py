@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 
-from cyme.cli import actions, kinds
+from cyme.cli import actions, kinds, releases
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import AT_A_TIME, NOWAIT, OUTPUT, command, option, wait_timeout
@@ -19,9 +19,9 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 @command(
     "set",
     "Change parameters of apps, instances, queues or schedules. An empty value resets one. "
-    "Some changes restart the worker, as the HTTP API's page tells. Of an app all instances take "
-    "them up at once; with --rolling some at a time, and where one does not run with them it is "
-    "set back and the app is not changed.",
+    "Some changes restart the worker. Such a change of an app is a release, which the cluster "
+    "rolls out and takes back if it fails. With --rolling the command waits for it, and the app is "
+    "changed only when all workers run with it. 'cyme deploy' checks a release more thoroughly.",
     """
     cyme set instance w1 max_concurrency=4
     cyme set instance w1 labels.zone=b          one label; the others stay
@@ -34,9 +34,9 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
     """,
 )
 @typed_words(_CHANGED, "TYPE NAME... PARAMETER=VALUE...")
-@option("--rolling", "Restart the instances of the app in turn.")
+@option("--rolling", "Wait until the workers of the app run with the change.")
 @AT_A_TIME
-@wait_timeout("Give each turn this many seconds.")
+@wait_timeout("Give each step this many seconds.")
 @OUTPUT
 @NOWAIT
 def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int:
@@ -50,7 +50,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
     if rolling or session.given.at_a_time is not None:
         if kind is not kinds.APPS or len(names) != 1:
             raise BadUsage("One app at a time is changed with --rolling.")
-        return _set_in_turn(session, names[0], parameters)
+        return _set_rolling(session, names[0], parameters)
 
     def change(name: str) -> None:
         row = row_of(session, kind, name)
@@ -63,33 +63,22 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
     return actions.each_of(session, names, change)
 
 
-def _set_in_turn(session: Session, app: str, parameters: Sequence[str]) -> int:
-    from cyme.cli.rolling import STARTED_WITH, set_in_turn  # noqa: PLC0415 - on request only
-
+def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     members = parameters_in(parameters, row_of(session, kinds.APPS, app))
     if None in members.values():
-        raise BadUsage("What is reset cannot be taken up in turn; leave out --rolling.")
-    others = sorted(set(members) - STARTED_WITH)
+        raise BadUsage("What is reset cannot be taken up in turn; use 'cyme deploy' for that.")
+    others = sorted(set(members) - releases.ROLLED)
     if others:
-        raise BadUsage(
-            f"--rolling is not for {', '.join(others)}, but for {', '.join(sorted(STARTED_WITH))}."
-        )
-
-    def write() -> None:
-        written = actions.change(session, kinds.APPS, app, app, members)
-        print_written(session, kinds.APPS, written)
-
-    code = set_in_turn(session, app, members, write)
-    if code is Exit.OK:
-        _tell_of_own(session, app, members)
-    return code
+        rolled = ", ".join(sorted(releases.ROLLED))
+        raise BadUsage(f"--rolling is not for {', '.join(others)}, but for {rolled}.")
+    releases.roll_out(session, app, members)
+    print_written(session, kinds.APPS, row_of(session, kinds.APPS, app))
+    _tell_of_own(session, app, members)
+    return Exit.OK
 
 
 def _tell_of_own(session: Session, app: str, members: Iterable[str]) -> None:
-    """Name the instances that a change of their app does not reach.
-
-    One that was tried out, or was left by a change in turn that ended early, would stay as it is.
-    """
+    """Name the instances that a change of their app does not reach."""
     if session.given.nowait:
         return
     rows = session.get(app, "instances", details=True)

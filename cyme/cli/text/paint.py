@@ -22,11 +22,12 @@ class Paint(StrEnum):
 _HUES = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 
 _BY_STATE = {
-    **dict.fromkeys(("running", "alive", "SUCCESS", "succeeded", "ok"), Paint.GOOD),
+    **dict.fromkeys(("running", "alive", "SUCCESS", "succeeded", "ok", "done"), Paint.GOOD),
     **dict.fromkeys(
         (
             *("pending", "starting", "restarting", "stopping", "backoff"),
             *("suspect", "leaving", "drained", "paused"),
+            *("checking", "first", "reverting", "reverted"),
             *("STARTED", "RETRY", "started", "retried", "received", "requeued", "sent"),
         ),
         Paint.BUSY,

@@ -144,7 +144,7 @@ def _perform(client: Client, change: Change) -> None:
             section.add(change.name, must_be_new=True, **change.parameters)
         case Action.UPDATE:
             model = section.get(change.name)
-            _check_unchanged(change, _PARAMETERS[change.kind](model.info))
+            check_unchanged(change, model.info)
             model.write(change.parameters, if_match=model.etag)
         case Action.MOVE:
             instance = client.apps.of(change.app).instances.get(change.name)
@@ -171,8 +171,9 @@ def _section(client: Client, change: Change) -> Apps | Queues | Instances | Sche
     return app.instances
 
 
-def _check_unchanged(change: Change, now: Parameters) -> None:
-    """Go on only if what is to change is still as the plan found it."""
+def check_unchanged(change: Change, shown: Info) -> None:
+    """Raise ``PreconditionFailed`` unless the changed parameters are as the plan found them."""
+    now = _PARAMETERS[change.kind](shown)
     for each in change.fields:
         if not _is_as_planned(each, now):
             raise PreconditionFailed(

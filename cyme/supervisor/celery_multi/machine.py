@@ -11,6 +11,10 @@ from pathlib import Path
 
 import psutil
 
+from cyme.application import places
+from cyme.models.records import WorkerSpec
+from cyme.models.releases import CodePlace
+
 #: The files in which a container sees how much memory it may use, and does use: of version 2 of
 #: control groups, and of version 1.
 _LIMITS = (
@@ -54,6 +58,12 @@ class LocalMachine:
         if not os.access(workdir, os.X_OK):
             return f"its working directory {workdir!r} may not be entered by this branch's user"
         return ""
+
+    def place_of(self, spec: WorkerSpec) -> CodePlace:
+        return places.place_of(spec.workdir, spec.python)
+
+    def place_of_worker(self, pid: int) -> CodePlace | None:
+        return places.place_of_worker(pid)
 
 
 def _left_in_container() -> Iterator[int]:

@@ -35,6 +35,7 @@ from pathlib import Path
 from gevent.lock import BoundedSemaphore
 
 from cyme.application.environment import MARK, check_place, command_line, inheritable
+from cyme.application.places import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.models.names import check_name
@@ -176,7 +177,7 @@ class CeleryMulti:
             # Celery refuses to start beside a pid file whose pid is in use, whoever uses it.
             forget(place)
             forget_finishing(place, but=[each.pid for each in self.leaving(instance)])
-            worker = self._spawn(launch, place)
+            worker = self._spawn(resolved_launch(launch), place)
         except OSError as exc:
             raise WorkerStartFailed(
                 f"{exc.strerror or exc}: the worker of {instance!r} could not be started in {place}"

@@ -9,6 +9,7 @@ replay::
 
 * ``network``, ``machines``: what a cluster stands on;
 * ``life``, ``supervisor``, ``service``: one branch;
+* ``releases``: releases on that branch, and what must hold of them;
 * ``world``: all of them, and what may happen to them;
 * ``faults``: what happens by a seed;
 * ``watch``: what must hold at every step; ``quiescence``: what must hold in the end;

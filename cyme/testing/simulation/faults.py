@@ -9,13 +9,14 @@ from random import Random
 
 from cyme.models.sync_items import Key
 from cyme.testing.simulation.network import Wall, Weather, one_way, split
+from cyme.testing.simulation.releases import REQUESTS
 from cyme.testing.simulation.service import APP
 from cyme.testing.simulation.world import World
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduledEvent:
-    """Something that happens to a cluster; ``kind`` is one of ``FAULTS`` or ``ACTIONS``.
+    """Something that happens to a cluster; ``kind`` is in ``FAULTS``, ``ACTIONS`` or ``REQUESTS``.
 
     Attributes:
         at: Seconds from the beginning.
@@ -186,6 +187,8 @@ def _do(world: World, event: ScheduledEvent) -> None:
     match event.kind:
         case "put" | "delete":
             life.service.declare(event.name, event.kind)
+        case kind if kind in REQUESTS:
+            life.releases.request(kind, event.value)
         case "count":
             life.service.call(target, "count", {})
         case "remove":
@@ -217,6 +220,19 @@ def schedule(
         for _ in range(random.randint(1, 10)):
             events.append(_fault(random, names, until, random.choice(some)))
     return sorted(events, key=lambda event: event.at)
+
+
+def release_requests(random: Random, names: Sequence[str], until: float) -> list[ScheduledEvent]:
+    """Return requests that start, replace and take back releases, at any branch."""
+    return [
+        ScheduledEvent(
+            at=random.uniform(8.0, until),
+            kind=random.choice(("deploy", *REQUESTS)),
+            who=random.choice(names),
+            value=random.random(),
+        )
+        for _ in range(random.randint(0, 8))
+    ]
 
 
 def _fault(random: Random, names: Sequence[str], until: float, kind: str) -> ScheduledEvent:

@@ -30,6 +30,10 @@ from cyme.cluster.protocol.messages import Message
 from cyme.cluster.protocol.node import TICK_S, Node
 from cyme.models.records import Instance, Record
 from cyme.testing.simulation.machines import SimulatedMachine
+from cyme.testing.simulation.releases import (
+    SimulatedReleases,
+    broken_code_stays_with_the_first_worker,
+)
 from cyme.testing.simulation.service import Service
 from cyme.testing.simulation.supervisor import SimulatedSupervisor
 
@@ -81,6 +85,7 @@ class Life:
         self._planned: object = None  # stands for that tick
         self.supervisor = SimulatedSupervisor(self)
         self.service = Service(self)
+        self.releases = SimulatedReleases(self)
         self._inbox: deque[tuple[Link | None, Message]] = deque()
         self._delayed: list[tuple[Callable[..., None], tuple[object, ...]]] = []
         self._writing: list[_Writing] = []
@@ -236,6 +241,7 @@ class Life:
                 before, after = self.machine.disk.merge(record)
                 self.service.saw(after.stamp)
                 self.world.watch.applied(self.machine, before, after)
+                broken_code_stays_with_the_first_worker(self, after)
                 now_there.append(after)
             writing.written(now_there)
             self.supervisor.nudge()

@@ -10,7 +10,7 @@ from enum import StrEnum
 from random import Random
 from typing import TYPE_CHECKING
 
-from cyme.models.records import EPOCH_STAMP, Instance, Record, Stamp
+from cyme.models.records import EPOCH_STAMP, Instance, Record, Stamp, WorkerSpec
 from cyme.models.sync_items import Key, joined, key_of
 
 if TYPE_CHECKING:
@@ -140,6 +140,8 @@ class SimulatedWorker:
     machine: str
     phase: Phase = Phase.STARTING
     alive: bool = True
+    spec: WorkerSpec = field(default_factory=WorkerSpec)  # its app's, when it was started
+    started_at: float = 0.0
 
     @property
     def works(self) -> bool:

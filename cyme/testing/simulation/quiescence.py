@@ -12,6 +12,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Instance, Record
 from cyme.models.sync_items import key_of
 from cyme.testing.simulation.machines import Phase
+from cyme.testing.simulation.releases import releases_end_on_all_workers
 
 if TYPE_CHECKING:
     from cyme.testing.simulation.machines import SimulatedMachine
@@ -109,6 +110,7 @@ RULES: Sequence[Rule] = (
     workers_are_where_they_belong,
     homes_have_what_is_theirs,
     acknowledged_writes_survive,
+    releases_end_on_all_workers,
 )
 
 

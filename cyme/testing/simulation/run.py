@@ -6,7 +6,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 
 from cyme.cluster.protocol.node import Node
-from cyme.testing.simulation.faults import FAULTS, ScheduledEvent, plan, schedule
+from cyme.testing.simulation.faults import FAULTS, ScheduledEvent, plan, release_requests, schedule
 from cyme.testing.simulation.machines import chance
 from cyme.testing.simulation.network import Weather
 from cyme.testing.simulation.transcript import Transcript
@@ -59,7 +59,10 @@ def events_of(
     random = chance(seed, "schedule")
     own = random.uniform(*_UNTIL_S)
     names = [f"b{number}" for number in range(1, branches + 1)]
-    return schedule(random, names, own if until is None else until, kinds)
+    until = own if until is None else until
+    events = schedule(random, names, until, kinds)
+    events += release_requests(chance(seed, "releases"), names, until)
+    return sorted(events, key=lambda event: event.at)
 
 
 def simulate(

@@ -57,7 +57,7 @@ class Service:
         before = self._disk.records.get(key)
         if kind == "delete" and (before is None or before.deleted):
             return
-        stamp = self._stamp()
+        stamp = self.next_stamp()
         record: Record
         if key[0] == "app":
             record = App(name=AppName(key[1]), spec=WorkerSpec(), stamp=stamp)
@@ -172,14 +172,14 @@ class Service:
             owner=me,
             epoch=1 if before is None else before.epoch + 1,
             generation=1 if before is None else before.generation + 1,
-            stamp=self._stamp(),
+            stamp=self.next_stamp(),
             version=1 if before is None else before.version + 1,
             spec=WorkerSpec(is_enabled=True),
             pinned=name.endswith("pinned"),
         )
 
     def _changed(self, before: Instance, kind: str) -> Instance:
-        after = replace(before, version=before.version + 1, stamp=self._stamp())
+        after = replace(before, version=before.version + 1, stamp=self.next_stamp())
         match kind:
             case "delete":
                 return replace(after, deleted=True, spec=WorkerSpec())
@@ -201,7 +201,7 @@ class Service:
 
         self._life.write([record], written, _nothing)
 
-    def _stamp(self) -> Stamp:
+    def next_stamp(self) -> Stamp:
         now_ms = int((self._world.timeline.now + self._life.machine.skew_s + 1.0e9) * 1000)
         self._latest = self._latest.next(now_ms, self._life.machine.branch)
         return self._latest

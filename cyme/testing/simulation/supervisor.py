@@ -8,6 +8,10 @@ from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
+from cyme.testing.simulation.releases import (
+    no_worker_has_half_a_release,
+    one_release_runs_at_a_time,
+)
 
 if TYPE_CHECKING:
     from cyme.testing.simulation.life import Life
@@ -99,6 +103,7 @@ class SimulatedSupervisor:
             RECONCILE_S * self._world.random.uniform(0.9, 1.1), self._reconcile_on_time
         )
         self._reconcile()
+        self._life.releases.drive()
 
     def _reconcile_nudged(self) -> None:
         self._nudged = False
@@ -118,6 +123,7 @@ class SimulatedSupervisor:
         for instance in instances:
             if instance.name in mine and instance.name in enabled:
                 self._start_owned(instance)
+        one_release_runs_at_a_time(self._life)
 
     def _stop_unwanted(self, mine: set[str], enabled: set[str]) -> None:
         for worker in self._world.broker.on(self._machine.name):
@@ -129,6 +135,9 @@ class SimulatedSupervisor:
 
     def _start_owned(self, instance: Instance) -> None:
         worker = self.worker(instance.name)
+        if worker is not None and worker.spec != self._life.releases.spec_for(instance.name):
+            self._world.broker.end(worker)
+            worker = None
         if worker is not None:
             self._tell(worker)
         elif self._world.broker.reached_from(self._machine.name):
@@ -140,6 +149,9 @@ class SimulatedSupervisor:
     def _start(self, instance: str) -> None:
         self._life.record(f"starts {instance}@{self._machine.branch}")
         worker = self._world.broker.start(instance, self._machine.branch, self._machine.name)
+        worker.spec = self._life.releases.spec_for(instance)
+        worker.started_at = self._world.timeline.now
+        no_worker_has_half_a_release(self._life, worker)
         # The process comes up, or ends, whatever becomes of the branch meanwhile.
         self._world.timeline.after(self._start_s(), self._up, worker)
 

@@ -26,7 +26,7 @@ from cyme.cluster.protocol.messages import Heartbeat, Message
 from cyme.cluster.protocol.node import TICK_S
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.models.member import PRESENT, Statement
-from cyme.models.records import Instance, Record
+from cyme.models.records import Instance, Record, Release, ReleaseState
 from cyme.models.sync_items import Key, joined, key_of
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.transcript import items_of
@@ -126,6 +126,9 @@ class Watch:
             content = (before.generation, before.deleted, before.stamp)
             contents = (after.generation, after.deleted, after.stamp)
             fell = rules < ruled or contents < content
+        elif isinstance(before, Release) and isinstance(after, Release):
+            rank = list(ReleaseState).index
+            fell = (after.created_at, rank(after.state)) < (before.created_at, rank(before.state))
         else:
             fell = after.stamp < before.stamp
         if fell:

@@ -6,6 +6,7 @@ import { eventRow } from "../event-row.js";
 import { bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { firstSteps } from "../first-steps.js";
 import { link, meter, notice, panel, screenHead } from "../parts.js";
+import { releaseMarks } from "../release-list.js";
 import { createTable } from "../table.js";
 import { verdictPanel } from "../verdict.js";
 
@@ -197,7 +198,8 @@ function tile(name, address, value, note, tone = () => "") {
   };
 }
 
-function throughput({ live }) {
+function throughput(context) {
+  const { live } = context;
   const chart = seriesChart({
     label: "Tasks a second in the last ten minutes",
     unit: "/s",
@@ -209,9 +211,17 @@ function throughput({ live }) {
   });
   const none = h("p", { class: "chart-none" }, "No task has been worked on in the last ten minutes.");
   const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes" }, chart.node, none);
+  let marked = null;
+  const mark = async () => {
+    const latest = live.events.all().find((event) => event.kind.startsWith("release."))?.id;
+    if (latest === marked) return;
+    marked = latest;
+    chart.mark(await releaseMarks(context, { since: 600 }));
+  };
   return {
     node,
     update: () => {
+      void mark();
       const { tasks, as_of } = live.vitals.get() ?? {};
       const step = tasks?.series.length > 1 ? tasks.series[1][0] - tasks.series[0][0] : 10;
       // A span that is not over holds too little, and would be drawn as a fall.

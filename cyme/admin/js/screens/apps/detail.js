@@ -21,6 +21,7 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
+import { releaseList } from "../../release-list.js";
 import { whenTold } from "../../schedule-words.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -48,7 +49,9 @@ class AppScreen {
     this.context = context;
     this.name = name;
     const { live } = context;
+    this.releases = releaseList(context, name);
     this.unsubscribe = [
+      this.releases.close,
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
       live.instances.subscribe(() => this.panels && this.#drawInstances()),
       live.queues.subscribe(() => this.panels && this.#drawQueues()),
@@ -140,6 +143,7 @@ class AppScreen {
             },
             this.panels.instances,
           ),
+          panel({ title: "Releases", flush: true }, this.releases.node),
           panel(
             {
               title: "Queues",

@@ -7,6 +7,7 @@ import { fill, h, icon, refill, write } from "../../dom.js";
 import { duration, NOTHING } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { button, code, empty, failed, link, panel, screenHead, searchBox, select, time } from "../../parts.js";
+import { releaseMarks } from "../../release-list.js";
 import { createTable } from "../../table.js";
 import { retryMany, sendTask } from "../../task-actions.js";
 import { taskBadge } from "../../task-view.js";
@@ -294,6 +295,7 @@ class TaskList {
     try {
       const { points } = await this.context.api.get("/cluster/tasks/series/", { query, signal: this.context.signal });
       this.chart.update(perMinute(points, Number(this.hours)));
+      this.chart.mark(await releaseMarks(this.context, { app, since: Number(this.hours) * 3600 }));
     } catch {
       // The list tells of the trouble.
     }

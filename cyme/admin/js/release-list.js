@@ -1,0 +1,148 @@
+/* The releases of an app: what changed, who started it, how it went, and the way back.
+
+   const releases = releaseList(context, name);   releases.node   releases.close()
+   await releaseMarks(context, { app, since })    -> marks for a chart of tasks */
+
+import { confirm } from "./dialog.js";
+import { fill, h, refill } from "./dom.js";
+import { millis, plural } from "./format.js";
+import { roleRefusal } from "./instance-actions.js";
+import { badge, button, code, failed, time } from "./parts.js";
+import { toast } from "./toast.js";
+import { waiting } from "./waiting.js";
+
+/** The list shows this many releases until the reader asks for all. */
+const SHOWN_MAX = 5;
+/** An open release is read this often, because its record may arrive after its event. */
+const LOOK_MS = 2_000;
+
+const TONES = { done: "ok", reverting: "warn", reverted: "warn", failed: "bad" };
+const toneOf = (release) => TONES[release.state] ?? "info";
+
+export function releaseList(context, app) {
+  const { api, live, signal } = context;
+  const node = h("div", {}, waiting());
+  let showsAll = false;
+  let timer = 0;
+  let isClosed = false;
+
+  const load = async ({ again = false } = {}) => {
+    try {
+      const releases = await api.get(api.path(app, "releases"), { signal });
+      refill(node, [releases, showsAll], () => listOf(releases));
+      clearTimeout(timer);
+      if (!isClosed && (again || releases.some((each) => !each.ended_at))) timer = setTimeout(load, LOOK_MS);
+    } catch (error) {
+      if (!signal.aborted) refill(node, [error.detail], () => failed(error, load));
+    }
+  };
+  const showAll = () => {
+    showsAll = true;
+    return load();
+  };
+  const listOf = (releases) => {
+    if (!releases.length) return noRelease(app);
+    const shown = showsAll ? releases : releases.slice(0, SHOWN_MAX);
+    return [
+      h(
+        "ul",
+        { class: "row-list" },
+        shown.map((each) => releaseRow(each, goBackButton(context, each, load))),
+      ),
+      shown.length < releases.length &&
+        h("p", { class: "row-more" }, button(`All ${releases.length} releases`, { small: true, run: showAll })),
+    ];
+  };
+
+  const unsubscribe = live.events.subscribe((fresh) => {
+    if (fresh.some((event) => event.app === app && event.kind.startsWith("release."))) void load({ again: true });
+  });
+  void load();
+  return {
+    node,
+    close: () => {
+      isClosed = true;
+      clearTimeout(timer);
+      unsubscribe();
+      fill(node);
+    },
+  };
+}
+
+function noRelease(app) {
+  return h(
+    "div",
+    { class: "release-none" },
+    h("p", { class: "quiet-note" }, "There is no release yet. Every change that restarts workers is one:"),
+    code(`cyme deploy ${app} workdir=/srv/${app}-2`, { copy: true }),
+  );
+}
+
+function releaseRow(release, goBack) {
+  const progress = release.state === "running" && `${release.updated} of ${plural(release.instances, "instance")}. `;
+  return h(
+    "li",
+    {},
+    h("strong", {}, `Release ${release.number}`),
+    badge(release.state, toneOf(release)),
+    h(
+      "span",
+      { class: "row-note" },
+      release.undoes ? `undoes release ${release.undoes}, by ${release.by}, ` : `by ${release.by}, `,
+      time(release.created_at),
+    ),
+    goBack,
+    changeList(release.changes),
+    h("p", { class: "release-reason" }, progress, release.reason),
+  );
+}
+
+function changeList(changes, { isReversed = false } = {}) {
+  const shown = (value) => (value === null ? "not set" : String(value));
+  const rows = changes.map(({ parameter, before, after }) =>
+    h(
+      "span",
+      {},
+      h("code", {}, parameter),
+      " ",
+      h("del", {}, shown(isReversed ? after : before)),
+      " → ",
+      h("ins", {}, shown(isReversed ? before : after)),
+    ),
+  );
+  return h("div", { class: "diff release-changes" }, rows.length ? rows : "New code in the same place");
+}
+
+function goBackButton(context, release, then) {
+  if (!release.can_go_back) return null;
+  const refusal = roleRefusal(context.session);
+  const run = async () => {
+    const isMeant = await confirm({
+      title: `Go back from release ${release.number}?`,
+      body: h(
+        "div",
+        { class: "release-way-back" },
+        changeList(release.changes, { isReversed: true }),
+        h("p", {}, release.way_back),
+        h("p", {}, "The workers restart one after the other, and finish their tasks."),
+      ),
+      action: "Go back",
+    });
+    if (!isMeant) return;
+    await context.api.post(context.api.path(release.app, "rollback"), { body: { release: release.number } });
+    toast(`Going back from release ${release.number}`);
+    await then();
+  };
+  return button("Go back", { icon: "restart", small: true, run, disabled: Boolean(refusal), title: refusal });
+}
+
+/** Returns the releases that began in the last `since` seconds, as `chart.mark` takes them. */
+export async function releaseMarks({ api, signal }, { app = "", since }) {
+  const releases = await api.get("/cluster/releases/", { query: { app, since }, signal }).catch(() => []);
+  return releases.map((each) => ({
+    at: millis(each.created_at) / 1000,
+    label: app ? String(each.number) : `${each.app} ${each.number}`,
+    text: `Release ${each.number} of ${each.app}: ${each.state}`,
+    tone: toneOf(each),
+  }));
+}

@@ -1,0 +1,236 @@
+"""Releases of an app: deploy, look at them, and go back."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Annotated, Any
+
+from msgspec import Meta, Struct
+
+from cyme.api.conditions import CONDITIONS, expected_version
+from cyme.api.inputs import (
+    Delay,
+    Flag,
+    ListParameters,
+    Since,
+    Texts,
+    WorkerParameters,
+    moment_meant,
+    whole,
+)
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.replies import in_turns, path_of, reply
+from cyme.api.workers import BrokerReply, app_changes, spec_shown
+from cyme.models import releases
+from cyme.models.access import Clearance
+from cyme.models.changes import what_changed
+from cyme.models.records import Release, ReleaseKind, ReleaseState
+from cyme.models.releases import OPEN, WATCH_S, RolloutOptions, read_part
+
+Part = Annotated[
+    Annotated[int, Meta(ge=1)] | Annotated[str, Meta(max_length=16)],
+    Meta(description="a number of instances, a percentage such as 25%, or all"),
+]
+TaskName = Annotated[str, Meta(min_length=1, max_length=255, description="the name of a task")]
+
+LISTED_MAX = 500
+
+#: Settings whose entries are shown one by one, as ``env.DEBUG``.
+_MAPS = ("env", "labels")
+
+
+class DeployParameters(WorkerParameters, kw_only=True):  # type: ignore[misc, call-arg] # derived
+    """The settings that a release changes, and how it is rolled out."""
+
+    gate: TaskName | None = None
+    at_a_time: Part | None = None
+    watch: Delay | None = None
+    start_timeout: Delay | None = None
+    dry_run: Flag = False
+
+
+class RollbackParameters(Struct, kw_only=True):
+    """The release that the caller expects to undo, and how many instances restart at a time."""
+
+    release: Annotated[int, whole(1, 2**53 - 1)] | None = None
+    at_a_time: Part | None = None
+    dry_run: Flag = False
+
+
+class ClusterReleasesParameters(Struct, kw_only=True):
+    """Which releases of the cluster are listed."""
+
+    app: Texts | None = None
+    since: Since | None = None
+
+
+class ChangeReply(Struct, frozen=True):
+    """One setting that a release changes. ``link`` is the target of a symbolic link."""
+
+    parameter: str
+    before: Any
+    after: Any
+
+
+class ReleaseReply(Struct, frozen=True, kw_only=True):
+    """A release: what it changes, who started it, and how it goes.
+
+    ``updated`` counts the app's instances that the release has reached. ``passed`` is true once
+    the first worker has passed. ``way_back`` says what going back restores, and ``can_go_back``
+    whether a rollback would take back this release now. ``driver`` is the branch that wrote its
+    latest step.
+    """
+
+    number: int
+    app: str
+    kind: ReleaseKind
+    state: ReleaseState
+    reason: str
+    by: str
+    changes: Sequence[ChangeReply]
+    undoes: int | None
+    gate: str | None
+    at_a_time: str
+    first: str | None
+    passed: bool
+    updated: int
+    instances: int
+    way_back: str
+    can_go_back: bool
+    driver: str
+    created_at: datetime
+    ended_at: datetime | None
+
+
+class ReleasesResource(Resource):
+    @operation("List the releases of an app", "GET /{app}/releases", takes=ListParameters)
+    def list_releases(self, req: ApiRequest, app: str) -> Sequence[ReleaseReply]:
+        """Return the releases in full, the latest first."""
+        return self._shown(req, app, self._service.releases.all(app))
+
+    @operation(
+        "List the releases of all apps", "GET /cluster/releases", takes=ClusterReleasesParameters
+    )
+    def list_all_releases(self, req: ApiRequest) -> Sequence[ReleaseReply]:
+        """Return at most the latest 500 releases, the latest first."""
+        since = moment_meant(req.given.get("since"), self._service.parts.clock.wall()) or 0.0
+        apps, use_cases = req.given.get("app"), self._service.releases
+        names = [name for name in self._service.apps.names() if not apps or name in apps]
+        found = [each for name in in_turns(names) for each in use_cases.all(name)]
+        latest = sorted(found, key=lambda each: -each.created_at)[:LISTED_MAX]
+        wanted = [each for each in latest if each.created_at >= since]
+        return [self._shown(req, each.app, [each])[0] for each in in_turns(wanted)]
+
+    @operation("Show a release", "GET /{app}/releases/{number}")
+    def show_release(self, req: ApiRequest, app: str, number: str) -> ReleaseReply:
+        return self._shown(req, app, [self._service.releases.get(app, number)])[0]
+
+    @operation(
+        "Deploy new settings or new code",
+        "POST /{app}/releases",
+        takes=DeployParameters,
+        statuses=(202, 200),
+        headers=CONDITIONS,
+    )
+    def deploy(self, req: ApiRequest, app: str) -> ReleaseReply:
+        """Start a release. Without settings it restarts the workers for new code in their place."""
+        given = dict(req.given)
+        part, watch_s = given.pop("at_a_time", None), given.pop("watch", None)
+        options = RolloutOptions(
+            gate=given.pop("gate", None),
+            at_a_time=read_part(part or 1),
+            watch_s=WATCH_S if watch_s is None else watch_s,
+            start_timeout_s=given.pop("start_timeout", None),
+        )
+        dry_run = given.pop("dry_run")
+        release = self._service.releases.deploy(
+            app,
+            app_changes(self._service, app, given),
+            options,
+            dry_run=dry_run,
+            if_match=expected_version(req, lambda: self._service.find.app(app)),
+            **req.call,
+        )
+        return self._started(req, release)
+
+    @operation(
+        "Go back from the last release",
+        "POST /{app}/rollback",
+        takes=RollbackParameters,
+        statuses=(202, 200),
+    )
+    def roll_back(self, req: ApiRequest, app: str) -> ReleaseReply:
+        """Take back the release that is under way, or undo the last one with a new release."""
+        part = req.given.get("at_a_time")
+        release = self._service.releases.roll_back(
+            app,
+            number=req.given.get("release"),
+            at_a_time=read_part(part) if part else None,
+            dry_run=req.given["dry_run"],
+            **req.call,
+        )
+        return self._started(req, release)
+
+    def _started(self, req: ApiRequest, release: Release) -> ReleaseReply:
+        if req.given["dry_run"]:
+            req.resp.status = 200
+        else:
+            req.resp.set_header("Location", path_of(release.app, "releases", release.name))
+        return self._shown(req, release.app, [release])[0]
+
+    def _shown(self, req: ApiRequest, app: str, shown: Sequence[Release]) -> list[ReleaseReply]:
+        names = self._service.instances.names(app)
+        known = self._service.releases.all(app)
+        undoable = self._service.releases.undoable(app)
+        latest = known[0].number if known else 0
+        return [
+            _release_reply(
+                releases.superseded(each) if each.number < latest else each,
+                names,
+                req.caller.clearance,
+                can_go_back=each == undoable and releases.can_go_back(each),
+            )
+            for each in shown
+        ]
+
+
+def _release_reply(
+    release: Release, instances: Sequence[str], clearance: Clearance, *, can_go_back: bool
+) -> ReleaseReply:
+    return reply(
+        ReleaseReply,
+        release,
+        changes=_changes(release, clearance),
+        undoes=release.undoes or None,
+        first=release.first or None,
+        passed=release.has_passed,
+        updated=sum(releases.is_admitted(release, name) for name in instances),
+        instances=len(instances),
+        way_back=releases.way_back(release),
+        can_go_back=can_go_back,
+        driver=release.stamp.origin,
+        ended_at=None if release.state in OPEN else release.updated_at,
+    )
+
+
+def _changes(release: Release, clearance: Clearance) -> list[ChangeReply]:
+    specs = release.before.spec, release.after.spec
+    before, after = (spec_shown(spec, clearance) for spec in specs)
+    changes = []
+    for name in what_changed(*specs):
+        if name not in _MAPS:
+            changes.append(ChangeReply(name, _plain(before[name]), _plain(after[name])))
+            continue
+        old, new = (set(getattr(spec, name) or ()) for spec in specs)
+        changes += [
+            ChangeReply(
+                f"{name}.{key}", (before[name] or {}).get(key), (after[name] or {}).get(key)
+            )
+            for key in sorted({key for key, _ in old ^ new})
+        ]
+    return changes + [ChangeReply("link", *pair) for pair in releases.moved_links(release)]
+
+
+def _plain(value: object) -> object:
+    return value.url if isinstance(value, BrokerReply) else value

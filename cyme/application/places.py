@@ -1,0 +1,103 @@
+"""Where the code of a worker is, once symbolic links are resolved.
+
+Many deployments point a link such as ``current`` at each new directory. A worker is started with
+the link's target, so it keeps importing from that directory after the link has moved.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import psutil
+
+from cyme.models.records import WorkerSpec
+from cyme.models.releases import CodePlace
+from cyme.models.workers import Launch
+
+#: The variable in which a worker carries the place that it was started in.
+PLACE_VARIABLE = "CYME_CODE_PLACE"
+
+#: Lists of directories in which a worker finds code.
+_SEARCH_PATHS = ("PYTHONPATH", "PATH")
+
+Links = Sequence[tuple[str, str]]
+
+
+def place_of(workdir: str | None, python: str | None, links: Links = ()) -> CodePlace:
+    """Return the directories that a worker would run from if it started now."""
+    return CodePlace(
+        workdir=workdir and _resolved(workdir, links),
+        # The interpreter of a virtual environment is itself a link, and must stay one.
+        environment=python and _resolved(str(Path(python).parent.parent), links),
+    )
+
+
+def _resolved(directory: str, links: Links) -> str:
+    target = Path(os.path.realpath(directory))
+    for new, old in links:
+        if target.is_relative_to(new) and (earlier := old / target.relative_to(new)).is_dir():
+            return str(earlier)
+    return str(target)
+
+
+def _interpreter(python: str, place: CodePlace) -> str:
+    return str(Path(place.environment or "", *Path(python).parts[1:][-2:]))
+
+
+def resolved_spec(spec: WorkerSpec, links: Links) -> WorkerSpec:
+    """Return a spec that names directories instead of links."""
+    place = place_of(spec.workdir, spec.python, links)
+    env = spec.env and tuple(_with_paths(dict(spec.env), spec.workdir, place).items())
+    python = spec.python and _interpreter(spec.python, place)
+    return replace(spec, workdir=place.workdir, python=python, env=env)
+
+
+def redirected_spec(spec: WorkerSpec, links: Links) -> WorkerSpec:
+    """Return a spec that avoids the rejected target of a link; unchanged if it uses none."""
+    if not links or place_of(spec.workdir, spec.python, links) == place_of(
+        spec.workdir, spec.python
+    ):
+        return spec
+    return resolved_spec(spec, links)
+
+
+def resolved_launch(launch: Launch) -> Launch:
+    """Return a launch that names directories instead of links, and records them in the worker."""
+    place = place_of(launch.workdir, launch.python)
+    env = _with_paths(launch.env, launch.workdir, place)
+    env[PLACE_VARIABLE] = json.dumps([place.workdir, place.environment])
+    return replace(
+        launch, workdir=place.workdir, python=_interpreter(launch.python, place), env=env
+    )
+
+
+def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodePlace) -> dict[str, str]:
+    """Return an environment whose search paths lead into the resolved working directory."""
+    resolved = dict(env)
+    if workdir is None or place.workdir is None or Path(workdir) == Path(place.workdir):
+        return resolved
+    for name in resolved.keys() & _SEARCH_PATHS:
+        resolved[name] = os.pathsep.join(
+            str(place.workdir / Path(entry).relative_to(workdir))
+            if Path(entry).is_relative_to(workdir)
+            else entry
+            for entry in env[name].split(os.pathsep)
+        )
+    return resolved
+
+
+def place_of_worker(pid: int) -> CodePlace | None:
+    """Return the place that a worker was started in; None if the process is gone."""
+    try:
+        process = psutil.Process(pid)
+        recorded = process.environ().get(PLACE_VARIABLE)
+        if recorded is None:  # an earlier Cyme started it
+            return CodePlace(workdir=process.cwd())
+        workdir, environment = json.loads(recorded)
+    except (psutil.Error, ValueError):
+        return None
+    return CodePlace(workdir=workdir, environment=environment)

@@ -1,0 +1,59 @@
+"""The settings that an instance is to run with, once its app's latest release is applied."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from hashlib import sha256
+
+from cyme.application.launch import told_spec
+from cyme.application.places import redirected_spec
+from cyme.models import releases
+from cyme.models.records import App, Instance, Release, WorkerSpec
+from cyme.store.records import RecordStore
+
+
+def released_app(records: RecordStore, instance: Instance) -> App | None:
+    """Return the app of an instance with the settings of the instance's revision."""
+    app = records.app(instance.app)
+    return app and releases.released(app, records.release(app.name), instance.name)
+
+
+def wanted_spec(records: RecordStore, instance: Instance | None, app: App | None) -> WorkerSpec:
+    """Return the spec of an instance, or of an app alone, with the directory that it runs from."""
+    release = None if app is None else records.release(app.name)
+    if app is None or release is None:
+        return told_spec(instance, app)
+    if instance is None:
+        return redirected_spec(app.spec, releases.current(app, release).links)
+    named = told_spec(instance, releases.released(app, release, instance.name))
+    return redirected_spec(named, releases.revision_for(release, instance.name).links)
+
+
+def is_held(records: RecordStore, instance: Instance) -> bool:
+    """Return whether a release keeps the settings of its app from an instance for now."""
+    release = records.release(instance.app)
+    return release is not None and releases.is_pending(release, instance.name)
+
+
+def next_spec(records: RecordStore, instance: Instance) -> WorkerSpec:
+    """Return the spec whose code has to load: the wanted one, or the one that is held back."""
+    app = records.app(instance.app)
+    if is_held(records, instance):
+        return told_spec(instance, app)
+    return wanted_spec(records, instance, app)
+
+
+def as_named(spec: WorkerSpec, wanted: WorkerSpec, named: WorkerSpec) -> WorkerSpec:
+    """Return a spec with the link that the user named, where a release has replaced that link.
+
+    A worker's digest is made of this spec, so a moved link restarts no worker by itself.
+    """
+    if (spec.workdir, spec.python, spec.env) != (wanted.workdir, wanted.python, wanted.env):
+        return spec
+    return replace(spec, workdir=named.workdir, python=named.python, env=named.env)
+
+
+def digest_with_code(digest: str, release: Release | None, instance: str) -> str:
+    """Return a digest that also changes when a release brings new code in the same place."""
+    code = 0 if release is None else releases.revision_for(release, instance).code
+    return sha256(f"{digest} {code}".encode()).hexdigest() if code else digest

@@ -1,0 +1,107 @@
+"""``cyme deploy`` and ``cyme rollback``: start a release, and follow it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+import click
+
+from cyme.cli import kinds, releases
+from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.options import APP_NAME, NOWAIT, OUTPUT, command, option, together, wait_timeout
+from cyme.cli.parameters import parameters_in, split_words
+from cyme.cli.printing import print_rows
+from cyme.cli.reading import row_of
+from cyme.cli.session import Session, present
+
+if TYPE_CHECKING:
+    from cyme.cli.text.tables import Row
+
+_COMMON = together(
+    option(
+        "--at-a-time [N|N%|all]",
+        "How many instances restart together after the first.",
+        name="part",
+    ),
+    option("--dry-run", "Only show what would change, and what going back restores."),
+    NOWAIT,
+    wait_timeout("Stop waiting when one step takes this many seconds.", 3600),
+    OUTPUT,
+)
+
+
+@command(
+    "deploy",
+    "Roll out new code or settings to the workers of an app. Every branch loads the code first. "
+    "Then one worker runs it, and must stay up, pass the gate and fail no more tasks than the "
+    "others. Then the rest follow. If the release fails, the workers go back and the exit code is "
+    "1. The cluster carries the release on if this command ends.",
+    """
+    cyme deploy shop workdir=/srv/shop-43
+    cyme deploy shop workdir=/srv/shop-43 --gate shop.selftest --at-a-time 25%
+    cyme deploy shop                            after a link was moved, or after git pull
+    cyme deploy shop env.FEATURE=on --watch 20s
+    """,
+)
+@click.argument("words", nargs=-1, metavar="APP [PARAMETER=VALUE]...", type=APP_NAME)
+@option("--gate TASK", "A task without arguments that must succeed on the first worker.")
+@option("--watch SECONDS", "Go on after this long if too few tasks came.  [default: 120]")
+@option(
+    "--start-timeout SECONDS",
+    "Time for the code to load, a worker to answer and the gate to run.  [default: 35, or three "
+    "times the last start]",
+)
+@_COMMON
+def deploy(
+    session: Session,
+    words: Sequence[str],
+    part: str | None,
+    dry_run: bool,
+    **options: str | float | None,
+) -> int:
+    names, parameters = split_words(words)
+    if len(names) > 1:
+        raise BadUsage(f"{names[1]!r} is not a parameter; write it as workdir=/srv/shop-43.")
+    app = names[0] if names else session.need_app()
+    changes = parameters_in(parameters, row_of(session, kinds.APPS, app))
+    members = {**changes, **present({**options, "at_a_time": part}), "dry_run": dry_run}
+    release = releases.start(session, app, "releases", members)
+    return _finish(session, release, "done", dry_run=dry_run)
+
+
+@command(
+    "rollback",
+    "Take back the release that is under way. If there is none, undo the last release that is "
+    "done: a new release restores the settings and the directory that the workers had before it.",
+    """
+    cyme rollback shop
+    cyme rollback shop --dry-run                what would be restored
+    cyme rollback shop --release 43             only if that undoes release 43
+    """,
+)
+@click.argument("app_name", metavar="APP", required=False, type=APP_NAME)
+@option("--release N", "Do nothing unless this is the release to undo.", type=click.IntRange(1))
+@_COMMON
+def rollback(
+    session: Session, app_name: str | None, release: int | None, part: str | None, dry_run: bool
+) -> int:
+    members = present({"release": release, "at_a_time": part, "dry_run": dry_run})
+    started = releases.start(session, app_name or session.need_app(), "rollback", members)
+    if not releases.is_taken_back(started):
+        return _finish(session, started, "done", dry_run=dry_run)
+    will_be = "would be" if dry_run else "is"
+    session.say(f"Release {started['number']} {will_be} taken back. {started['way_back']}")
+    goal = "failed" if started["ended_at"] else "reverted"
+    return _finish(session, started, goal, dry_run=dry_run)
+
+
+def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
+    waits = not (dry_run or session.given.nowait or session.given.local)
+    if waits:
+        release = releases.follow(session, release, session.given.wait_timeout_s)
+    if session.given.output is not None:
+        print_rows(session, kinds.RELEASES, [release], single=True)
+    if waits and not release["ended_at"]:
+        raise CommandFailed(releases.goes_on(release), Exit.TIMED_OUT)
+    return Exit.FAILED if waits and release["state"] != goal else Exit.OK

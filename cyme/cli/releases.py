@@ -1,0 +1,121 @@
+"""Starts releases and follows them. The cluster does the work, so the command may end any time."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+from cyme.cli import actions, kinds, waiting
+from cyme.cli.commands.wait import SEEN_S
+from cyme.cli.exits import CommandFailed, Exit
+from cyme.cli.options import COUNT_MAX
+from cyme.client.errors import NotFound
+from cyme.client.messages import path_of
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+#: The parameters that ``--rolling`` is for.
+ROLLED = frozenset({"celery_app", "workdir", "python", "env", "pool", "arguments", "extra_config"})
+
+#: With ``--rolling`` the first worker is watched this long, in seconds.
+ROLLING_WATCH_S = 5.0
+
+
+def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> Row:
+    """Post to ``releases`` or ``rollback``, and say what changes and what can be restored."""
+    release: Row = session.calls.value("POST", path_of(app, what), members=members)
+    if is_taken_back(release):
+        return release
+    undoes = f", to undo release {release['undoes']}" if release["undoes"] else ""
+    begins = "would begin" if members.get("dry_run") else "begins"
+    session.say(f"Release {release['number']} of {app} {begins}{undoes}.")
+    for change in release["changes"]:
+        session.say(f"~ {kinds.change_text(change)}")
+    if release["way_back"] and not undoes:
+        session.say(release["way_back"])
+    return release
+
+
+def is_taken_back(release: Row) -> bool:
+    """Return whether a rollback answered with the open or blocked release that it took back."""
+    return release["state"] in {"reverting", "failed"}
+
+
+def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
+    """Report each step of a release, and return it when it has ended or one step takes too long."""
+    app, number = str(release["app"]), str(release["number"])
+    shown, since = "", time.monotonic()
+
+    def poll(_is_last: bool) -> bool:
+        nonlocal release, shown, since
+        release = session.get(app, "releases", number)
+        if (line := _progress(release)) != shown:
+            (session.warn if line.startswith(("revert", "failed")) else session.say)(line)
+            shown, since = line, time.monotonic()
+        return bool(release["ended_at"]) or time.monotonic() - since > step_s
+
+    try:
+        waiting.until(session, math.inf, poll, answered_at=time.monotonic())
+    except KeyboardInterrupt:
+        session.warn(goes_on(release))
+        raise
+    return release
+
+
+def _progress(release: Row) -> str:
+    if release["state"] == "running":
+        return f"running: {release['updated']} of {release['instances']} instances have it"
+    return f"{release['state']}: {release['reason']}"
+
+
+def goes_on(release: Row) -> str:
+    return (
+        f"The cluster carries release {release['number']} on. 'cyme get releases -a "
+        f"{release['app']}' shows it, and 'cyme rollback {release['app']}' takes it back."
+    )
+
+
+def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
+    """Change an app by a release, for ``--rolling``; raise ``CommandFailed`` unless it is done."""
+    step_s, part = session.given.wait_timeout_s + ROLLING_WATCH_S, session.given.at_a_time or 1
+    options = {
+        "at_a_time": "all" if part >= COUNT_MAX else part,
+        "watch": ROLLING_WATCH_S,
+        "start_timeout": step_s + ROLLING_WATCH_S,
+    }
+    try:
+        planned = session.calls.value(
+            "POST", path_of(app, "releases"), members={**members, "dry_run": True}
+        )
+    except NotFound:  # an earlier branch, which restarts the workers in turns by itself
+        planned = None
+    if (
+        planned is None
+        or session.given.local
+        or all(each["parameter"] == "link" for each in planned["changes"])
+    ):
+        actions.change(session, kinds.APPS, app, app, members)
+        if planned is None:
+            _wait_for_workers(session, app)
+        return
+    release = follow(session, start(session, app, "releases", {**members, **options}), step_s)
+    if release["state"] == "done":
+        session.say(f"The app {app} is changed.")
+        return
+    code = Exit.FAILED
+    if not release["ended_at"]:
+        session.warn(f"Release {release['number']} has made no progress for {step_s:g} s.")
+        session.post(app, "rollback", release=release["number"])
+        code = Exit.TIMED_OUT
+    raise CommandFailed("The app is not changed.", Exit.PARTLY if release["passed"] else code)
+
+
+def _wait_for_workers(session: Session, app: str) -> None:
+    time.sleep(SEEN_S)
+    rows = session.get(app, "instances", details=True)
+    names = [str(row["name"]) for row in rows if row["is_enabled"]]
+    waiting.wait_for(session, names, waiting.is_running, "running")

@@ -1,0 +1,86 @@
+"""Restarts instances a few at a time, so that the others go on with the work meanwhile."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from cyme.cli import waiting
+from cyme.cli.exits import CommandFailed, Exit, exit_of, told
+from cyme.cli.reading import instance
+from cyme.client.errors import ClientError
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+    from cyme.cli.text.tables import Row
+
+
+def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None]) -> Exit:
+    """Restart some instances by an action, and go on when each of them runs anew.
+
+    If one does not, the others are left alone. That is PARTLY, or an error if none runs anew.
+    """
+    if not names:
+        return Exit.OK
+    done: list[str] = []
+    while len(done) < len(names):
+        turn = names[len(done) : len(done) + (session.given.at_a_time or 1)]
+        asked: list[str] = []
+        try:
+            _take(session, turn, action, asked)
+        except (ClientError, CommandFailed, KeyboardInterrupt) as exc:
+            error = None if isinstance(exc, KeyboardInterrupt) else exc
+            if error is not None:
+                session.warn(told(error))
+            session.warn(f"run anew: {', '.join(done) or 'none'}")
+            if asked:
+                session.warn(f"told to restart, but not seen to run yet: {', '.join(asked)}")
+            left = [name for name in names[len(done) :] if name not in asked]
+            session.warn(f"not restarted: {', '.join(left) or 'none'}")
+            if error is None:
+                raise
+            if done:
+                return Exit.PARTLY
+            raise CommandFailed("None was seen to run again.", exit_of(error)) from exc
+        done += turn
+    session.say(f"{len(done)} {'instance runs' if len(done) == 1 else 'instances run'} anew.")
+    return Exit.OK
+
+
+def _take(
+    session: Session, turn: Sequence[str], action: Callable[[Row], None], asked: list[str]
+) -> None:
+    """Restart instances and wait for them; ``asked`` gets those that were not refused."""
+    before = {}
+
+    def tell(name: str) -> None:
+        before[name] = instance(session, name)
+        if name not in asked:  # as it is where the branch was away
+            asked.append(name)
+        try:
+            action(before[name])
+        except ClientError as exc:
+            if exc.status is not None:
+                asked.remove(name)
+            raise
+
+    for name in turn:
+        waiting.over_restarts(session, partial(tell, name))
+    anew = waiting.runs_anew({name: row.get("pids", ()) for name, row in before.items()})
+
+    def goal(name: str, row: Row | None) -> bool:
+        if row is not None and row.get("reason") != before[name].get("reason"):
+            waiting.check_taken_up(name, row)
+        if row is not None and all(
+            row.get(member) == before[name].get(member) for member in ("state", "since", "pids")
+        ):
+            return False  # its branch has not got round to it yet
+        if row is not None and row.get("state") == "backoff":
+            raise CommandFailed(
+                f"The instance {name} did not come back: {row.get('reason')}. 'cyme logs {name}' "
+                "shows what its worker said."
+            )
+        return anew(name, row)
+
+    waiting.wait_for(session, turn, goal, "running anew")

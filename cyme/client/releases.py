@@ -1,0 +1,137 @@
+"""Releases of an app: deploy, wait for the verdict, and go back."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime
+from typing import Any, Self, Unpack
+
+from cyme.client.calls import Calls
+from cyme.client.errors import ConnectionFailed, ReleaseFailed, Timeout, Unavailable
+from cyme.client.info import Info
+from cyme.client.messages import path_of
+from cyme.client.models import Field, Model, WorkerChanges, conditions, moment
+
+#: A release is read this often while a caller waits for it, in seconds.
+POLL_S = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class SettingChange:
+    """One setting that a release changes, such as ``workdir`` or ``env.DEBUG``."""
+
+    parameter: str
+    before: Any
+    after: Any
+
+
+def _changes(value: Sequence[Mapping[str, Any]]) -> tuple[SettingChange, ...]:
+    return tuple(SettingChange(each["parameter"], each["before"], each["after"]) for each in value)
+
+
+class Release(Model):
+    """A change that the cluster rolls out to the workers of an app."""
+
+    kind = "Release"
+
+    number: Field[int] = Field("Its number within its app.")
+    app: Field[str] = Field("The name of its app.")
+    state: Field[str] = Field(
+        "``checking``, ``first``, ``running``, ``done``, ``reverting``, ``reverted`` or ``failed``."
+    )
+    reason: Field[str] = Field("Why it is in that state.")
+    by: Field[str] = Field("The caller who started it.")
+    changes: Field[tuple[SettingChange, ...]] = Field("The old and the new values.", _changes)
+    gate: Field[str | None] = Field("The task that must succeed on the first worker.")
+    way_back: Field[str] = Field("What going back restores.")
+    created_at: Field[datetime | None] = Field("When it began.", moment)
+    ended_at: Field[datetime | None] = Field("When it ended; None while it is under way.", moment)
+
+    def wait(self, timeout_s: float = 3600.0) -> Self:
+        """Wait until the release is done, and return it. Branches may restart meanwhile.
+
+        Raises:
+            ReleaseFailed: It failed or was reverted.
+            Timeout: It has not ended in time. The cluster carries it on.
+        """
+        deadline = time.monotonic() + timeout_s
+        while self.ended_at is None:
+            left_s = deadline - time.monotonic()
+            if left_s <= 0:
+                raise Timeout(f"Release {self.number} is still {self.state}: {self.reason}")
+            time.sleep(min(POLL_S, left_s))
+            try:
+                self.refresh()
+            except (ConnectionFailed, Unavailable):
+                if time.monotonic() >= deadline:
+                    raise
+        if self.state != "done":
+            raise ReleaseFailed(self.reason)
+        return self
+
+
+class Releases:
+    """The releases of an app. Iterating yields the latest first."""
+
+    def __init__(self, calls: Calls, app: str) -> None:
+        self._calls = calls
+        self._app = app
+
+    def all(self) -> list[Release]:
+        return [self._model(each) for each in self._calls.infos("GET", self._path("releases"))]
+
+    def __iter__(self) -> Iterator[Release]:
+        return iter(self.all())
+
+    def get(self, number: int) -> Release:
+        return self._model(self._calls.info("GET", self._path("releases", str(number))))
+
+    __getitem__ = get
+
+    def add(
+        self,
+        *,
+        gate: str | None = None,
+        at_a_time: int | str | None = None,
+        watch: float | None = None,
+        start_timeout: float | None = None,
+        dry_run: bool = False,
+        if_match: str | None = None,
+        **changes: Unpack[WorkerChanges],
+    ) -> Release:
+        """Start a release and return it at once. Without changes it deploys new code in place.
+
+        Args:
+            gate: A task that must succeed on the first worker.
+            at_a_time: How many of the other instances restart together: ``2``, ``"25%"``.
+            watch: The longest time for which the first worker is watched, in seconds.
+            start_timeout: How long the code may load, and a worker start, in seconds.
+            dry_run: Only return what the release would change.
+            if_match: The ``etag`` that the app must still have.
+            changes: Parameters of the app; None resets one.
+        """
+        options = {"gate": gate, "at_a_time": at_a_time, "watch": watch}
+        members = {**changes, **options, "start_timeout": start_timeout, "dry_run": dry_run}
+        path, headers = self._path("releases"), conditions(if_match)
+        return self._model(self._calls.info("POST", path, members=members, headers=headers))
+
+    def rollback(
+        self, release: int | None = None, *, at_a_time: int | str | None = None
+    ) -> Release:
+        """Take back the release that is under way, or start one that undoes the last.
+
+        With ``release`` it raises ``Conflict`` unless that is the number of the one it would undo.
+        """
+        members = {"release": release, "at_a_time": at_a_time}
+        return self._model(self._calls.info("POST", self._path("rollback"), members=members))
+
+    def _path(self, *segments: str) -> str:
+        return path_of(self._app, *segments)
+
+    def _model(self, members: Info) -> Release:
+        return Release(self._calls, (self._app, "releases", str(members["number"])), members)
+
+    def __repr__(self) -> str:
+        return f"<Releases of {self._path()}>"

@@ -1,0 +1,290 @@
+"""What a branch does for a release: it loads the new code, runs the gate, and reports.
+
+The driving branch asks again and again. The first question starts the work in the background, and
+later ones read how far it is. A branch that restarts begins that work again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING
+from uuid import uuid4
+
+import gevent
+from gevent.pool import Pool
+
+from cyme.application.launch import broker_of, direct_queue_of, source_of, told_spec
+from cyme.application.places import redirected_spec
+from cyme.brokers.urls import settled
+from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.use_cases import UseCases, remote
+from cyme.errors import Conflict, CymeError
+from cyme.masking import masked_text, secrets_of
+from cyme.models import releases
+from cyme.models.application import Application, ApplicationSource
+from cyme.models.parameters import check_options
+from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec, env_map
+from cyme.models.releases import Places
+from cyme.models.status import InstanceState
+from cyme.models.tasks import TaskRequest, TaskState
+from cyme.models.worker_options import suggestion
+from cyme.supervisor.rules.rollout import GATE_WAITS_S, BranchReport, CodeCheck, GateRun
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: A broker has this long to answer, and the new code to send the gate, in seconds.
+BROKER_S = 10.0
+SEND_S = 120.0
+
+#: A broker or a directory is tried again after a pause that doubles between these, in seconds.
+RETRY_S = (5.0, 60.0)
+
+#: The gate is looked for this often. It is sent again after ``GATE_AGAIN_S``, because its events
+#: are lost while the branch that collects them dies. All in seconds.
+GATE_POLL_S = 0.5
+GATE_AGAIN_S = 10.0
+GATES_MAX = 3
+
+#: A hung worker that keeps its successor from starting is ended after this long, in seconds.
+HUNG_STOP_S = 2.0
+
+ERROR_CHARS_MAX = 1000
+
+
+@dataclass(slots=True, kw_only=True)
+class _Work:
+    """The work of this branch for one release; moments are monotonic seconds."""
+
+    release: tuple[int, float]  # its number and its start
+    began_at: float = 0.0
+    check: CodeCheck | None = None
+    unloadable: ApplicationSource | None = None  # the code that failed the check
+    retry_at: float = 0.0
+    retry_s: float = RETRY_S[0]
+    gate_on: str = ""  # the instance that the gate was sent to
+    gate: GateRun = field(default_factory=GateRun)
+    is_hung_stopped: bool = False
+
+
+class ReleaseChecks(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._works: dict[str, _Work] = {}
+        self._pool = Pool()  # two greenlets at most for each app
+
+    def stop(self, timeout_s: float) -> None:
+        self._pool.kill(timeout=timeout_s)
+
+    def _instances(self, app: App) -> list[Instance]:
+        here = self._records.branch_id
+        return [
+            each
+            for each in enabled(app, self._records.instances_of(app.name))
+            if each.owner == here
+        ]
+
+    @remote(writes=False)
+    def code_places_here(self, app: str, spec: WorkerSpec) -> Places:
+        """Compare where the workers of an app run from with where ``spec`` would start them."""
+        record, machine = self._find.app(app), self._parts.machine
+        running = releases.current(record, self._records.release(app)).spec
+        links, has_unmoved = set(), False
+        for instance in self._instances(record):
+            before, after = instance.spec.over(running), instance.spec.over(spec)
+            pids = self._supervisor.status(instance.name).pids
+            old = machine.place_of_worker(pids[0]) if machine and pids else None
+            if machine is None or old is None:
+                continue
+            new = machine.place_of(after)
+            moved = {
+                (target, earlier)
+                for is_same, target, earlier in (
+                    (before.workdir == after.workdir, new.workdir, old.workdir),
+                    (before.python == after.python, new.environment, old.environment),
+                )
+                if is_same and target and earlier and target != earlier
+            }
+            links |= moved
+            has_unmoved |= not moved
+        return Places(links=tuple(sorted(links)), has_unmoved=has_unmoved and not links)
+
+    @remote(writes=False)
+    def release_report_here(self, app: App, release: Release) -> BranchReport:
+        """Report how far this branch is with a release, as the driving branch knows it.
+
+        Raises:
+            Conflict: This branch knows a later step, so its report would be about that.
+        """
+        self._owners.merge([app, release])
+        if self._records.release(app.name) != release:
+            raise Conflict(f"Release {release.number} has gone on, or was replaced.")
+        work = self._works.get(app.name)
+        if work is None or work.release != (release.number, release.created_at):
+            work = self._works[app.name] = _Work(release=(release.number, release.created_at))
+        instances = self._instances(app)
+        workers = tuple(self._supervisor.progress(each.name) for each in instances)
+        for instance, worker in zip(instances, workers, strict=True):
+            if (
+                instance.name == release.first != work.gate_on
+                and release.gate
+                and worker.is_current
+            ):
+                work.gate_on, work.gate = instance.name, GateRun()
+                self._pool.spawn(self._run_gate, app, release, instance, work)
+            if instance.name == release.hung:
+                self._stop_hung(instance.name, work)
+        return BranchReport(check=self._check(app, release, work), workers=workers, gate=work.gate)
+
+    def forget(self, app: str) -> None:
+        self._works.pop(app, None)
+
+    def _stop_hung(self, instance: str, work: _Work) -> None:
+        status = self._supervisor.status(instance)
+        waits_s = self._clock.wall() - status.since
+        is_blocking = status.state is InstanceState.STOPPING and waits_s >= HUNG_STOP_S
+        if is_blocking and not work.is_hung_stopped:
+            work.is_hung_stopped = self._supervisor.limit_stop(instance, 0.0)
+
+    # --- loading the new code -------------------------------------------------------------------
+
+    def _check(self, app: App, release: Release, work: _Work) -> CodeCheck:
+        now, check = self._clock.monotonic(), work.check
+        is_due = check is None or (bool(check.error) and self._is_worth_retrying(work))
+        if is_due and release.state in (ReleaseState.CHECKING, ReleaseState.FAILED):
+            work.check, work.began_at = CodeCheck(), now
+            self._pool.spawn(self._run_check, app, release, work).join(timeout=0.1)
+        if work.check is None or work.check.has_ended:
+            return work.check or CodeCheck()
+        return CodeCheck(took_s=now - work.began_at)
+
+    def _is_worth_retrying(self, work: _Work) -> bool:
+        learning = self._parts.learning
+        if learning is not None and work.unloadable is not None:
+            return not learning.has_failed(work.unloadable)  # the watch of the code retries it
+        return self._clock.monotonic() >= work.retry_at
+
+    def _run_check(self, app: App, release: Release, work: _Work) -> None:
+        error, learning, work.unloadable = "", self._parts.learning, None
+        for own in {each.spec for each in self._instances(app)}:
+            try:
+                if releases.affects(release, own):
+                    self._try_out(app, release, own)
+            except CymeError as exc:
+                error = without_secrets(exc.detail, release)
+                source = learning.source(own.over(release.after.spec)) if learning else None
+                work.unloadable = source if learning and learning.has_failed(source) else None
+                break
+        now = self._clock.monotonic()
+        work.check = CodeCheck(has_ended=True, error=error, took_s=now - work.began_at)
+        work.retry_at, work.retry_s = now + work.retry_s, min(2 * work.retry_s, RETRY_S[1])
+
+    def _try_out(self, app: App, release: Release, own: WorkerSpec) -> None:
+        """Check all that can be known of a worker's start without starting it."""
+        before, after = own.over(release.before.spec), own.over(release.after.spec)
+        machine, learning = self._parts.machine, self._parts.learning
+        tried = redirected_spec(after, release.after.links)
+        application = None if learning is None else learning.check_for(tried)
+        if machine is not None and (lacks := machine.lacks(after.python, after.workdir)):
+            raise Conflict(lacks)
+        check_options(after, application)
+        if release.gate and application and release.gate not in application.tasks:
+            slip = suggestion(release.gate, application.tasks)
+            raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
+        broker = self._broker_of(app, after, application)
+        if broker != self._broker_of(app, before, self._records.said(before)):
+            self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
+
+    def _broker_of(self, app: App, spec: WorkerSpec, application: Application | None) -> Broker:
+        return broker_of(None, replace(app, spec=spec), self._default_broker, lambda _: application)
+
+    # --- the gate -------------------------------------------------------------------------------
+
+    def _run_gate(self, app: App, release: Release, instance: Instance, work: _Work) -> None:
+        new = replace(app, spec=instance.spec.over(release.after.spec))
+        try:
+            for run in self._gate_runs(new, release, instance):
+                if self._records.release(app.name) != release or work.gate_on != instance.name:
+                    return
+                work.gate = replace(run, error=without_secrets(run.error, release))
+        except CymeError as exc:
+            error = without_secrets(f"it cannot be sent: {exc.detail}", release)
+            work.gate = GateRun(has_ended=True, error=error)
+
+    def _gate_runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
+        """Send the gate to a worker, and yield how it is until it has ended."""
+        ids = [self._send_gate(app, release, instance)]
+        began_at = sent_at = free_at = self._clock.monotonic()
+        while True:
+            gevent.sleep(GATE_POLL_S)
+            states = dict(self._gate_state(app, each) for each in ids)
+            for state, error in states.items():
+                if state.is_final:
+                    why = "" if state is TaskState.SUCCESS else error or f"it ended as {state}"
+                    yield GateRun(has_ended=True, error=why)
+                    return
+            now, has_begun = self._clock.monotonic(), TaskState.STARTED in states
+            tasks = self._controller.workers.running_tasks(instance.name, app.name)
+            is_idle = tasks is not None and not tasks.count
+            if not (has_begun or is_idle):
+                free_at = now
+            if (
+                (is_idle or not has_begun)
+                and now - sent_at >= GATE_AGAIN_S
+                and len(ids) < GATES_MAX
+            ):
+                ids, sent_at = [*ids, self._send_gate(app, release, instance)], now
+            yield GateRun(waits_s=now - began_at, runs_s=now - free_at)
+
+    def _send_gate(self, app: App, release: Release, instance: Instance) -> str:
+        """Send the gate to one instance. The new code sends it, as the old may lack the task."""
+        application = self._records.said(app.spec)
+        broker = self._broker_of(app, app.spec, application)
+        machine = self._parts.machine
+        workdir = machine.place_of(app.spec).workdir if machine else app.spec.workdir
+        named = app.spec.broker if application and application.broker else settled(broker)
+        source = source_of(replace(app.spec, workdir=workdir, broker=named), OWN_PYTHON)
+        queue = direct_queue_of(instance)
+        request = TaskRequest(
+            id=self._gateway.new_id() if source is None else str(uuid4()),
+            name=release.gate or "",
+            queue=queue.name,
+            expires=self._clock.wall() + GATE_WAITS_S,
+        )
+        if source is not None:
+            self._gateway.send_by_application(source, request, timeout_s=SEND_S)
+            return request.id
+        backend = self._controller.applications.results_of(app)
+        self._gateway.send_task(
+            request, broker=broker, result_backend=backend, queue=queue, timeout_s=SEND_S
+        )
+        return request.id
+
+    def _gate_state(self, app: App, task_id: str) -> tuple[TaskState, str]:
+        """Return the state of a gate and its error, by its events or else by its result."""
+        state = TaskState.PENDING
+        with suppress(CymeError):
+            seen = self._controller.task_reports.find(task_id)
+            state = TaskState(seen.state)
+            if state.is_final:
+                return state, seen.exception or ""
+        with suppress(CymeError):
+            outcome = self._controller.tasks.outcome(app.name, task_id, timeout_s=BROKER_S)
+            if outcome.state.is_final:
+                return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
+        return state, ""
+
+
+def enabled(app: App, instances: list[Instance]) -> list[Instance]:
+    """Return the instances of an app that are to run."""
+    return [each for each in instances if told_spec(each, app).is_enabled is not False]
+
+
+def without_secrets(text: str, release: Release) -> str:
+    """Return a text of an application as it may stand in a reason, which every caller reads."""
+    for spec in (release.before.spec, release.after.spec):
+        urls = (spec.broker.url if spec.broker else None, spec.result_backend)
+        text = masked_text(text, secrets_of(env_map(spec), urls))
+    return text[:ERROR_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()

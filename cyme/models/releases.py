@@ -1,0 +1,379 @@
+"""Releases: which settings and which code each worker of an app runs with.
+
+A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
+step. ``cyme.supervisor.rules.rollout`` chooses the steps. This module says what the record means,
+how a release starts, and what it writes into its app.
+
+Laws:
+
+* Only the release with the highest number counts. It decides what every worker is started with.
+* A worker gets all of one revision and nothing of the other.
+* A release starts from the last revision that all workers ran with, never from an unfinished one.
+* A caller who changes the app reads the change back at once. A deploy changes the app when it is
+  done.
+* A release never overwrites a caller's change of the app.
+
+Why this is safe without consensus:
+
+1. The whole state of a release is one record. ``revision_for`` is a function of the latest release
+   that a branch knows and of the instance's name. So a branch follows exactly one release, and it
+   starts a worker with exactly one revision, however old its knowledge is.
+2. Records merge by a least upper bound in which the state only moves forward. Two branches that
+   drive one release at once, as in a partition, write steps that both were allowed to take. When
+   they meet, all branches keep the same step.
+3. A release writes its app with the least possible stamp, so a concurrent write of a caller wins.
+   Afterwards the app and the release may disagree. ``is_overtaken`` detects that, and the
+   difference becomes the next release. The same happens when an earlier Cyme changes the app.
+
+Two limits remain. During a partition each side follows the latest release that it knows. And a
+branch that learns of an app's very first change before it learns of the release restarts its
+workers in turns, without a first worker.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Any
+
+from cyme.errors import Conflict, InvalidRequest
+from cyme.models.changes import next_version, what_changed
+from cyme.models.fields import Effect
+from cyme.models.records import (
+    App,
+    Record,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Revision,
+    Stamp,
+    WorkerSpec,
+)
+from cyme.models.worker_spec import WORKER_PARAMETERS
+
+#: The settings that a worker takes up only by a restart.
+STARTED_WITH = tuple(
+    name for name, each in WORKER_PARAMETERS.items() if each.effect is Effect.RESTART
+)
+
+#: These belong to a release when they change with it, because they must fit its pool.
+LIMITS = tuple(name for name, each in WORKER_PARAMETERS.items() if each.effect is Effect.POOL)
+
+#: As ``Release.reached``, it admits every instance: it sorts after all names.
+EVERYONE = "~"
+
+OPEN = frozenset(
+    {ReleaseState.CHECKING, ReleaseState.FIRST, ReleaseState.RUNNING, ReleaseState.REVERTING}
+)
+
+#: The first worker of a deploy is watched for at most this long by default, in seconds.
+WATCH_S = 120.0
+
+_PART = re.compile(r"[1-9][0-9]{0,5}|([1-9][0-9]?|100)%")
+_EVERYTHING = "100%"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RolloutOptions:
+    """How a release is rolled out; the fields are those of ``Release``."""
+
+    gate: str | None = None
+    at_a_time: str = "1"
+    watch_s: float = 0.0
+    start_timeout_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CodePlace:
+    """The directories that a worker runs from, with symbolic links resolved; None if unknown."""
+
+    workdir: str | None = None
+    environment: str | None = None  # the directory of its interpreter's virtual environment
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Places:
+    """Where running workers have their code, compared with where a new worker would find it."""
+
+    links: tuple[tuple[str, str], ...] = ()  # the new and the old target of each moved link
+    has_unmoved: bool = False  # whether some worker would restart in the directory that it is in
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Writer:
+    """The branch that writes records, at one moment."""
+
+    stamp: Stamp
+    now: float
+
+
+def read_part(given: int | str) -> str:
+    """Return how many instances restart at a time, as a release stores it."""
+    text = str(given).replace(" ", "").lower()
+    if text == "all":
+        return _EVERYTHING
+    if not _PART.fullmatch(text):
+        raise InvalidRequest.of(
+            "at_a_time", "must be a number of instances, a percentage such as 25%, or all"
+        )
+    return text
+
+
+def part_size(release: Release, instances: int) -> int:
+    """Return how many of an app's instances restart at a time."""
+    if not release.at_a_time.endswith("%"):
+        return int(release.at_a_time)
+    return max(1, math.floor(instances * int(release.at_a_time[:-1]) / 100))
+
+
+# --- what a release means for a worker -----------------------------------------------------------
+
+
+def is_admitted(release: Release, instance: str) -> bool:
+    """Return whether an instance is to run with the new revision."""
+    if release.state in OPEN:
+        return instance == release.first or instance <= release.reached
+    return release.state is ReleaseState.DONE
+
+
+def revision_for(release: Release, instance: str) -> Revision:
+    return release.after if is_admitted(release, instance) else release.before
+
+
+def released(app: App, release: Release | None, instance: str) -> App:
+    """Return an app with the settings that its latest release gives to one instance."""
+    if release is None:
+        return app
+    spec = _spec_with(app, release, revision_for(release, instance))
+    return app if spec == app.spec else replace(app, spec=spec)
+
+
+def _spec_with(app: App, release: Release, revision: Revision) -> WorkerSpec:
+    # Limits that a caller has changed since apply at once, as all other settings do.
+    ours = [_values(side.spec, LIMITS) for side in (release.before, release.after)]
+    is_behind = release.state in OPEN or is_blocked(release) or app.stamp < release.app_stamp
+    has_limits = is_behind and _values(app.spec, LIMITS) in ours
+    names = (*STARTED_WITH, *LIMITS) if has_limits else STARTED_WITH
+    return replace(app.spec, **_values(revision.spec, names))
+
+
+def _values(spec: WorkerSpec, names: Iterable[str]) -> dict[str, Any]:
+    return {name: getattr(spec, name) for name in names}
+
+
+def affects(release: Release, own: WorkerSpec) -> bool:
+    """Return whether a release changes the worker of an instance with these own settings."""
+    before, after = (own.over(side.spec) for side in (release.before, release.after))
+    names = (*STARTED_WITH, *LIMITS)
+    is_new_code = release.before.code != release.after.code
+    return is_new_code or _values(before, names) != _values(after, names)
+
+
+def is_paced(release: Release, instance: str) -> bool:
+    """Return whether the release decides when this instance restarts, so that it needs no turn."""
+    is_going_back = release.state is ReleaseState.REVERTING
+    return release.state in OPEN and is_admitted(release, instance) != is_going_back
+
+
+def is_pending(release: Release, instance: str) -> bool:
+    """Return whether the app has settings that the release still keeps from an instance."""
+    return release.is_declared and not is_admitted(release, instance)
+
+
+def is_blocked(release: Release) -> bool:
+    """Return whether the app keeps settings whose code does not load. They are tried again."""
+    return release.state is ReleaseState.FAILED and release.is_declared
+
+
+def is_overtaken(app: App, release: Release) -> bool:
+    """Return whether the app was changed without a release since this one."""
+    expected = release.after if release.is_declared else release.before
+    return app.stamp > release.app_stamp and restarts_workers(expected.spec, app.spec)
+
+
+def restarts_workers(before: WorkerSpec, after: WorkerSpec) -> bool:
+    return _values(before, STARTED_WITH) != _values(after, STARTED_WITH)
+
+
+# --- how a release starts ------------------------------------------------------------------------
+
+
+def _is_everywhere(release: Release) -> bool:
+    """Return whether the next release starts from this one's new revision."""
+    is_through = release.state is ReleaseState.RUNNING and release.reached == EVERYONE
+    return release.state is ReleaseState.DONE or (is_through and release.is_declared)
+
+
+def current(app: App, latest: Release | None) -> Revision:
+    """Return the last revision that all workers of an app ran with."""
+    if latest is None:
+        return Revision(spec=app.spec)
+    revision = latest.after if _is_everywhere(latest) else latest.before
+    return replace(revision, spec=_spec_with(app, latest, revision))
+
+
+def changed(running: Revision, app: App) -> tuple[Revision, Revision]:
+    """Return the revisions of a release for an app that was changed already."""
+    before = replace(app.spec, **_values(running.spec, (*STARTED_WITH, *LIMITS)))
+    return replace(running, spec=before), replace(running, spec=app.spec)
+
+
+def deployed(
+    running: Revision, spec: WorkerSpec, number: int, places: Places
+) -> tuple[Revision, Revision]:
+    """Return the revisions of a deploy. Without new settings it restarts workers for new code."""
+    # Workers that avoid a rejected directory go on doing so, unless the link has left it.
+    is_linked_back = places.has_unmoved and not restarts_workers(running.spec, spec)
+    links = places.links or (() if is_linked_back else running.links)
+    is_new_code = places.links or running.links or not restarts_workers(running.spec, spec)
+    code = number if is_new_code else running.code
+    return replace(running, links=links), Revision(spec=spec, code=code)
+
+
+def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revision, Revision]:
+    """Return the revisions of a release that undoes a finished one.
+
+    Raises:
+        Conflict: That release changed nothing that can be restored.
+    """
+    if not can_go_back(undone):
+        raise Conflict(
+            f"Release {undone.number} changed no setting and moved no link, and Cyme has no copy "
+            "of the earlier code. Restore the files and deploy again."
+        )
+    names = what_changed(undone.before.spec, undone.after.spec)
+    spec = replace(running.spec, **_values(undone.before.spec, names))
+    earlier = {new: old for old, new in moved_links(undone)}
+    # A link may have moved on since, to code that was rejected. That code stays avoided.
+    links = earlier | {new: earlier.get(old, old) for new, old in running.links}
+    kept = tuple(sorted((new, old) for new, old in links.items() if new != old))
+    return running, Revision(spec=spec, code=number if earlier else running.code, links=kept)
+
+
+def new_release(
+    app: App,
+    number: int,
+    revisions: tuple[Revision, Revision],
+    writer: Writer,
+    *,
+    kind: ReleaseKind,
+    by: str,
+    options: RolloutOptions,
+) -> Release:
+    return Release(
+        app=app.name,
+        name=str(number),
+        kind=kind,
+        by=by,
+        before=revisions[0],
+        after=revisions[1],
+        app_created_at=app.created_at,
+        app_stamp=app.stamp,
+        is_declared=kind is ReleaseKind.CHANGE,
+        gate=options.gate,
+        at_a_time=options.at_a_time,
+        watch_s=options.watch_s,
+        start_timeout_s=options.start_timeout_s,
+        reason="the branches load the new code",
+        stamp=writer.stamp,
+        created_at=writer.now,
+        updated_at=writer.now,
+    )
+
+
+def starting(app: App, latest: Release | None, release: Release, writer: Writer) -> list[Record]:
+    """Return the records that start a release and end the one before it; the release is last."""
+    records: list[Record] = []
+    if latest is not None and latest.state in OPEN:
+        records.append(next_version(_replaced(latest, release), writer.stamp, writer.now))
+    names = (*STARTED_WITH, *LIMITS)
+    if not release.is_declared and _values(app.spec, names) != _values(release.before.spec, names):
+        app = _with_spec(app, replace(app.spec, **_values(release.before.spec, names)), writer)
+        records.append(app)
+    return [*records, replace(release, app_stamp=app.stamp)]
+
+
+def _replaced(latest: Release, successor: Release) -> Release:
+    if _is_everywhere(latest):
+        reason = f"every worker was given it before release {successor.number} began"
+        return replace(latest, state=ReleaseState.DONE, reason=reason)
+    return superseded(latest)
+
+
+def superseded(release: Release) -> Release:
+    """Return a release as it is once a later one exists: it has ended."""
+    if release.state is ReleaseState.REVERTING:
+        return replace(release, state=ReleaseState.REVERTED)
+    if release.state not in OPEN:
+        return release
+    reason = f"release {release.number} was replaced by a later release"
+    return replace(release, state=ReleaseState.FAILED, reason=reason)
+
+
+# --- how a release goes on -----------------------------------------------------------------------
+
+
+def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[Record]:
+    """Return the records that take a release to its next step; the release is last."""
+    records: list[Record] = []
+    if step.is_declared != release.is_declared:
+        old, new = step.before.spec, step.after.spec
+        if not step.is_declared:
+            old, new = new, old
+        names = [
+            name for name in what_changed(old, new) if getattr(app.spec, name) == getattr(old, name)
+        ]
+        if names:
+            app = _with_spec(app, replace(app.spec, **_values(new, names)), writer)
+            records.append(app)
+        step = replace(step, app_stamp=app.stamp)
+    return [*records, next_version(step, writer.stamp, writer.now)]
+
+
+def _with_spec(app: App, spec: WorkerSpec, writer: Writer) -> App:
+    return next_version(app, app.stamp.next(0, writer.stamp.origin), writer.now, spec=spec)
+
+
+def going_back(release: Release, reason: str) -> Release:
+    """Return the step that takes an open release back, and with it the app."""
+    state = ReleaseState.REVERTING
+    return replace(release, state=state, reason=reason, is_declared=False, first="")
+
+
+def taken_back(release: Release, by: str, at_a_time: str) -> Release:
+    """Return the step by which a caller takes back a release that is open or blocked."""
+    if is_blocked(release):
+        return replace(
+            release, is_declared=False, reason=f"{release.reason}; {by} set the app back"
+        )
+    reason = f"release {release.number} was taken back by {by}"
+    return replace(going_back(release, reason), at_a_time=at_a_time)
+
+
+def can_go_back(release: Release) -> bool:
+    """Return whether going back from a release would change anything."""
+    if release.state is ReleaseState.DONE:
+        return release.before.spec != release.after.spec or bool(moved_links(release))
+    return release.state is not ReleaseState.REVERTING
+
+
+def moved_links(release: Release) -> list[tuple[str, str]]:
+    """Return the directories that a release moves workers from and to by a symbolic link."""
+    before, after = dict(release.before.links), dict(release.after.links)
+    pairs = {(before.get(new, new), after.get(new, new)) for new in {*before, *after}}
+    return sorted((old, new) for old, new in pairs if old != new)
+
+
+def way_back(release: Release) -> str:
+    """Return in words what going back from a release restores."""
+    names = what_changed(release.before.spec, release.after.spec)
+    sentences = [f"Going back restores {', '.join(names)}."] if names else []
+    sentences += [
+        f"Going back runs the code in {old} again; keep that directory."
+        for old in sorted({old for old, _ in moved_links(release)})
+    ]
+    if release.is_in_place:
+        sentences.append("The code was replaced in place, so going back cannot restore it.")
+    return " ".join(sentences)

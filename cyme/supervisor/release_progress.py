@@ -1,0 +1,57 @@
+"""How far the worker of an instance is with the revision that its release gives it."""
+
+from __future__ import annotations
+
+from cyme.models import releases
+from cyme.models.records import Release
+from cyme.models.status import IN_TURN, NOT_TAKEN_UP, InstanceState
+from cyme.supervisor.managed_instance import ManagedInstance
+from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
+
+#: Some failures pass by themselves, such as a port that the earlier worker still has. This many
+#: of them do not count against a release.
+PASSING_FAILURES_FREE = 3
+
+_FAILING = frozenset({InstanceState.BACKOFF, InstanceState.DISABLED, InstanceState.UNKNOWN})
+
+
+def progress_of(
+    managed: ManagedInstance, *, is_broker_up: bool, now: float, wall: float
+) -> WorkerProgress:
+    memory, desired, process = managed.memory, managed.desired, managed.memory.process
+    is_running = memory.state is InstanceState.RUNNING
+    is_new = process is not None and not managed.fallback and process.digest in {"", desired.digest}
+    passing = memory.record.delays if is_broker_up else 0
+    failed = memory.record.failures + max(0, passing - PASSING_FAILURES_FREE)
+    failures, trouble = failed if memory.failed_with == desired.settings else 0, memory.trouble
+    if cannot_start := managed.load_error or ("" if desired.runs else desired.why_not):
+        failures, trouble = FAILURES_FATAL, cannot_start
+    silent_since = memory.silent_since if desired.answers_when_busy else None
+    if memory.state is InstanceState.STARTING:
+        silent_since = memory.since
+    status = managed.process_status
+    return WorkerProgress(
+        instance=managed.name,
+        is_current=is_new and is_running,
+        is_failing=memory.state in _FAILING or not is_broker_up or (failed > 0 and not is_running),
+        failures=failures,
+        trouble=trouble,
+        up_s=now - (memory.answered_since or memory.since) if is_new and is_running else 0.0,
+        silent_s=now - silent_since if is_new and silent_since is not None else 0.0,
+        started_at=wall - status.age_s if is_new and status is not None else None,
+        start_took_s=memory.start_took_s,
+    )
+
+
+def why_held(managed: ManagedInstance, release: Release | None) -> str:
+    """Return why a worker does not run with its app's settings yet; empty if it does.
+
+    Commands of earlier versions read the wording, to know that they have to wait.
+    """
+    if release is None or not releases.is_pending(release, managed.name):
+        return ""
+    if not releases.affects(release, managed.record.spec):
+        return ""
+    if releases.is_blocked(release):
+        return f"{NOT_TAKEN_UP}: {release.reason}"
+    return f"release {release.number} has not reached it: each worker {IN_TURN}"

@@ -1,0 +1,162 @@
+"""Releases over HTTP; the tests take each step of the driver themselves."""
+
+import pytest
+
+from cyme.controller.releases import KEPT_MAX
+from cyme.urls import MASK
+from tests.api.branch import ADMIN, OPERATOR, VIEWER
+
+SECRET = "correct-horse-battery"
+
+
+class Shop:
+    """An app in /srv/42 with two running workers."""
+
+    def __init__(self, branch):
+        self.branch = branch
+        self.ask("PUT", "/shop/", workdir="/srv/42", env={"TOKEN": SECRET, "MODE": "a"})
+        for name in ("w1", "w2"):
+            self.ask("PUT", f"/shop/instances/{name}/")
+            branch.supervisor.runs(name)
+
+    def ask(self, verb, path, headers=ADMIN, **body):
+        return self.branch.client.simulate_request(verb, path, headers=headers, json=body or None)
+
+    def get(self, path, headers=ADMIN):
+        return self.ask("GET", path, headers).json
+
+    def steps(self, count=10):
+        """Let the driver take steps, and return the states that the latest release went through."""
+        states = []
+        for _ in range(count):
+            self.branch.service.release_driver.drive("shop")
+            states.append(self.get("/shop/releases/")[0]["state"])
+        return list(dict.fromkeys(states))
+
+
+@pytest.fixture
+def shop(branch):
+    return Shop(branch)
+
+
+def test_a_deploy_changes_one_instance_first_and_the_app_last(shop):
+    reply = shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    assert (reply.status_code, reply.headers["location"]) == (202, "/shop/releases/1/")
+    assert (reply.json["number"], reply.json["state"], reply.json["by"]) == (1, "checking", "anna")
+    assert shop.steps(1) == ["first"]
+    paths = ("/instances/w1/", "/instances/w2/", "/shop/")
+    assert [shop.get(path)["workdir"] for path in paths] == ["/srv/43", "/srv/42", "/srv/42"]
+    assert shop.steps() == ["running", "done"]
+    assert {shop.get(path)["workdir"] for path in paths} == {"/srv/43"}
+    assert [kind for kind in shop.branch.kinds() if kind.startswith("release.")] == [
+        "release.started", "release.first", "release.running", "release.done",
+    ]  # fmt: skip
+
+
+def test_only_a_change_that_restarts_workers_is_a_release(shop):
+    shop.ask("PUT", "/shop/", max_concurrency=4, stop_timeout=5)
+    shop.ask("PUT", "/shop/instances/w1/", arguments="-E")
+    assert shop.get("/shop/releases/") == []
+    assert shop.ask("PUT", "/shop/", pool="threads").json["pool"] == "threads"
+    shop.steps()
+    shop.ask("PUT", "/shop/", max_concurrency=5)  # threads restart for that
+    found = [(each["kind"], each["changes"]) for each in shop.get("/cluster/releases/?app=shop")]
+    assert sorted(found, key=str) == [
+        ("change", [{"parameter": "max_concurrency", "before": 4, "after": 5}]),
+        ("change", [{"parameter": "pool", "before": None, "after": "threads"}]),
+    ]
+
+
+def test_a_change_without_running_workers_is_done_at_once(shop):
+    shop.branch.supervisor.statuses.clear()
+    shop.ask("PUT", "/shop/", workdir="/srv/43")
+    assert shop.get("/shop/releases/1/")["state"] == "done"
+
+
+@pytest.mark.parametrize(("headers", "sees"), [(ADMIN, True), (VIEWER, False), ({}, False)])
+def test_secrets_are_masked_as_in_the_app_and_are_in_no_event(shop, headers, sees):
+    env, broker = {"TOKEN": f"{SECRET}-2", "MODE": "a"}, f"redis://:{SECRET}@127.0.0.1:1/0"
+    shop.ask("PUT", "/shop/", env=env, broker=broker)
+    shop.steps()
+    reply = shop.ask("GET", "/shop/releases/1/", headers)
+    values = (SECRET, env["TOKEN"]) if sees else (MASK, MASK)
+    assert reply.json["changes"][1] == {
+        "parameter": "env.TOKEN",
+        "before": values[0],
+        "after": values[1],
+    }
+    assert (SECRET in reply.text) == sees
+    assert SECRET not in repr(shop.branch.journal.recent(99))
+
+
+def test_choosing_code_takes_an_admin_in_both_directions(shop):
+    assert shop.ask("POST", "/shop/releases/", VIEWER).status_code == 403
+    assert shop.ask("POST", "/shop/releases/", OPERATOR, workdir="/srv/43").status_code == 403
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    assert shop.ask("POST", "/shop/rollback/", OPERATOR).status_code == 403
+    shop.steps()
+    assert shop.ask("POST", "/shop/rollback/", OPERATOR).status_code == 403
+    assert shop.ask("POST", "/shop/releases/", OPERATOR, pool="threads").status_code == 202
+    assert shop.ask("POST", "/shop/rollback/", OPERATOR).json["state"] == "reverting"
+
+
+def test_a_rollback_undoes_the_last_release_that_is_done(shop):
+    assert shop.ask("POST", "/shop/rollback/").status_code == 409
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    shop.steps()
+    shop.ask("POST", "/shop/releases/", workdir="/srv/44")
+    shop.ask("POST", "/shop/rollback/")
+    assert shop.steps() == ["reverted"]
+    assert [each["can_go_back"] for each in shop.get("/shop/releases/")] == [False, True]
+    assert shop.ask("POST", "/shop/rollback/").json["undoes"] == 1
+    shop.steps()
+    assert shop.get("/shop/")["workdir"] == "/srv/42"
+
+
+def test_a_new_release_ends_the_open_one(shop):
+    for workdir in ("/srv/43", "/srv/44"):
+        shop.ask("POST", "/shop/releases/", workdir=workdir)
+        shop.steps(1)
+    latest, replaced = shop.get("/shop/releases/")
+    assert (latest["state"], latest["changes"][0]["before"]) == ("first", "/srv/42")
+    assert (replaced["state"], bool(replaced["ended_at"])) == ("failed", True)
+
+
+def test_a_change_by_an_earlier_cyme_becomes_a_release(shop):
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    shop.steps()
+    service = shop.branch.service
+    app = service.find.app("shop")
+    spec = service.apps.spec_after(app, {"workdir": "/srv/44"})
+    shop.branch.records.apply([service.writes.next_version(app, spec=spec)])
+    shop.steps()
+    latest = shop.get("/shop/releases/2/")
+    assert latest["state"] == "done"
+    assert (latest["by"], latest["changes"][0]["after"]) == ("another branch", "/srv/44")
+
+
+@pytest.mark.parametrize(
+    "body",
+    [{"at_a_time": "0%"}, {"at_a_time": 0}, {"workdir": "here"}, {"wrkdir": "/x"}, {"watch": -1},
+     {"min_concurrency": 5, "max_concurrency": 2}],
+)  # fmt: skip
+def test_bad_input_starts_nothing(shop, body):
+    assert shop.ask("POST", "/shop/releases/", **body).status_code == 400
+    assert shop.ask("POST", "/shop/releases/", dry_run=True, pool="threads").status_code == 200
+    assert shop.get("/shop/releases/") == []
+
+
+@pytest.mark.parametrize("path", ["/shop/releases/9/", "/shop/releases/x/", "/none/releases/"])
+def test_an_unknown_release_is_not_found(shop, path):
+    assert shop.ask("GET", path).status_code == 404
+
+
+def test_old_releases_and_those_of_a_deleted_app_leave_no_secret(shop):
+    for number in range(KEPT_MAX + 2):
+        shop.ask("POST", "/shop/releases/", workdir=f"/srv/{number}")
+    assert len(shop.get("/shop/releases/")) == KEPT_MAX
+    shop.ask("DELETE", "/shop/?force=true")
+    kept = [each for each in shop.branch.store.load() if hasattr(each, "after")]
+    assert {each.after.spec.env for each in kept} == {None}
+    shop.ask("PUT", "/shop/")
+    assert shop.get("/shop/releases/") == []
