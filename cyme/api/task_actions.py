@@ -174,6 +174,8 @@ class TaskActionsResource(Resource):
             raise InvalidRequest(f"Name a limit to change: {', '.join(LIMITS)}.")
         task = self._service.task_limits.change(app, name, changes, **req.call)
         note = "It lasts until a worker restarts. Set it in the application to have it for good."
+        if task.silent:
+            note += f" Workers that did not confirm it, and may keep the old limits: {task.silent}."
         return _task_type(task, note)
 
     @operation("Show how it goes to run failed tasks again", "GET /cluster/tasks/retry")

@@ -10,7 +10,7 @@ Laws:
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -96,7 +96,7 @@ class CancelRun:
     def run(self, timeout_s: float) -> Cancelled:
         request = self._request
         search = self._new_search()
-        self._find_workers()
+        self._find_workers({each.worker for each in search.unseen()})
         with ExitStack() as passes:
             if request.includes_queues:
                 self._read_queues(search, passes, timeout_s)
@@ -137,7 +137,8 @@ class CancelRun:
             place_of=controller.telemetry.place_of,
         )
 
-    def _find_workers(self) -> None:
+    def _find_workers(self, with_matches: Container[str]) -> None:
+        """Find the workers to ask: those on the queues, and those whose events match."""
         controller, plan, apps = self._controller, self._plan, self._request.wanted.apps
         for node, instance in plan.instances.items():
             if controller.statuses.of(instance).status.state in ASKABLE:
@@ -147,8 +148,8 @@ class CancelRun:
         if self._request.uuid is None:
             controller.unmanaged_workers.survey(plan)
         for worker in controller.unmanaged_workers.known_on(plan):
-            is_unrelated = worker.answers and not self._includes_any(worker.queues)
-            if worker.state is not Presence.GONE and not is_unrelated:
+            is_on_queues = not worker.answers or self._includes_any(worker.queues)
+            if worker.state is not Presence.GONE and (is_on_queues or worker.node in with_matches):
                 self._nodes[worker.node] = plan.broker
 
     def _includes_any(self, queues: Sequence[str]) -> bool:
@@ -165,8 +166,11 @@ class CancelRun:
 
     def _read_queues(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
         request, browser = self._request, self._parts.browser
-        if browser is None or (request.uuid is not None and search.unseen()):
-            return  # the events know the task, so it is no group
+        if request.uuid is not None and (browser is None or search.unseen()):
+            return  # the id is enough for workers, and the events show that it is no group
+        if browser is None:
+            self._reports.append(shortfall("Only a running branch reads the tasks in queues."))
+            return
         reading_s = READING_PART * timeout_s if request.uuid is None else READING_FOR_ID_S
         deadline = self._parts.clock.monotonic() + reading_s
         may_take = not request.dry_run and request.uuid is None

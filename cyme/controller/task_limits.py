@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
@@ -35,6 +35,7 @@ class TaskType:
     #: Those that are not the same in all workers; ``limits`` has one of the values.
     differing: tuple[str, ...] = ()
     workers: int = 0
+    silent: int = 0  # after a change: the workers that were asked and did not confirm it
 
 
 class TaskLimits(UseCases):
@@ -105,7 +106,9 @@ class TaskLimits(UseCases):
             )
         told = ", ".join(f"{limit} {value or 'none'}" for limit, value in changes.items())
         self._writes.record("tasks.limited", caller, f"{name}: {told}, set", app=app, task=name)
-        return self._ask(app, timeout_s).get(name, known[name])
+        task = self._ask(app, timeout_s).get(name, replace(known[name], workers=0))
+        asked = sum(min(len(nodes), ASKED_MAX) for nodes in self._nodes(app).values())
+        return replace(task, silent=max(0, asked - task.workers))
 
     @remote(writes=True)
     def limit_task_here(

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import pytest
 
 from cyme.client import Client
-from cyme.models.open_tasks import OpenTask
+from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
@@ -62,6 +62,14 @@ def test_cancels_tasks(cli, branch, failed):
     assert "Not ended: 1 task on w1@branch1" in cli("cancel --all --terminate", code=8).err
     assert "No waiting task was found" in cli("cancel unknown").err
     assert "is over" in cli("cancel a elsewhere --terminate", code=8).err
+
+
+def test_a_purge_says_how_many_tasks_workers_have_taken_already(cli, branch, failed):
+    branch.supervisor.runs("w1", 7)
+    branch.surveys.held["w1@branch1"] = Holdings(tasks=(OpenTask("d", "shop.add", "orders"),))
+    for depth in (0, 5):
+        branch.watching.depths["orders"] = depth
+        assert "Workers have taken 1 more" in cli("purge foo orders --yes").err
 
 
 def test_the_client_sends_what_json_can_hold(branch, failed):

@@ -21,7 +21,7 @@ from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
-from tests.controller.town import running_application
+from tests.controller.town import put, running_application
 from tests.waiting import eventually
 
 PYTHON = "/srv/venv/bin/python"
@@ -334,7 +334,7 @@ def test_limits_are_those_that_workers_tell_and_take(town):
     assert (added.limits, added.workers) == ({}, 1)
     assert charged.limits == {"rate_limit": "9/m", "time_limit": "60"}
 
-    limits.change("shop", "shop.charge", {"rate_limit": None})
+    assert limits.change("shop", "shop.charge", {"rate_limit": None}).silent == 0
     with pytest.raises(InvalidRequest, match="time_limit: no"):
         limits.change("shop", "shop.charge", {"soft_time_limit": 5.0})
     calls = [call for house in town for call in house.controls.calls]
@@ -343,3 +343,6 @@ def test_limits_are_those_that_workers_tell_and_take(town):
     assert ("time_limit", "w1@b2", told) in calls, "the other limit stays"
     with pytest.raises(NotFound):
         limits.change("shop", "shop.unknown", {"rate_limit": "1/s"})
+    put(town, "w2")
+    town.gossip()
+    assert limits.change("shop", "shop.charge", {"rate_limit": None}).silent == 1

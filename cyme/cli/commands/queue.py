@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import shlex
 import time
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from typing import Any
 
 import click
@@ -29,7 +31,7 @@ from cyme.cli.printing import print_data, print_rows, print_told
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
-from cyme.client.errors import NotFound, TaskPending
+from cyme.client.errors import ClientError, NotFound, TaskPending
 from cyme.client.info import plain
 from cyme.client.tasks import Task, TaskResult, queue_url
 
@@ -286,6 +288,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
         session.warn(f"The queue cannot be read: {stats['error']}")
     if depth == 0:
         session.say(f"The queue {name} of the app {app} is empty.")
+        _warn_of_taken(session, app, name)
         return Exit.OK
     many = "an unknown number of messages" if depth is None else f"{depth} messages"
     session.confirm(
@@ -293,6 +296,18 @@ def purge(session: Session, words: Sequence[str]) -> int:
     )
     done = session.post(app, "queues", name, "purge", expect=depth)
     session.say(f"{done['purged']} messages are gone.")
+    _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)
     return Exit.OK
+
+
+def _warn_of_taken(session: Session, app: str, queue: str) -> None:
+    """Say how many tasks of a queue wait in workers, where a purge does not reach them."""
+    with suppress(ClientError):  # the purge is done, whatever becomes of this question
+        taken = session.client.cancel_tasks(app=app, queue=queue, state="RECEIVED", dry_run=True)
+        if taken:
+            session.warn(
+                f"Workers have taken {taken} more from the queue, and will run them. "
+                f"'cyme cancel -a {app} --queue {shlex.quote(queue)}' cancels those."
+            )
