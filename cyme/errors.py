@@ -17,6 +17,9 @@ from typing import Any
 
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
+#: Part of the error for a request that did nothing, because its application takes long to load.
+STILL_LOADING = "it is still being loaded; try again"
+
 
 class CymeError(Exception):
     """Something went wrong in a way that Cyme understands."""

@@ -20,11 +20,12 @@ from typing import Any
 
 import gevent
 from gevent.lock import BoundedSemaphore
+from gevent.select import select
 from gevent.subprocess import DEVNULL, PIPE, Popen
 
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
-from cyme.errors import BrokerUnavailable, InvalidRequest, NotSupported
+from cyme.errors import STILL_LOADING, BrokerUnavailable, InvalidRequest, NotSupported
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
@@ -43,6 +44,9 @@ _PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
 #: An application may take so long to load and to answer, in seconds.
 ANSWER_S = 60.0
 
+#: Loading goes on for so long, in seconds, also when its first caller has given up.
+LOAD_S_MAX = 600.0
+
 #: Sending has at least so long, however long the application took to load, in seconds.
 SEND_S_MIN = 2.0
 
@@ -56,6 +60,7 @@ _BRANCH_PREFIX = "CYME_"
 
 REASON_CHARS_MAX = 1000
 
+_READY = b'{"ready": null}\n'
 _NOTHING = b'{"error": "its interpreter ended without a word"}'
 
 #: An answer is cut off after so many bytes; it is none then.
@@ -87,7 +92,8 @@ class ApplicationTasks:
         self._environment = environment
         self._turn = BoundedSemaphore(1)
         self._process: Any = None
-        self._started_at = 0.0
+        self._started_at = 0.0  # or when it had loaded the application
+        self._is_loading = False
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
         answer = self._ask({"ids": list(task_ids)}, ANSWER_S)
@@ -145,6 +151,10 @@ class ApplicationTasks:
 
     @property
     def is_loaded(self) -> bool:
+        return self._is_running and not self._is_loading
+
+    @property
+    def _is_running(self) -> bool:
         return self._process is not None and self._process.poll() is None
 
     def prepare(
@@ -231,7 +241,7 @@ class ApplicationTasks:
         if not self._turn.acquire(timeout=timeout_s):
             raise RuntimeError("it is still busy with what it was asked before")
         try:
-            if time.monotonic() - self._started_at > loaded_s_max:
+            if not self._is_loading and time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
             line = json.dumps(question).encode() + b"\n"
             told = self._answer(line, timeout_s) or (may_repeat and self._answer(line, timeout_s))
@@ -248,12 +258,33 @@ class ApplicationTasks:
 
     def _answer(self, line: bytes, timeout_s: float) -> bytes:
         """Return the line that answers one, nothing if the program ends before."""
-        if self._process is None or self._process.poll() is not None:
+        deadline = time.monotonic() + timeout_s
+        if not self._is_running:
             self.close()
             self._process = self._start()
-            self._started_at = time.monotonic()
+            self._started_at, self._is_loading = time.monotonic(), True
+            with suppress(BrokenPipeError):
+                self._process.stdin.write(_READY)
+                self._process.stdin.flush()
+        if self._is_loading:
+            ready = self._loaded(timeout_s)
+            if not ready or "error" in json.loads(ready):
+                return ready
+        return self._exchange(line, max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN)))
+
+    def _loaded(self, timeout_s: float) -> bytes:
+        """Return the program's first answer. Large applications outlast a request."""
+        if not select([self._process.stdout], [], [], timeout_s)[0]:
+            if time.monotonic() - self._started_at < LOAD_S_MAX:
+                raise RuntimeError(STILL_LOADING)
+            self.close()
+            raise RuntimeError(f"it was not loaded within {LOAD_S_MAX:g} s")
+        self._started_at, self._is_loading = time.monotonic(), False
+        return self._exchange(b"", SEND_S_MIN)
+
+    def _exchange(self, line: bytes, timeout_s: float) -> bytes:
         answer = b""
-        silence = RuntimeError(f"its interpreter gave no answer within {timeout_s:g} s")
+        silence = RuntimeError(f"its interpreter gave no answer within {timeout_s:.3g} s")
         try:
             with gevent.Timeout(timeout_s, silence), suppress(BrokenPipeError):
                 self._process.stdin.write(line)
@@ -272,7 +303,7 @@ class ApplicationTasks:
             if not name.startswith(_BRANCH_PREFIX)
         }
         return Popen(
-            [source.python or sys.executable, *_PROGRAM, source.celery_app, "--", *source.settings],
+            [source.python or sys.executable, *_PROGRAM, source.celery_app, *source.arguments],
             env={**inherited, **dict(source.env)},
             cwd=source.workdir or "/",
             stdin=PIPE,
@@ -284,4 +315,5 @@ class ApplicationTasks:
 
 def _unavailable(what: str, reason: object) -> BrokerUnavailable:
     told = str(reason).rstrip(".")
-    return BrokerUnavailable(f"{what}: {told}.", reason=told)
+    retry_after_s = 1.0 if told == STILL_LOADING else 5.0
+    return BrokerUnavailable(f"{what}: {told}.", retry_after_s, reason=told)

@@ -78,6 +78,7 @@ class ResidentApplication:
         try:
             new.load(timeout_s=timeout_s)
         except BrokerUnavailable as exc:
+            new.close()  # it may still be loading
             retry_s = ALONE_RETRY_S if earlier is None else RETRY_S
             self._broken = code, self._clock.monotonic() + retry_s, exc.detail
             if earlier is None:

@@ -142,10 +142,29 @@ def test_an_application_that_cannot_be_loaded_says_why(load, program, why):
         shop.send(request(), timeout_s=30)
 
 
+def test_loading_goes_on_after_the_request_that_began_it(load, tmp_path):
+    slow = """
+import os, time
+open("loads", "a").write("once ")
+while not os.path.exists("go"):
+    time.sleep(0.05)
+"""
+    shop = load(slow + APPLICATION, BROKER="memory://")
+    for _ in range(2):
+        with pytest.raises(BrokerUnavailable, match="still being loaded"):
+            shop.send(request(), timeout_s=0.1)
+    assert not shop.is_loaded
+    first = shop._process
+    (tmp_path / "go").touch()
+    assert shop.send(request(), timeout_s=60).id == "t1"
+    assert (shop._process, (tmp_path / "loads").read_text()) == (first, "once ")
+
+
 def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
     monkeypatch.setattr(application, "ANSWER_S", 0.5)
+    monkeypatch.setattr(application, "LOAD_S_MAX", 0.2)
     shop = load("import time; time.sleep(99)")
-    with pytest.raises(RuntimeError, match=r"no answer within 0.5 s"):
+    with pytest.raises(RuntimeError, match=r"not loaded within 0.2 s"):
         shop.poll(["a"])
     assert shop._process is None
 
