@@ -214,7 +214,7 @@ class InstancesResource(Resource):
         takes=MoveParameters,
     )
     def move(self, req: ApiRequest, app: str, name: str) -> InstanceReply:
-        """Move an instance: its worker runs there before it stops here."""
+        """Move an instance: its worker runs there before it stops here, unless it is stop-first."""
         self._service.find.instance(name, app)
         move = partial(self._service.moves.move, name, app, branch=req.given.get("branch"))
         moved = self._write(req, move, app, "instances", name, timeout_s=MOVE_TIMEOUT_S)

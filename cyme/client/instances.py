@@ -155,7 +155,7 @@ class Instance(RunsWorkers):
         return self._calls.infos("DELETE", path, query={"pid": pid})
 
     def move(self, branch: str | None = None, nowait: bool = False) -> Instance:
-        """Move it to another branch: its worker runs there before it stops here. Return it.
+        """Move it to another branch: its worker starts there as at a restart. Return it.
 
         Without ``branch`` it goes wherever it fits, or raises ``Conflict``. What takes longer than
         a minute is a ``Timeout``, and goes on.

@@ -50,10 +50,19 @@ class EarlierWorkers(UseCases):
         Their tasks are dropped. The present worker of the instance is left alone.
         """
         require(caller, Role.OPERATOR, "end workers")
-        if self._records.instance_or_tombstone(instance) is None:
+        record = self._records.instance_or_tombstone(instance)
+        if record is None:
             raise NotFound.of("instance", instance)
         deadline = self._deadlines.after(timeout_s)
         workers = tuple(each for each in self.list(instance=instance) if pid in (None, each.pid))
+        if not workers:  # raises if the owner was left out, as it is silent or of an older release
+            self._owners.at(
+                record.owner,
+                self.earlier_workers_here,
+                app=None,
+                instance=instance,
+                timeout_s=GATHER_S,
+            )
         if pid is not None and not workers:
             raise NotFound.of("earlier worker", str(pid), f"It is not one of {instance!r}.")
         for worker in workers:

@@ -5,9 +5,23 @@ from dataclasses import replace
 import pytest
 
 from cyme.models.status import InstanceState
+from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import KillLeftovers, Signal, Start
 from tests.rules.test_decide_stops import ASKED, LET_GO, TWO, stopping_for
-from tests.rules.walk import ALIVE, CHANGED, FAILED, KILLED, POLICY, PROCESS, Walk, running, sees
+from tests.rules.walk import (
+    ALIVE,
+    CHANGED,
+    DESIRED,
+    FAILED,
+    KILLED,
+    OK,
+    POLICY,
+    PROCESS,
+    Walk,
+    running,
+    sees,
+    wants,
+)
 
 NEXT = replace(PROCESS, pid=8)
 
@@ -98,3 +112,12 @@ def test_a_silent_worker_that_waits_for_its_turn_keeps_the_reason_of_its_silence
     walk.desired = CHANGED
     assert walk.see(sees(waits_for="w2")) == ()
     assert walk.reason == "it is silent"
+
+
+def test_a_worker_that_was_adopted_before_its_queues_were_known_is_not_restarted():
+    walk = Walk(memory=decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "mail"}))
+    report = replace(OK, queues=frozenset({"dq.w", "mail"}))
+    walk.desired = wants(mail="as declared")
+    assert walk.hear(report) == ()
+    walk.desired = wants(mail="another")
+    assert walk.hear(report) == (Signal("TERM"),)

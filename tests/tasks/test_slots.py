@@ -109,7 +109,7 @@ def started(url, place, *options, arguments=None, **settings):
         worker.celery.close()
 
 
-@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+@pytest.mark.parametrize("pool", ["prefork", "gevent", "eventlet"])
 @pytest.mark.parametrize("broker", ["rabbitmq_url", "redis_url"])
 def test_an_idle_worker_has_all_slots_after_a_reconnect_and_a_new_limit(
     request, tmp_path, broker, pool

@@ -122,7 +122,7 @@ async function askWhere({ live }, rows) {
       ["", "Any other branch that is fit"],
       ...branches.map((row) => [row.id, `${row.id} (${plural(row.instances, "instance")})`]),
     ],
-    hint: "The worker runs there before it ends here.",
+    hint: "The worker runs there before it ends here, unless its restart order is stop-first.",
   });
   const opened = openDialog({
     title: rows.length === 1 ? `Move ${rows[0].name}` : `Move ${plural(rows.length, "instance")}`,

@@ -311,7 +311,8 @@ class CeleryMulti:
         place = self._place(instance)
         for process in recorded_leaving(place):
             if self._worker(process) is None and self._processes.is_alive(process):
-                self._workers[process.pid] = Worker(place, process, is_leaving=True)
+                # It is its own main process: the pid file belongs to its successor.
+                self._workers[process.pid] = Worker(place, process, main=process, is_leaving=True)
         known = [each.main or each.process for each in self._of(place, is_leaving=True)]
         return [each for each in known if self._processes.is_alive(each)]
 

@@ -46,7 +46,7 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
         return "its settings changed; restarting it"
     for queue, digest in desired.queues.items():
         # A worker ignores a second declaration of a queue that it knows, and says ok.
-        if memory.told.get(queue, digest) != digest:
+        if (memory.told.get(queue) or digest) != digest:  # it is empty while it is not known
             return f"the declaration of queue {queue!r} changed; restarting it"
     return None
 

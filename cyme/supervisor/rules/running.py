@@ -124,7 +124,7 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
         queues=report.queues,
         # Without those that it has left as it was told to.
         told={
-            queue: digest
+            queue: digest or case.desired.queues.get(queue, "")  # unknown when it was adopted
             for queue, digest in memory.told.items()
             if queue in report.queues or queue in case.desired.queues
         },

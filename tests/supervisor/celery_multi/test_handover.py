@@ -35,6 +35,9 @@ def test_a_worker_finishes_its_task_beside_its_successor(ground, tmp_path):
     later = ground.branch()
     assert later.find(instance) == new
     assert [each.pid for each in later.leaving(instance)] == [old.pid]
+    # The pid file names the successor by now, which must not be taken for the earlier worker.
+    seen = later.observe(later.leaving(instance)[0])
+    assert (seen.pids[0], [each.name for each in seen.finishing.tasks]) == (old.pid, ["hold"])
 
     ground.multi.signal(instance, new, "KILL")
     assert ground.multi.observe(new).state is ProcessState.GONE
