@@ -101,14 +101,17 @@ class QueueHistory:
         return (last.came - first.came) / seconds, (last.went - first.went) / seconds
 
     def is_growing(self) -> bool:
-        """Tell whether the depth rose in each of the last two intervals of ``TREND_S`` or more."""
+        """Tell whether the depth rose in each of the last three intervals of ``TREND_S`` or more.
+
+        A single burst makes two rises where a look falls into it.
+        """
         looks = self._looks[-1:]
         for each in reversed(self._looks):
             if each.at <= looks[-1].at - TREND_S:
                 looks.append(each)
         match looks:
-            case [latest, earlier, earliest, *_]:
-                return latest.depth > earlier.depth > earliest.depth
+            case [fourth, third, second, first, *_]:
+                return fourth.depth > third.depth > second.depth > first.depth
         return False
 
     def age_bounds(self, now: float) -> tuple[float, float | None]:

@@ -61,7 +61,7 @@ class QueueVitals:
         depth: The messages in the queue itself.
         reserved: The tasks of the queue that workers have taken and not begun.
         age_s: How long ago these figures were read, in seconds.
-        is_growing: Whether the depth rose twice in a row lately; a single burst does not count.
+        is_growing: Whether the depth has risen for a while; a single burst does not count.
         oldest_s: How long the message that waits longest has waited, in seconds.
         in_rate: Messages that came, per second, lately; ``out_rate`` has those that went.
         error: Why the rest is not known, in words; empty if it is.

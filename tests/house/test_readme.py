@@ -23,6 +23,7 @@ MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - {ROOT / "cyme/models/worker_
 #: Flags of other programs, and those of cyme-branch that are no settings.
 FOREIGN_FLAGS = {
     *("--init", "--time"),  # of docker
+    "--beat",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",
     "--executable", "--fast", "--faults", "--heartbeat-interval", "--help", "--hostname",
     "--if-empty", "--if-unused", "--include", "--json", "--keep", "--limit", "--no-deps", "--once",
