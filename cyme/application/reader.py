@@ -202,6 +202,13 @@ def options_added(app: Any) -> list[str]:
     return sorted(name for names in spellings for name in names)
 
 
+def is_set(conf: Any, name: str) -> bool:
+    """Return whether the application has a setting, also in a namespace or by its old name."""
+    # Celery's own value_set_for may miss both.
+    keys = (*conf._to_keys(name), *(rename(name) for rename in conf._keys or ()))  # noqa: SLF001
+    return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
+
+
 def in_force(loaded: Loaded, option: str) -> Any:
     """Return an option of the worker from its variable, else from the setting of that name."""
     if os.environ.get(OPTION_PREFIX + option.upper()):
@@ -278,7 +285,7 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
         "timezone": name_of_zone(app.timezone),
         "acks_late": bool(conf.task_acks_late),
         "is_direct": bool(conf.worker_direct),
-        "said": [name for name in ASKED if conf.value_set_for(name)],
+        "said": [name for name in ASKED if is_set(conf, name)],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
         **queues_of(app, options),

@@ -253,7 +253,7 @@ class Applications(UseCases):
 
 
 def _still_loading(told: WorkerSpec) -> str:
-    return f"The application {told.celery_app!r} is still being loaded; try again."
+    return f"The application {told.celery_app!r} is still being loaded in the background."
 
 
 def _with_variable(source: ApplicationSource, name: str, value: str) -> ApplicationSource:

@@ -154,6 +154,21 @@ def test_a_link_to_another_release_is_a_change(project):
     assert found == [1, 2]
 
 
+@pytest.mark.parametrize(
+    ("setting", "namespace"),
+    [("CELERY_WORKER_SEND_TASK_EVENTS", "CELERY"), ("CELERY_SEND_EVENTS", None)],
+)
+def test_a_setting_in_a_namespace_or_by_its_old_name_is_the_applications(
+    project, setting, namespace
+):
+    (project / "config.py").write_text(f"{setting} = False\n")
+    (project / "shop.py").write_text(
+        "from celery import Celery\napp = Celery('shop')\n"
+        f"app.config_from_object('config', namespace={namespace!r})\n"
+    )
+    assert applications(project).load(source(project)).said == ("worker_send_task_events",)
+
+
 def test_is_loaded_once_for_each_change(project):
     here = applications(project)
     asking = [gevent.spawn(here.load, source(project)) for _ in range(3)]
