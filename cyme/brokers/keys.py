@@ -32,9 +32,9 @@ def queues_at(access: Access, place_of: Callable[[str], str] = str) -> tuple[str
     return place_of(key), repr(literal_eval(options.transport).get("global_keyprefix", ""))
 
 
-def shares_queues(one: Broker, other: Broker) -> bool:
+def shares_queues(one: Broker, other: Broker, place_of: Callable[[str], str] = str) -> bool:
     """Tell whether the name of a queue means the same queue on both."""
-    places = {queues_at((broker_key(each), each.options)) for each in (one, other)}
+    places = {queues_at((broker_key(each), each.options), place_of) for each in (one, other)}
     return len(places) == 1
 
 

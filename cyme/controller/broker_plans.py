@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence, Set
+from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 
 from cyme.brokers.keys import broker_key, queues_at
@@ -25,6 +25,7 @@ class BrokerPlan:
     """
 
     broker: Broker
+    place_of: Callable[[str], str] = field(default=str, compare=False)
     variants: dict[Broker, set[str]] = field(default_factory=dict)
     queues: dict[str, set[str]] = field(default_factory=dict)
     tasks: dict[str, Set[str]] = field(default_factory=dict)
@@ -32,7 +33,7 @@ class BrokerPlan:
 
     def is_of(self, broker: Broker) -> bool:
         """Return whether another URL leads to the same queues and workers."""
-        return _place(broker) == _place(self.broker)
+        return _place(broker, self.place_of) == _place(self.broker, self.place_of)
 
     def apps_of(self, queue: str, name: str) -> Set[str]:
         """Return the apps that a task in a queue may belong to."""
@@ -54,7 +55,9 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     found = queues_by_broker(apps, declared, instances, default_broker, said)
     for access, queues in found.items():
         broker = brokers.get(access, default_broker)
-        plan = plans.setdefault(_place(broker), BrokerPlan(broker))
+        plan = plans.setdefault(
+            _place(broker, records.place_of), BrokerPlan(broker, records.place_of)
+        )
         users = dict(queues.queues)
         for instance in map(by_name.__getitem__, queues.consumers):
             plan.instances[instance.node] = instance
@@ -66,5 +69,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     return list(plans.values())
 
 
-def _place(broker: Broker) -> object:
-    return queues_at((broker_key(broker), broker.options)), broker.options.control_exchange
+def _place(broker: Broker, place_of: Callable[[str], str]) -> object:
+    return queues_at(
+        (broker_key(broker), broker.options), place_of
+    ), broker.options.control_exchange

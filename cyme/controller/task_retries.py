@@ -155,7 +155,7 @@ class TaskRetries(UseCases):
             each for each in self._brokers_of(wanted) if self._owners.leader_of(each) == here
         ]
         for run in self._running.values():
-            if any(shares_queues(run.broker, each) for each in brokers):
+            if any(shares_queues(run.broker, each, self._records.place_of) for each in brokers):
                 raise Conflict(
                     f"Tasks on the broker {run.broker.masked_url} are being run again already. "
                     "Wait for the end of that (GET /cluster/tasks/retry/)."
@@ -342,7 +342,7 @@ class TaskRetries(UseCases):
         in_use, _ = self._find.brokers_in_use(apps, instances)
         found: list[Broker] = []
         for broker in in_use.values():
-            if not any(shares_queues(broker, each) for each in found):
+            if not any(shares_queues(broker, each, self._records.place_of) for each in found):
                 found.append(broker)
         return found
 
@@ -353,7 +353,7 @@ class TaskRetries(UseCases):
 
         @cache
         def is_it(other: Broker) -> bool:
-            return shares_queues(broker, other)
+            return shares_queues(broker, other, self._records.place_of)
 
         names = {app.name for app in self._records.apps() if is_it(self._find.broker_of(app))}
         for instance in self._records.instances():

@@ -19,7 +19,7 @@ from gevent.pool import Pool
 from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
-from cyme.errors import BrokerRefused, CymeError, WorkerStartFailed
+from cyme.errors import BrokerRefused, Conflict, CymeError, WorkerStartFailed
 from cyme.models.workers import Process
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.managed_instances import ManagedInstances
@@ -319,10 +319,15 @@ class ActionRunner:
         is_sure = False
         try:
             control = self._brokers.control(managed.broker)
+            put_off = 0
             for command in commands:
                 self._check(managed)
-                self._command_once(managed, control, command)
-            is_sure = True
+                try:
+                    self._command_once(managed, control, command)
+                except Conflict as exc:  # a queue's node is down, which must not hold up the rest
+                    logger.warning("instance %s cannot consume yet: %s", managed.name, exc)
+                    put_off += 1
+            is_sure = not put_off
         except (CymeError, _Withheld) as exc:
             logger.warning("instance %s could not be told: %s", managed.name, exc)
         except Exception:  # the top of a greenlet; the next poll shows what is true

@@ -100,7 +100,7 @@ class MetricsCollector(Collector):
             self._of_http(),
             _of_cluster(figures, measures),
             _of_database(measures),
-            _of_queues(figures.queues),
+            _of_queues(figures.queues, self._service.parts.records.place_of),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self._service.events.now(), self._service),
         ):
@@ -165,9 +165,9 @@ def _of_database(measures: BranchMeasures) -> Iterator[Family]:
     yield _single("cyme_database_busy_seconds_total", database.busy_s)
 
 
-def _of_queues(queues: Sequence[QueueVitals]) -> Iterator[Family]:
+def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) -> Iterator[Family]:
     known = [row for row in queues if row.depth is not None]
-    keys = {broker: broker_key(Broker(broker)) for broker in {row.broker for row in known}}
+    keys = {url: place_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
     # A queue that several apps know is one queue, however they log in to its broker.
     by_place = {(row.name, keys[row.broker]): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()

@@ -31,7 +31,7 @@ def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker
     """
     name = f"cyme-{branch_id}-places"
     found: dict[Broker, str] = {}
-    markers: dict[str, object] = {}
+    markers: list[str] = []
     with ExitStack() as stack:
         for broker in brokers:
             try:
@@ -49,16 +49,14 @@ def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker
     return found
 
 
-def _marker_at(connection: Any, name: str, markers: dict[str, object], made: list[str]) -> str:
+def _marker_at(connection: Any, name: str, markers: list[str], made: list[str]) -> str:
     """Return the marker queue that an earlier connection left here, or leave a new one.
 
-    Args:
-        markers: The name of the RabbitMQ cluster of each marker. That name alone proves nothing,
-            since separate containers often have the same.
+    The name of a cluster would prove nothing: by default each node reports its own, and separate
+    containers often report the same.
     """
-    cluster = connection.connection.server_properties.get("cluster_name")
     channel = connection.default_channel
-    for marker in [each for each, its in markers.items() if its == cluster]:
+    for marker in markers:
         try:
             channel.queue_declare(marker, passive=True)
         except NotFound:
@@ -68,7 +66,7 @@ def _marker_at(connection: Any, name: str, markers: dict[str, object], made: lis
     marker = f"celeryev.{name}.{uuid4().hex[:8]}"
     arguments = {"x-queue-type": "classic", "x-expires": MARKER_MS}
     channel.queue_declare(marker, durable=True, auto_delete=False, arguments=arguments)
-    markers[marker] = cluster
+    markers.append(marker)
     made.append(marker)
     return marker
 

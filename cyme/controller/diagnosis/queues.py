@@ -63,7 +63,7 @@ class QueueFactFinder(UseCases):
             BrokerUnavailable: The broker does not answer.
         """
         deadline = time.monotonic() + LOOK_S
-        key_of = cache(lambda url: broker_key(Broker(url)))
+        key_of = cache(lambda url: self._records.place_of(broker_key(Broker(url))))
         rows = self._parts.watching.rows() if asked.queues is None else ()
         known = {
             row.name: row

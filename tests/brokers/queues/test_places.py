@@ -19,7 +19,7 @@ def test_two_names_of_a_broker_are_one_place_and_a_silent_one_is_left_out(url, p
 
 
 @pytest.mark.rabbitmq
-def test_the_name_of_a_cluster_of_rabbitmq_does_not_make_one_place(rabbitmq_url):
+def test_two_virtual_hosts_of_rabbitmq_are_two_places(rabbitmq_url):
     with servers.rabbitmq() as other:
         words = identify_places("b1", [Broker(rabbitmq_url), Broker(other)])
     assert len(set(words.values())) == len({rabbitmq_url, other})
