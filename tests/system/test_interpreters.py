@@ -25,12 +25,13 @@ import os, shutil, sys
 from celery import Celery
 
 app = Celery("shop")
+app.config_from_object({"CELERY_TASK_TIME_LIMIT": 60}, namespace="CELERY")
 app.conf.task_default_queue = os.environ["SHOP"]
 app.conf.beat_schedule = {"nightly": {"task": "where", "schedule": 3600}}
 
 @app.task(name="where")
 def where():
-    return [sys.prefix, shutil.which("python")]
+    return [sys.prefix, shutil.which("python"), app.conf.task_time_limit]
 
 @app.task(name="once")
 def fail_once():
@@ -72,6 +73,7 @@ def run_application(branch, python, project, redis_url):
     (project / "shop.py").write_text(SHOP)
     subprocess.run([python, "-c", IMPORT_ALL, COMMAND], cwd=project, check=True)
     parameters = {"celery_app": "shop", "python": str(python), "workdir": str(project)}
+    parameters["extra_config"] = "task_time_limit=90"
     branch.put(f"/{app}/", **parameters, env={"SHOP": app}, result_backend=redis_url)
     said = branch.get(f"/{app}/application/")
     assert (said["error"], said["tasks"]) == ("", ["once", "where"])
@@ -82,7 +84,7 @@ def run_application(branch, python, project, redis_url):
         return branch.get(f"/{app}/query/{uuid}/wait/?timeout=30")
 
     sent = post(branch, f"/{app}/tasks/", name="where")["uuid"]
-    assert outcome(sent)["result"] == [str(python.parents[1]), str(python)]
+    assert outcome(sent)["result"] == [str(python.parents[1]), str(python), 90]
     failed = post(branch, f"/{app}/tasks/", name="once")["uuid"]
     assert outcome(failed)["state"] == "FAILURE"
     eventually(lambda: branch.post(f"/cluster/tasks/{failed}/retry/").status == 202, 20)
