@@ -11,7 +11,7 @@ app.conf.task_default_queue = "naps"
 
 
 @app.task(ignore_result=True)  # type: ignore[untyped-decorator]
-def nap(number: int, seconds: float) -> None:
+def nap(number: int | str, seconds: float) -> None:
     """Wait, and write down that it has ended."""
     time.sleep(seconds)
     with Path(os.environ["BENCHMARK"], "ended").open("a") as file:

@@ -119,8 +119,7 @@ class Run:
         """Start the branches of a cluster, and return them by id when they know each other."""
         state = self.directory / "state"
         for id_ in ids:
-            place = ("-D", self.directory / id_, "--state-dir", state, "--cluster", CLUSTER)
-            self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *place)
+            self._start_branch(id_)
         self.wait_until(lambda: len(running(state)) == len(ids), "the branches run")
         made = [
             Branch(Client(str(each.url), token=each.token), psutil.Process(each.pid))
@@ -131,6 +130,21 @@ class Run:
         )
         self.broker = self.broker or EmbeddedBroker(state, CLUSTER).places()[0].url
         return made
+
+    def restart(self, id_: str) -> Branch:
+        """Start a branch again that was killed, and return it when it knows all others."""
+        process, state = self._start_branch(id_), self.directory / "state"
+        self.wait_until(lambda: process.pid in {each.pid for each in running(state)}, "it runs")
+        found = next(each for each in running(state) if each.pid == process.pid)
+        client = Client(str(found.url), token=found.token)
+        self.wait_until(
+            lambda: {each.state for each in client.all_branches()} == {"alive"}, "all meet"
+        )
+        return Branch(client, process)
+
+    def _start_branch(self, id_: str) -> psutil.Popen:
+        place = ("-D", self.directory / id_, "--state-dir", self.directory / "state")
+        return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *place, "--cluster", CLUSTER)
 
     def end(self) -> None:
         """End all that was started, and what that has started: workers and a broker."""

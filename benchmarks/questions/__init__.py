@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from benchmarks.questions import api, branch, cluster, workers
+from benchmarks.questions import api, branch, cluster, releases, workers
 from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
@@ -41,6 +41,12 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "living members held to have failed": "max <= 0",
     },
     workers.stops: {"tasks lost": "max <= 0", "tasks run twice": "max <= 0"},
+    releases.releases: {"Cyme, tasks lost or cut": "max <= 0", "Cyme, tasks run twice": "max <= 0"},
+    releases.broken: {
+        "until it has ended, s": "max <= 60",
+        "releases that stayed": "max <= 0",
+        "workers restarted": "max <= 1",
+    },
     workers.overload: {
         "paused until its successor answers, s": "max <= 100",
         "killed until its successor answers, s": "max <= 10",

@@ -1,0 +1,174 @@
+"""Questions about releases: whether good ones lose tasks, and how far broken ones get."""
+
+from __future__ import annotations
+
+import math
+import random
+import signal
+import site
+import time
+import venv
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from itertools import count
+from pathlib import Path
+from threading import Event, Thread
+
+from celery import Celery
+
+from benchmarks.run import ROOT, BenchmarkFailed, Branch, Run
+from cyme.client import Release, ReleaseFailed
+
+#: The application that ``broken`` deploys. Its module ``payments`` is part of its environment.
+_SHOP = """
+import time
+import payments
+from celery import Celery, signals
+app = Celery("shop")
+app.conf.task_default_queue = "shop"
+{at_import}
+
+@app.task(name="shop.charge", ignore_result=True)
+def charge(number):
+    {in_task}
+"""
+_HANG = "time.sleep(3600)"
+
+#: How each kind of broken release differs from the good one.
+_BROKEN = {
+    "import error": {"at_import": "from celery import nothing_like_this"},
+    "missing module": {},
+    "failing tasks": {"in_task": "{}['currency']"},
+    "hanging tasks": {"in_task": _HANG},
+    "hanging start": {"at_import": f"signals.worker_init.connect(lambda **_: {_HANG}, weak=False)"},
+}
+
+
+@contextmanager
+def _paced(per_s: float, send: Callable[[int], object]) -> Iterator[list[int]]:
+    """Call ``send`` with a growing number at a fixed rate; the list has the numbers."""
+    is_over, began = Event(), time.monotonic()
+    sent: list[int] = []
+
+    def keep_sending() -> None:
+        for number in count():
+            if is_over.wait(began + number / per_s - time.monotonic()):
+                return
+            send(number)
+            sent.append(number)
+
+    sender = Thread(target=keep_sending)
+    sender.start()
+    try:
+        yield sent
+    finally:
+        is_over.set()
+        sender.join()
+
+
+def releases(run: Run) -> None:
+    """Do releases lose or cut tasks, beside as many warm restarts of a plain Celery worker?
+
+    50 tasks a second of 0.1 to 120 seconds for each side, short ones more often than long ones.
+    """
+    rounds, longest_s = run.either((50, 120.0), (3, 20.0))
+    client = run.branches("one", "two")[0].client
+    celery = Celery(broker=run.broker, set_as_current=False)
+    app = client.add(
+        "naps", run.broker, celery_app="benchmarks.naps", workdir=str(ROOT), pool="gevent"
+    ).update(max_concurrency=1000)
+    for name, branch in (("w1", "one"), ("w2", "two")):
+        app.instances.add(name, branch=branch, wait_s=60)
+    worker = ("-m", "celery", "-A", "benchmarks.naps", "worker", "-Pgevent", "-c2000", "-Qplain")
+    plain = run.start(*worker, "-nplain@0", "--without-mingle", "--without-gossip")
+
+    def send(number: int) -> None:
+        seconds = math.exp(random.uniform(math.log(0.1), math.log(longest_s)))
+        for queue in ("naps", "plain"):
+            celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
+
+    with _paced(50.0, send) as sent:
+        for number in range(1, rounds + 1):
+            began = time.monotonic()
+            try:
+                app.releases.add(env={"VERSION": str(number)}, watch=3).wait()
+            except ReleaseFailed as exc:
+                raise BenchmarkFailed(exc.detail) from exc
+            run.add("a release, s", time.monotonic() - began)
+            plain.send_signal(signal.SIGTERM)
+            plain = run.start(*worker, f"-nplain@{number}", "--without-mingle", "--without-gossip")
+    ended = run.directory / "ended"
+    with suppress(BenchmarkFailed):  # a task that has not ended by then was lost or cut
+        run.wait_until(lambda: len({*ended.read_text().split()}) == 2 * len(sent), "all end", 1.0)
+    run.add("releases", rounds)
+    run.add("tasks", len(sent))
+    for queue, side in (("naps", "Cyme"), ("plain", "plain Celery")):
+        times = Counter(each for each in ended.read_text().split() if each.startswith(queue))
+        run.add(f"{side}, tasks lost or cut", len(sent) - len(times))
+        run.add(f"{side}, tasks run twice", times.total() - len(times))
+
+
+def broken(run: Run) -> None:
+    """Do broken releases stop at the first worker and go back, also if their driver is killed?
+
+    Three prefork workers on two branches run 10 short tasks a second.
+    """
+    branches = dict(zip(("one", "two"), run.branches("one", "two"), strict=True))
+    good = _shop(run, "good")
+    app = branches["one"].client.add("shop", run.broker, celery_app="shop", max_concurrency=2)
+    app.write(good)
+    for name, branch in (("w1", "one"), ("w2", "two"), ("w3", "one")):
+        app.instances.add(name, branch=branch, wait_s=60)
+    celery = Celery(broker=run.broker, set_as_current=False)
+    with _paced(10.0, lambda number: celery.send_task("shop.charge", (number,), queue="shop")):
+        time.sleep(5.0)  # releases are compared with the tasks before them
+        for is_killed in run.either((False, True), (False,)):
+            for kind in _BROKEN:
+                before = _pids(run, branches["one"])
+                began, shop = time.monotonic(), branches["one"].client.apps.of("shop")
+                release = shop.releases.add(**_shop(run, kind))  # type: ignore[arg-type]
+                if is_killed:
+                    release, driver = _kill_driver(run, release, branches)
+                with suppress(ReleaseFailed):
+                    release.wait(300)
+                killed = ", its driver killed" if is_killed else ""
+                run.add(f"{kind}{killed}, s", time.monotonic() - began)
+                run.add("until it has ended, s", time.monotonic() - began)
+                if is_killed:
+                    branches[driver] = run.restart(driver)
+                shop = branches["one"].client.apps.get("shop")
+                is_back = release.state != "done" and shop.workdir == good["workdir"]
+                run.add("releases that stayed", not is_back)
+                run.add("workers restarted", len(before - _pids(run, branches["one"])))
+
+
+def _shop(run: Run, kind: str) -> dict[str, str]:
+    """Write one kind of release with an environment of its own; return its parameters."""
+    place = run.directory / kind.replace(" ", "-")
+    venv.create(place / "venv", symlinks=True)
+    (packages,) = place.glob("venv/lib/*/site-packages")
+    (packages / "shared.pth").write_text("\n".join(site.getsitepackages()))
+    if kind != "missing module":
+        (packages / "payments.py").touch()
+    parts = {"at_import": "", "in_task": "time.sleep(0.1)", **_BROKEN.get(kind, {})}
+    Path(place, "shop.py").write_text(_SHOP.format(**parts))
+    return {"workdir": str(place), "python": str(place / "venv" / "bin" / "python")}
+
+
+def _pids(run: Run, branch: Branch) -> set[int]:
+    instances = branch.client.apps.of("shop").instances
+    run.wait_until(lambda: {each.state for each in instances.values()} == {"running"}, "all run")
+    return {each.pids[0] for each in instances.values()}
+
+
+def _kill_driver(run: Run, release: Release, branches: dict[str, Branch]) -> tuple[Release, str]:
+    """Kill the driver halfway. Return the release as the other branch has it, and the driver."""
+    driver = str(release.info.driver)
+    (other,) = (branch for name, branch in branches.items() if name != driver)
+    known = other.client.apps.of("shop").releases
+    run.wait_until(lambda: known.get(release.number), "the other branch knows the release")
+    if "import-error" not in str(release.changes) and "missing" not in str(release.changes):
+        run.wait_until(lambda: release.refresh().state != "checking", "the first worker")
+    branches[driver].process.kill()
+    return known.get(release.number), driver
