@@ -203,7 +203,7 @@ def _release_reply(
         release,
         changes=_changes(release, clearance),
         undoes=release.undoes or None,
-        first=release.first or None,
+        first=release.tried[-1] if release.tried else None,
         passed=release.has_passed,
         updated=sum(releases.is_admitted(release, name) for name in instances),
         instances=len(instances),

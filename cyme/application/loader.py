@@ -154,7 +154,8 @@ class ApplicationLoader:
                 f"{source.celery_app!r} in {workdir}; {self._file(source, '.out')} has all that it "
                 "printed"
             )
-        return {**said, "files": _as_named(said["files"], workdir)}
+        environment = str(Path(source.python).parent.parent)
+        return {**said, "files": _as_named(_as_named(said["files"], workdir), environment)}
 
     # --- what is kept ---------------------------------------------------------------------------
 
@@ -192,14 +193,14 @@ def _keep(path: Path, text: str) -> None:
         old.unlink()
 
 
-def _as_named(files: Sequence[tuple[str, int]], workdir: str) -> list[tuple[str, int]]:
-    """Return files by their paths through the working directory, which may be a symbolic link.
+def _as_named(files: Sequence[tuple[str, int]], directory: str) -> list[tuple[str, int]]:
+    """Return files by their paths through a directory, which may be a symbolic link.
 
     A deployment that points the link at another release then changes them.
     """
-    real = os.path.realpath(workdir) + os.sep
+    real = os.path.realpath(directory) + os.sep
     return [
-        (str(Path(workdir, path.removeprefix(real))) if path.startswith(real) else path, moment)
+        (str(Path(directory, path.removeprefix(real))) if path.startswith(real) else path, moment)
         for path, moment in files
     ]
 

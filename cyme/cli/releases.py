@@ -8,11 +8,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import actions, kinds, waiting
-from cyme.cli.commands.wait import SEEN_S
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
+from cyme.models.status import IN_TURN
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -23,6 +23,36 @@ ROLLED = frozenset({"celery_app", "workdir", "python", "env", "pool", "arguments
 
 #: With ``--rolling`` the first worker is watched this long, in seconds.
 ROLLING_WATCH_S = 5.0
+
+
+#: When a step has taken this long, the command says which instances it waits for, in seconds.
+SLOW_S = 20.0
+
+#: By then all branches have read a change of an app, in seconds.
+SEEN_S = 5.0
+
+
+def open_release(session: Session, app: str) -> Row | None:
+    """Return the release of an app that is under way."""
+    try:
+        latest: list[Row] = session.get(app, "releases")[:1]
+    except NotFound:  # an earlier branch
+        return None
+    return latest[0] if latest and not latest[0]["ended_at"] else None
+
+
+def check_outcome(session: Session, release: Row) -> None:
+    """Raise ``CommandFailed`` if a release that was open goes back, or has failed.
+
+    A deploy is waited for, because instances do not show that it has yet to reach them.
+    """
+    if release["kind"] == "change":
+        release = session.get(release["app"], "releases", str(release["number"]))
+    elif not (release := follow(session, release, session.given.wait_timeout_s))["ended_at"]:
+        raise CommandFailed(goes_on(release), Exit.TIMED_OUT)
+    is_latest = session.get(release["app"], "releases")[0]["number"] == release["number"]
+    if is_latest and release["state"] in {"reverting", "reverted", "failed"}:
+        raise CommandFailed(f"The app {release['app']} runs as before: {release['reason']}")
 
 
 def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> Row:
@@ -48,14 +78,17 @@ def is_taken_back(release: Row) -> bool:
 def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
     """Report each step of a release, and return it when it has ended or one step takes too long."""
     app, number = str(release["app"]), str(release["number"])
-    shown, since = "", time.monotonic()
+    shown, since, is_explained = "", time.monotonic(), False
 
     def poll(_is_last: bool) -> bool:
-        nonlocal release, shown, since
+        nonlocal release, shown, since, is_explained
         release = session.get(app, "releases", number)
         if (line := _progress(release)) != shown:
             (session.warn if line.startswith(("revert", "failed")) else session.say)(line)
-            shown, since = line, time.monotonic()
+            shown, since, is_explained = line, time.monotonic(), False
+        if not is_explained and time.monotonic() - since > SLOW_S:
+            _explain_delay(session, release)
+            is_explained = True
         return bool(release["ended_at"]) or time.monotonic() - since > step_s
 
     try:
@@ -64,6 +97,17 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
         session.warn(goes_on(release))
         raise
     return release
+
+
+def _explain_delay(session: Session, release: Row) -> None:
+    for row in session.get(release["app"], "instances", details=True):
+        is_usual = row["state"] == "stopped" or row["reason"].endswith(IN_TURN)
+        if not is_usual and (row["state"], row["reason"]) != ("running", "it answers"):
+            session.say(f"{row['name']}: {row['state']}: {row['reason']}")
+    if release["state"] == "first" and release["kind"] == "deploy":
+        session.say(
+            "The first worker is watched until it has run 20 tasks, or for --watch seconds."
+        )
 
 
 def _progress(release: Row) -> str:

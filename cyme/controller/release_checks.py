@@ -6,6 +6,7 @@ later ones read how far it is. A branch that restarts begins that work again.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -35,6 +36,8 @@ from cyme.supervisor.rules.rollout import GATE_WAITS_S, BranchReport, CodeCheck,
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
+logger = logging.getLogger(__name__)
+
 #: A broker has this long to answer, and the new code to send the gate, in seconds.
 BROKER_S = 10.0
 SEND_S = 120.0
@@ -52,6 +55,7 @@ GATES_MAX = 3
 HUNG_STOP_S = 2.0
 
 ERROR_CHARS_MAX = 1000
+_UNFORESEEN = "the branch met an error of its own; see its log"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -177,6 +181,9 @@ class ReleaseChecks(UseCases):
                 source = learning.source(own.over(release.after.spec)) if learning else None
                 work.unloadable = source if learning and learning.has_failed(source) else None
                 break
+            except Exception:  # the top of a greenlet; the release must not wait for ever
+                logger.exception("checking release %d of %s failed", release.number, app.name)
+                error = _UNFORESEEN
         now = self._clock.monotonic()
         work.check = CodeCheck(has_ended=True, error=error, took_s=now - work.began_at)
         work.retry_at, work.retry_s = now + work.retry_s, min(2 * work.retry_s, RETRY_S[1])
@@ -212,6 +219,9 @@ class ReleaseChecks(UseCases):
         except CymeError as exc:
             error = without_secrets(f"it cannot be sent: {exc.detail}", release)
             work.gate = GateRun(has_ended=True, error=error)
+        except Exception:  # the top of a greenlet; the release must not wait for ever
+            logger.exception("the gate of release %d of %s failed", release.number, app.name)
+            work.gate = GateRun(has_ended=True, error=_UNFORESEEN)
 
     def _gate_runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
         """Send the gate to a worker, and yield how it is until it has ended."""

@@ -14,19 +14,20 @@ from typing import TYPE_CHECKING
 
 from gevent.pool import Pool
 
+from cyme.application.launch import broker_of
 from cyme.controller.release_checks import enabled, without_secrets
 from cyme.controller.use_cases import UseCases, is_alive, remote
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models import releases
-from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, ReleaseState
+from cyme.models.records import App, BranchId, Instance, Record, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import OPEN
 from cyme.models.tasks import TaskState
 from cyme.monitoring.leader import leader_of
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step
+from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step, stranded
 from cyme.supervisor.rules.task_comparison import Comparison, TaskRun, compare
 
 if TYPE_CHECKING:
@@ -190,12 +191,23 @@ class ReleaseDriver(UseCases):
             return STANDBY_S
         step = next_step(release, replace(fleet, tasks=self._tasks(release, fleet, attention)))
         if step != release:
+            if step.state not in OPEN:
+                self._shut_down(app, release, stranded(release, fleet))
             deadline = self._deadlines.after(WRITE_S)
             with self._writes.holding_app(name, deadline, alone=True):
                 if self._is_unchanged(app, release):
                     step = replace(step, reason=without_secrets(step.reason, release))
                     self._controller.releases.take_step(app, release, step, deadline)
         return 0.0
+
+    def _shut_down(self, app: App, release: Release, instances: Sequence[Instance]) -> None:
+        new = replace(app, spec=release.after.spec)
+        for instance in instances:
+            broker = broker_of(instance, new, self._default_broker, self._records.said)
+            try:
+                self._brokers.control(broker).shutdown([instance.node], timeout_s=ASK_S)
+            except CymeError as exc:
+                logger.warning("worker %s was not shut down: %s", instance.node, exc.detail)
 
     def _is_unchanged(self, app: App, release: Release) -> bool:
         known = self._records.app(app.name), self._records.release(app.name)

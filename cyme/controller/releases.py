@@ -232,10 +232,11 @@ class Releases(UseCases):
         latest = self._records.release(after.name)
         release = self.of_changed(after, releases.current(before, latest), by)
         instances = self._records.instances_of(after.name)
-        states = {self._controller.statuses.of(each).status.state for each in instances}
+        affected = [each for each in instances if releases.affects(release, each.spec)]
+        states = {self._controller.statuses.of(each).status.state for each in affected}
         if states & _WORKING or (latest is not None and latest.state in OPEN):
             return release
-        return replace(release, state=ReleaseState.DONE, reason="no worker was running")
+        return replace(release, state=ReleaseState.DONE, reason="no running worker had to restart")
 
     def of_changed(self, app: App, running: Revision, by: str) -> Release:
         """Return the release that brings the workers to the settings which the app has already."""

@@ -274,6 +274,7 @@ class Release:
     first: str = ""  # the instance that runs with ``after`` first
     reached: str = ""  # all instances with names up to this one run with ``after``
     excused: tuple[str, ...] = ()  # instances that did not run before, and are not judged
+    tried: tuple[str, ...] = ()  # all instances that have been ``first``
     has_passed: bool = False  # whether the first worker has passed
     hung: str = ""  # an instance whose new worker hangs, and would never end by itself
     stamp: Stamp

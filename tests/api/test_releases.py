@@ -67,8 +67,9 @@ def test_only_a_change_that_restarts_workers_is_a_release(shop):
     ]
 
 
-def test_a_change_without_running_workers_is_done_at_once(shop):
-    shop.branch.supervisor.statuses.clear()
+def test_a_change_that_restarts_no_running_worker_is_done_at_once(shop):
+    del shop.branch.supervisor.statuses["w1"]
+    shop.ask("PUT", "/shop/instances/w2/", workdir="/srv/43")
     shop.ask("PUT", "/shop/", workdir="/srv/43")
     assert shop.get("/shop/releases/1/")["state"] == "done"
 

@@ -10,7 +10,7 @@ from cyme.cli import releases, waiting
 from cyme.cli.exits import Exit
 from cyme.errors import StorageFull
 from tests.api.branch import ADMIN
-from tests.cli.conftest import put_in_state, shown
+from tests.cli.conftest import put_in_state, shown, soon
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -324,6 +324,15 @@ def test_a_rolling_change_to_the_same_value_restarts_nothing(cli, branch, worker
         cli("set app shop pool=threads --rolling")
     assert workers.restarts == {"w1": 1, "w2": 1, "w3": 1}
     assert len(shown(branch, "/shop/releases/")) == 1
+
+
+def test_wait_fails_when_the_release_of_a_change_goes_back(cli, branch, workers, monkeypatch):
+    monkeypatch.setattr("cyme.cli.commands.wait.SEEN_S", 2.0)
+    workers.failing.add("w1")
+    branch.service.release_driver.stop(1.0)
+    assert "Release 1 is under way" in cli("set app shop pool=threads").err
+    soon(branch.service.release_driver.start, 0.3)
+    assert "release 1 failed on w1" in cli("wait app shop", code=Exit.FAILED).err
 
 
 def test_deploy_and_rollback_report_each_step(cli, branch, workers):

@@ -80,6 +80,12 @@ class Code:
         self.loaded[source] = self.there[source.celery_app]
         return self.loaded[source]
 
+    def check(self, source):
+        """Try an application, and change no answers."""
+        loaded = dict(self.loaded)
+        application, self.loaded = self.load(source), loaded
+        return application
+
     def break_off(self, source):
         self.hangs.set_exception(WorkerStartFailed("it is loaded anew"))
         self.hangs = None

@@ -13,6 +13,7 @@ from cyme.supervisor.rules.rollout import (
     GateRun,
     WorkerProgress,
     next_step,
+    stranded,
 )
 from cyme.supervisor.rules.task_comparison import Comparison
 from tests.rules.releases import NEW, OLD, change, deploy
@@ -228,3 +229,12 @@ def test_the_end_says_what_did_not_go_back():
     step = next_step(release, fleet(w2={"failures": 2}))
     assert step.state is FAILED
     assert step.reason.startswith("the cause; w2 did not come back; the code was replaced in place")
+
+
+def test_a_first_worker_whose_branch_is_gone_is_shut_down_if_the_release_goes_back():
+    without_b2 = fleet(without=["b2"])
+    release = next_step(next_step(deploy(), fleet()), without_b2)
+    assert (release.tried, stranded(release, without_b2)) == (("w2", "w1"), [])
+    release = next_step(release, fleet(without=["b2"], w1={"failures": 1}))
+    assert [each.name for each in stranded(release, without_b2)] == ["w2"]
+    assert next_step(release, without_b2).reason.endswith("w2 was told to shut down")

@@ -16,6 +16,8 @@ const SHOWN_MAX = 5;
 /** An open release is read this often, because its record may arrive after its event. */
 const LOOK_MS = 2_000;
 
+const HIDDEN = "********";
+
 const TONES = { done: "ok", reverting: "warn", reverted: "warn", failed: "bad" };
 const toneOf = (release) => TONES[release.state] ?? "info";
 
@@ -98,16 +100,20 @@ function releaseRow(release, goBack) {
 }
 
 function changeList(changes, { isReversed = false } = {}) {
-  const shown = (value) => (value === null ? "not set" : String(value));
+  // As in the settings of the app, the page hides the value of a variable from every role.
+  const shown = (parameter, value) => {
+    if (value === null) return "not set";
+    return parameter.startsWith("env.") ? HIDDEN : String(value);
+  };
   const rows = changes.map(({ parameter, before, after }) =>
     h(
       "span",
       {},
       h("code", {}, parameter),
       " ",
-      h("del", {}, shown(isReversed ? after : before)),
+      h("del", {}, shown(parameter, isReversed ? after : before)),
       " → ",
-      h("ins", {}, shown(isReversed ? before : after)),
+      h("ins", {}, shown(parameter, isReversed ? before : after)),
     ),
   );
   return h("div", { class: "diff release-changes" }, rows.length ? rows : "New code in the same place");

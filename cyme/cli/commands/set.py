@@ -58,6 +58,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         members = parameters_in(parameters, row)
         print_written(session, kind, actions.change(session, kind, app, name, members))
         if kind is kinds.APPS:
+            _tell_of_release(session, name)
             _tell_of_own(session, name, members)
 
     return actions.each_of(session, names, change)
@@ -75,6 +76,11 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     print_written(session, kinds.APPS, row_of(session, kinds.APPS, app))
     _tell_of_own(session, app, members)
     return Exit.OK
+
+
+def _tell_of_release(session: Session, app: str) -> None:
+    if not session.given.nowait and (release := releases.open_release(session, app)):
+        session.say(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")
 
 
 def _tell_of_own(session: Session, app: str, members: Iterable[str]) -> None:

@@ -13,13 +13,12 @@ from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import Wanted, rows_of
+from cyme.cli.releases import SEEN_S, check_outcome, open_release
 from cyme.cli.session import Session
 from cyme.cli.text.figures import parsed
 from cyme.cli.text.tables import Row
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
-#: Branches have read what an app was changed to by then, and say which workers restart for it.
-SEEN_S = 5.0
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")
 
 
@@ -27,7 +26,7 @@ _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive
     "wait",
     "Wait until an instance is in a state, all enabled instances of an app run, a task is "
     "done or a queue is empty. Returns 0 then, 1 where it never will be (a task that failed, an "
-    "instance that was given up), 7 after the timeout.",
+    "instance that was given up, a release that went back), 7 after the timeout.",
     """
     cyme wait instance w1                       until it runs
     cyme wait instance w1 --for stopped --wait-timeout 30
@@ -57,8 +56,10 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
         _wait_for_queues(session, names)
         return Exit.OK
     state = state or "running"
+    awaited: list[Row | None] = []
     if kind is kinds.APPS:
         apps = rows_of(session, kinds.APPS, Wanted(names=names))
+        awaited = [open_release(session, name) for name in names if state == "running"]
         known = {str(name) for app in apps for name in app.get("instances") or ()}
         rows = [row for row in session.get("instances", details=True) if row["name"] in known]
         time.sleep(max((_unseen_s(app, row) for app in apps for row in rows), default=0.0))
@@ -69,6 +70,8 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
             session.say("There is nothing to wait for.")
             return Exit.OK
     waiting.wait_for(session, names, waiting.in_state(state), state)
+    for release in filter(None, awaited):
+        check_outcome(session, release)
     return Exit.OK
 
 

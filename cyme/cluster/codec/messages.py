@@ -193,6 +193,7 @@ RELEASE = RowFormat(
     watch_s=_duration,
     start_timeout_s=_duration | None,
     excused=listed(_branch, PAIRS_MAX),
+    tried=listed(_branch, PAIRS_MAX),
 )
 STATUS_UPDATE = RowFormat(StatusUpdate, reason=_words, pids=listed(TYPES[int], PIDS_MAX))
 PROFILE = RowFormat(

@@ -50,7 +50,8 @@ START_FACTOR = 3.0
 #: A worker that is busy with other tasks has this long to begin the gate, in seconds.
 GATE_WAITS_S = 900.0
 
-#: A record names at most this many instances that it does not judge, and a reason this many.
+#: A record names at most this many instances that it does not judge, and a reason, or
+#: the list of first workers, this many.
 EXCUSED_MAX = 1000
 NAMED_MAX = 5
 
@@ -119,6 +120,20 @@ def is_loaded(fleet: Fleet) -> bool:
     """Return whether the new code has loaded on all branches that were asked."""
     checks = [report.check for report in fleet.reports.values()]
     return not fleet.silent and all(check.has_ended and not check.error for check in checks)
+
+
+def stranded(release: Release, fleet: Fleet) -> list[Instance]:
+    """Return the first workers that cannot go back, because their branches are gone.
+
+    Such a worker outlives its branch and would go on failing tasks. It is shut down through the
+    broker, and another branch takes its instance over.
+    """
+    if release.state is not ReleaseState.REVERTING:
+        return []
+    heard = {*fleet.reports, *fleet.silent, *fleet.older}
+    return [
+        each for each in fleet.instances if each.name in release.tried and each.owner not in heard
+    ]
 
 
 class _Rollout:
@@ -191,7 +206,8 @@ class _Rollout:
         names = [name for name in self.workers if name not in release.excused]
         first = min(names, key=lambda name: self.owners[name] == self.fleet.driver)
         reason = f"{first} runs it first"
-        return replace(release, state=ReleaseState.FIRST, first=first, reason=reason)
+        tried = (*release.tried, first)[-NAMED_MAX:]
+        return replace(release, state=ReleaseState.FIRST, first=first, tried=tried, reason=reason)
 
     def _failed(self) -> Release | None:
         """Return the step that goes back, if a new worker or its tasks have failed."""
@@ -312,6 +328,8 @@ class _Rollout:
             staying = names[: -part_size(release, len(self.workers))]
             return replace(release, reached=staying[-1] if staying else "")
         notes, state = [release.reason, *self._absentees()], ReleaseState.REVERTED
+        if lost := stranded(release, self.fleet):
+            notes.append(f"{_named(each.name for each in lost)} was told to shut down")
         if failing := [each.instance for each in returning if not each.is_current]:
             notes.append(f"{_named(failing)} did not come back")
         if release.is_in_place:

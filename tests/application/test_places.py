@@ -1,0 +1,63 @@
+"""A worker runs from the target of a symbolic link, and from the old target after going back."""
+
+import subprocess
+import sys
+
+import pytest
+
+from cyme.application.places import place_of_worker, redirected_spec, resolved_launch
+from cyme.models.records import WorkerSpec
+from cyme.models.releases import CodePlace
+from cyme.models.workers import Launch
+
+
+@pytest.fixture
+def srv(tmp_path):
+    """Two releases with an environment each, and a link to the second."""
+    for release in ("42", "43"):
+        (tmp_path / release / "venv/bin").mkdir(parents=True)
+        (tmp_path / release / "venv/bin/python").symlink_to(sys.executable)
+    (tmp_path / "current").symlink_to("43")
+    return tmp_path
+
+
+def test_a_launch_names_directories_and_keeps_the_link_of_the_interpreter(srv):
+    env = {"PYTHONPATH": f"{srv}/current/src:{srv}/current-tools", "LOG": f"{srv}/current/log"}
+    python, workdir = f"{srv}/current/venv/bin/python", f"{srv}/current/"
+    launch = resolved_launch(
+        Launch(instance="w", node="w@b", options=(), python=python, workdir=workdir, env=env)
+    )
+    assert (launch.workdir, launch.python) == (f"{srv}/43", f"{srv}/43/venv/bin/python")
+    assert launch.env["PYTHONPATH"] == f"{srv}/43/src:{srv}/current-tools"
+    assert launch.env["LOG"] == env["LOG"]
+
+
+@pytest.mark.parametrize("python", ["/python", "/opt/python", "/usr/bin/python3"])
+def test_an_interpreter_without_a_link_stays_as_it_is(python):
+    assert (
+        resolved_launch(Launch(instance="w", node="w@b", options=(), python=python)).python
+        == python
+    )
+
+
+def test_a_rejected_target_is_avoided_only_while_the_link_leads_to_it(srv):
+    spec = WorkerSpec(workdir=f"{srv}/current", python=f"{srv}/current/venv/bin/python")
+    avoided = redirected_spec(spec, [(f"{srv}/43", f"{srv}/42")])
+    assert (avoided.workdir, avoided.python) == (f"{srv}/42", f"{srv}/42/venv/bin/python")
+    assert redirected_spec(spec, [(f"{srv}/44", f"{srv}/42")]) is spec
+    assert redirected_spec(spec, [(f"{srv}/43", f"{srv}/deleted")]) is spec
+
+
+def test_the_place_of_a_worker_is_read_from_its_process(srv):
+    launch = resolved_launch(
+        Launch(instance="w", node="w@b", options=(), python=f"{srv}/current/venv/bin/python")
+    )
+    for env, place in (
+        (launch.env, CodePlace(environment=f"{srv}/43/venv")),
+        ({}, CodePlace(workdir=f"{srv}/43")),  # as an earlier Cyme started it
+    ):
+        with subprocess.Popen(
+            ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"
+        ) as cat:
+            assert place_of_worker(cat.pid) == place
+    assert place_of_worker(cat.pid) is None
