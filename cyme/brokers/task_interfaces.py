@@ -43,7 +43,7 @@ class KeptDetails:
     """What the kept message of a failed task says of it; empty if it does not say."""
 
     name: str = ""
-    queue: str = ""  # the routing key, which is the queue's name unless the task was routed
+    queue: str = ""  # empty if an exchange routed the task
     group: str = ""
     worker: str = ""
     is_in_chord: bool = False  # whether a chord waited for it, and has failed with it

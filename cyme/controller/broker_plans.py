@@ -36,7 +36,7 @@ class BrokerPlan:
         return _place(broker, self.place_of) == _place(self.broker, self.place_of)
 
     def apps_of(self, queue: str, name: str) -> Set[str]:
-        """Return the apps that a task in a queue may belong to."""
+        """Return the apps that a task in a queue may belong to; ``queue`` may be unknown."""
         apps = self.queues.get(queue)
         known = {app for app in apps or self.tasks if name in self.tasks[app]}
         return known or apps or set()

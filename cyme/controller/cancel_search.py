@@ -132,6 +132,8 @@ class CancelSearch:
         wanted, uuid = self._request.wanted, self._request.uuid
         if uuid is not None:
             return uuid == task.uuid or uuid in task.groups
+        if not (node or task.queue or self._apps_of(task, node)):
+            return False  # another application on the same Redis has taken it
         heard = self._known.get(task.uuid) or self._heard_of(task.uuid)
         # Events know more: a URL, a release, the exception of a retry, a group on an old worker.
         sighting = replace(

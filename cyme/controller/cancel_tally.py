@@ -65,7 +65,7 @@ def _why_not_ended(
         return f"The worker does not answer; a solo worker never does during a task. {_WAY_OUT}"
     if not outcome.ending.isdisjoint(matches):
         return f"The task went on after it was interrupted. {_WAY_OUT}"
-    return "The task belongs to an earlier worker of that name, which takes no commands."
+    return "An earlier worker of that instance runs it; 'cyme delete earlier-workers' ends that."
 
 
 def caveats(

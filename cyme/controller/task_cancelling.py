@@ -9,6 +9,7 @@ from __future__ import annotations
 import logging
 import random
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final
@@ -24,7 +25,7 @@ from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.tasks.cancelled_tasks import FROM_BRANCH
@@ -33,6 +34,9 @@ logger = logging.getLogger(__name__)
 
 #: A cancel may take this long, in seconds: it reads queues, and waits for tasks to end.
 CANCEL_S: Final = 90.0
+
+#: Applications have this part of that time to load.
+LOADING_PART: Final = 0.15
 
 #: One page of cancelled tasks has this many ids, and one command to workers this many.
 IDS_A_CALL: Final = 2_000
@@ -105,6 +109,7 @@ class TaskCancelling(UseCases):
 
     def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
         apps = request.wanted.apps
+        unknown = self._learn_queues(request, timeout_s)
         plans = [
             plan
             for plan in broker_plans(self._records, self._default_broker)
@@ -134,6 +139,7 @@ class TaskCancelling(UseCases):
             *results.values(),
             *(shortfall(f"The cancel on {url} took too long.") for url in late),
         ]
+        parts.append(unknown)
         if request.dry_run:
             return combined(parts)
         if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
@@ -150,12 +156,36 @@ class TaskCancelling(UseCases):
     ) -> Cancelled:
         """Cancel the tasks on one broker, or count them."""
         require(caller, Role.OPERATOR, "cancel tasks")
+        unknown = self._learn_queues(request, timeout_s)
         plans = broker_plans(self._records, self._default_broker)
         plan = next((each for each in plans if each.is_of(broker)), None)
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
         publish = partial(self._publish, plan, request.terminate, caller)
-        return CancelRun(self._controller, plan, request, publish).run(timeout_s)
+        run = CancelRun(self._controller, plan, request, publish)
+        return combined([run.run(timeout_s), unknown])
+
+    def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
+        """Wait for applications that are not loaded yet; they name their brokers and queues."""
+        apps = [
+            app
+            for app in self._records.apps()
+            if request.wanted.apps is None or app.name in request.wanted.apps
+            if app.spec.celery_app and request.lasting_id is None
+        ]
+
+        def load(app: App) -> None:
+            with suppress(CymeError):
+                self._controller.applications.insist_on(app, LOADING_PART * timeout_s)
+
+        def unloaded() -> list[App]:
+            return [app for app in apps if self._records.said(app.spec) is None]
+
+        for_all(unloaded(), load, at_once_max=len(apps) or 1, timeout_s=LOADING_PART * timeout_s)
+        return combined(
+            shortfall(f"The application of {app.name} does not load, so its queues are not known.")
+            for app in unloaded()
+        )
 
     def _publish(
         self,

@@ -19,6 +19,7 @@ from gevent.pool import Group
 
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.controller.broker_plans import BrokerPlan, broker_plans
 from cyme.controller.retry_run import RetryRun, RetryState, TaskRetry
 from cyme.controller.task_reports import SELECTED_MAX
 from cyme.controller.use_cases import UseCases, remote
@@ -222,13 +223,15 @@ class TaskRetries(UseCases):
             del self._retries[old]
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
+        everywhere = broker_plans(self._records, self._default_broker)
+        plans = [each for each in everywhere if shares_queues(each.broker, broker)]
         run = self._running[retry.id] = RetryRun(
             self._gateway,
             broker,
             self._clock,
             wanted=() if uuid is None else (uuid,),
             unreported=partial(self._unreported, retry.began_at) if uuid is None else None,
-            is_wanted=partial(self._is_wanted, wanted),
+            is_wanted=partial(self._is_wanted, wanted, plans),
             since=0.0 if uuid is None else wanted.since or 0.0,
             has_succeeded=self._has_succeeded,
             rate=rate,
@@ -304,11 +307,25 @@ class TaskRetries(UseCases):
             or (seen.state in _UNDER_WAY and seen.at <= each.failed_at)
         }
 
-    def _is_wanted(self, wanted: TaskFilter, task: FailedTask, details: KeptDetails) -> bool:
+    def _is_wanted(
+        self,
+        wanted: TaskFilter,
+        plans: Sequence[BrokerPlan],
+        task: FailedTask,
+        details: KeptDetails,
+    ) -> bool:
         if wanted.failure is not None or self._is_cancelled(task.id, details.group):
             return False
         if not details.name or wanted.limit < SELECTED_MAX:
             return False  # it cannot be compared, or only the newest tasks are wanted
+        apps = {
+            app
+            for plan in plans
+            if not details.queue or details.queue in plan.queues
+            for app in plan.apps_of(details.queue, details.name)
+        }
+        if apps.isdisjoint(wanted.apps or apps):
+            return False  # workers of another cluster may keep their tasks there too
         sighting = TaskSighting(
             uuid=task.id,
             name=details.name,
@@ -318,7 +335,7 @@ class TaskRetries(UseCases):
             state=TaskState.FAILURE,
             at=task.failed_at,
         )
-        return matcher(wanted, self._telemetry.place_of)(sighting)
+        return matcher(replace(wanted, apps=None), self._telemetry.place_of)(sighting)
 
     def _note_resent(self, uuid: str, is_sent: bool) -> None:
         at = self._clock.wall() if is_sent else None

@@ -29,7 +29,7 @@ from celery.worker.control import Panel
 from celery.worker.worker import WorkController
 
 from cyme.tasks.deliveries import groups_of, queue_of
-from cyme.tasks.held_tasks import HeldRequests
+from cyme.tasks.held_tasks import HeldRequests, take_from_pool
 from cyme.tasks.termination import Terminations
 
 logger = logging.getLogger(__name__)
@@ -108,6 +108,7 @@ class Cancellations:
         self.terminations = Terminations()
         self._begun: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=BEGUN_MAX)
         self._deciding = threading.Lock()
+        self._slots_to_free = 0
 
     def is_cancelled(self, request: Any) -> bool:
         self.ids.refresh()
@@ -119,11 +120,30 @@ class Cancellations:
             may_run = not getattr(request, "is_discarded", False) and not self.is_cancelled(request)
             if may_run:
                 request.begun_at = time.monotonic()
-                self._begun.append((request.begun_at, _ids_of(request)))
         if not may_run:
             self.discard(request)
             state.task_ready(request)  # Celery may have reserved it again since it was discarded
         return may_run
+
+    def note_accepted(self, request: Any) -> None:
+        with self._deciding:
+            self._begun.append((time.monotonic(), _ids_of(request)))
+
+    def free_slot(self, worker: Any) -> None:
+        """Free the slot of a discarded request in a prefork pool.
+
+        That hands the slot to the next request, which may be discarded too. A loop serves those,
+        because hundreds of them would exhaust the stack.
+        """
+        self._slots_to_free += 1
+        if self._slots_to_free > 1:
+            return
+        try:
+            while self._slots_to_free:
+                getattr(worker, "_quick_release", lambda: None)()
+                self._slots_to_free -= 1
+        finally:
+            self._slots_to_free = 0
 
     def discard(self, request: Any) -> bool:
         """Discard a request unless it has begun or is discarded; return whether it was."""
@@ -141,11 +161,17 @@ class Cancellations:
 
     def discard_held(self, consumer: Any, requests: Sequence[Any]) -> None:
         """Discard requests that wait for a slot or for their ETA, a few at a time."""
+        # The pool would begin these by itself, so they go first.
+        requests = sorted(requests, key=lambda each: not hasattr(each, "begun_at"))
         for request in requests[:DISCARDED_AT_A_TIME]:
-            is_current = self.held.waits(request)
-            if is_current and self.discard(request) and _waits_for_eta(request):
+            if not self.held.waits(request):
+                continue
+            had_slot = take_from_pool(request)
+            if self.discard(request) and _waits_for_eta(request):
                 # Celery raised the prefetch count for it, and would lower it only at its ETA.
                 consumer.qos.decrement_eventually()
+            if had_slot:
+                self.free_slot(consumer.controller)
         if len(requests) > DISCARDED_AT_A_TIME:
             rest = requests[DISCARDED_AT_A_TIME:]
             consumer.timer.call_after(PAUSE_S, self.discard_held, (consumer, rest))
@@ -188,13 +214,14 @@ def _wrap_requests(cancellations: Cancellations) -> None:
         request.pool = worker.pool
         if _queues_tasks(worker.pool) or cancellations.begin(request):
             process_task(worker, request)
-        elif hasattr(worker, "_quick_release"):
-            worker._quick_release()  # noqa: SLF001 - frees the slot, as Celery does for its own
+        else:
+            cancellations.free_slot(worker)
 
     def accept_unless_cancelled(self: Any, *args: Any, **kwargs: Any) -> Any:
         pool = getattr(self, "pool", None)
         if pool is not None and _queues_tasks(pool) and not cancellations.begin(self):
             raise _exit_of(pool, self.id)
+        cancellations.note_accepted(self)
         return on_accepted(self, *args, **kwargs)
 
     request_class.__init__, request_class.on_accepted = create_and_check, accept_unless_cancelled

@@ -22,7 +22,7 @@ TASKS_MAX = 50_000
 
 
 class HeldRequests:
-    """The requests of a worker. One that has begun has ``begun_at``.
+    """The requests of a worker. One that the pool may run has ``begun_at``.
 
     Attributes:
         consumer: Celery's consumer; None until the worker has connected.
@@ -54,8 +54,7 @@ class HeldRequests:
 
     def waits(self, request: Any) -> bool:
         """Return whether a request waits for a slot, a rate limit or its ETA."""
-        is_settled = request.acknowledged or hasattr(request, "begun_at")
-        return not is_settled and request in self._requests
+        return not (request.acknowledged or has_begun(request)) and request in self._requests
 
     def waiting(self) -> list[Any]:
         return [each for each in list(self._requests) if self.waits(each)]
@@ -73,7 +72,7 @@ class HeldRequests:
                     "name": each.name,
                     "queue": queue_of(self.consumer, each.message),
                     "groups": groups_of(each),
-                    "runs": hasattr(each, "begun_at"),
+                    "runs": has_begun(each),
                 }
                 for each in requests[:TASKS_MAX]
             ],
@@ -95,7 +94,28 @@ class HeldRequests:
         return max(0, int(self.consumer.qos.value) - len(waiting))
 
 
+def has_begun(request: Any) -> bool:
+    return hasattr(request, "begun_at") and _unsent_job(request) is None
+
+
+def take_from_pool(request: Any) -> bool:
+    """Take back a request that no pool process has been sent yet; return whether it was one."""
+    job = _unsent_job(request)
+    if job is not None:
+        request.pool._pool.outbound_buffer.remove(job)  # noqa: SLF001 - as below
+        job.discard()
+        del request.begun_at
+    return job is not None
+
+
+def _unsent_job(request: Any) -> Any:
+    """Return a request's job if prefork has it and waits for a free process, as after scaling."""
+    processes = getattr(getattr(request, "pool", None), "_pool", None)
+    job = request._apply_result and request._apply_result()  # noqa: SLF001 - Celery has no API for it
+    return job if job in getattr(processes, "outbound_buffer", ()) else None
+
+
 def _runs(request: Any) -> bool:
     if request in state.active_requests:
         return True
-    return hasattr(request, "begun_at") and request in state.reserved_requests
+    return has_begun(request) and request in state.reserved_requests

@@ -161,3 +161,19 @@ def test_a_branch_of_the_last_release_gets_the_ids_by_its_own_call(town):
     town["b1"].browser.tasks = list(mails("a"))
     assert cancel(town).count == 1
     assert cancelled(town) == {"a"}
+
+
+def test_an_application_that_is_not_loaded_is_waited_for_or_named(town):
+    for house in town:
+        house.code.there["late"] = Application(tasks=("late.mail",), consumed=("own",))
+    town["b1"].admin.apps.put("late", {"celery_app": "late"})
+    town["b1"].admin.instances.put("late", "w2", {}, branch="b2")
+    town["b1"].admin.apps.put("broken", {"celery_app": "missing"})
+    town.gossip()
+    town["b2"].browser.tasks = [OpenTask("a", "late.mail", "own")]
+    assert cancel(town, apps=("late",)).count == 1
+    done = cancel(town, apps=("broken",))
+    assert not done.is_complete
+    assert done.warnings == (
+        "The application of broken does not load, so its queues are not known.",
+    )

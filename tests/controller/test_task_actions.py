@@ -7,9 +7,10 @@ from uuid import uuid4
 import gevent
 import pytest
 
+from cyme.brokers.task_interfaces import KeptDetails
 from cyme.controller import task_retries
 from cyme.controller.retry_run import RetryState
-from cyme.controller.task_reports import ASK_S
+from cyme.controller.task_reports import ASK_S, SELECTED_MAX
 from cyme.errors import Conflict, DeadlineExceeded, InvalidRequest, NotFound
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
@@ -175,6 +176,33 @@ def test_a_task_that_failed_while_no_branch_listened_runs_again(town):
     kept.kept = [replace(before, failed_at=WALL_S + 1)]
     town["b1"].operator.task_retries.retry("a")
     assert kept.resent == ["a"]
+
+
+def test_kept_tasks_without_events_run_again_if_their_messages_match(town):
+    town["b1"].declare("orders", app="shop")
+    town.gossip()
+    tell(town, ("known", TaskEventKind.FAILED), ("done", TaskEventKind.SUCCEEDED))
+    kept = keep(town, "known", "done", "unheard", "other-name", "other-cluster")
+    details = KeptDetails(name="shop.charge", queue="orders")
+    kept.described = {
+        "done": details,
+        "unheard": replace(details, is_in_chord=True),
+        "other-name": replace(details, name="shop.add"),
+        "other-cluster": replace(details, queue="theirs"),
+    }
+    wanted = TaskFilter(apps=("shop",), names=("shop.charge",), limit=SELECTED_MAX)
+    (dry,) = town["b1"].operator.task_retries.retry_all(wanted, rate=1e4, dry_run=True)
+    assert (dry.matched, dry.kept, dry.in_chord, dry.not_kept) == (2, 2, 1, 0)
+    town["b1"].operator.task_retries.retry_all(wanted, rate=1e4, dry_run=False)
+    eventually(lambda: kept.resent == ["known", "unheard"])
+
+
+def test_a_retry_says_that_its_limit_left_tasks_out(town):
+    tell(town, *((uuid, TaskEventKind.FAILED) for uuid in "abc"))
+    keep(town, *"abc")
+    retry_all = town["b1"].operator.task_retries.retry_all
+    (dry,) = retry_all(TaskFilter(limit=2), rate=1.0, dry_run=True)
+    assert (dry.kept, "more may match" in dry.reason) == (2, True)
 
 
 def test_the_result_of_an_earlier_run_is_none_of_the_next_one(town):

@@ -1,5 +1,7 @@
 """A cancel reaches the tasks that match wherever they wait, and its counts are what happens."""
 
+from datetime import UTC, datetime, timedelta
+
 import pytest
 from celery import chain, group
 
@@ -137,3 +139,19 @@ def test_a_worker_that_cannot_list_its_messages_is_named_with_their_number(open_
     release(post)
     cancelled, most = int(printed.split()[0]), int(printed.partition("Up to ")[2].split()[0])
     assert len(post.runs("mail")) == 20 - cancelled <= most
+
+
+def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(open_post):
+    post = open_post("rabbitmq", min_concurrency=1, max_concurrency=3)
+    for label in "abc":
+        post.send("sort", label)
+    eventually(lambda: len(post.runs("sort")) == 3, 60)
+    eta = datetime.now(UTC) + timedelta(seconds=10)  # a worker takes any number of such tasks
+    for number in range(600):
+        post.send("mail", number, eta=eta)
+    eventually(lambda: post.branch.get("/cluster/tasks/running/")[0]["reserved"] > 0, 30)
+    assert post.cyme("cancel -a post --name post.mail --yes") == "600 tasks are cancelled."
+    release(post, "a")
+    block(post, "d")
+    assert post.runs("mail") == []
+    assert post.branch.instance("post", "w1")["restarts"] == 0

@@ -275,9 +275,12 @@ class _RedisReader:
         key = f"{self._prefix}{self._channel.unacked_key}"
         for _, entry in self._client.hscan_iter(key, count=PAGE):
             match _json(entry):
-                case [envelope, exchange, str(routing_key)]:
-                    is_queue = not exchange or routing_key in self._queues
-                    yield _enveloped(envelope, routing_key if is_queue else "")
+                case [envelope, _, str(queue)] if queue in self._queues:
+                    yield _enveloped(envelope, queue)
+                case [envelope, exchange, _] if exchange:  # routed, to a queue that is not known
+                    yield _enveloped(envelope, "")
+                case _:
+                    yield None
 
 
 def _enveloped(envelope: object, queue: str) -> OpenTask | None:

@@ -109,7 +109,7 @@ class FailedTaskQueue:
 
     def details(self, task: FailedTask) -> KeptDetails:
         _, sent, body = cast(_Kept, task.message)
-        return kept_details(sent, sent["headers"], sent["routing_key"], body)
+        return kept_details(sent, sent["headers"], sent, body)
 
     def send(self, task: FailedTask) -> None:
         kept = cast(_Kept, task.message)

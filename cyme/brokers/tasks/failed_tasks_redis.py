@@ -63,8 +63,8 @@ class FailedTaskHash:
         message = about["message"]
         properties = message["properties"]
         body = self._channel.decode_body(message.get("body") or "", properties.get("body_encoding"))
-        routing_key = properties.get("delivery_info", {}).get("routing_key")
-        return kept_details(about, message.get("headers") or {}, routing_key, body)
+        route = properties.get("delivery_info") or {}
+        return kept_details(about, message.get("headers") or {}, route, body)
 
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)

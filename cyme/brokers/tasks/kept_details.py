@@ -10,13 +10,13 @@ from cyme.brokers.task_interfaces import KeptDetails
 
 
 def kept_details(
-    about: Mapping[str, Any], headers: Mapping[str, Any], routing_key: object, body: bytes
+    about: Mapping[str, Any], headers: Mapping[str, Any], route: Mapping[str, Any], body: bytes
 ) -> KeptDetails:
     """Return the details; workers of release 0.1 noted neither their name nor the chord."""
     is_in_chord = about.get("is_in_chord")
     return KeptDetails(
         name=str(headers.get("shadow") or headers.get("task") or ""),
-        queue=str(routing_key or ""),
+        queue="" if route.get("exchange") else str(route.get("routing_key") or ""),
         group=str(headers.get("group") or ""),
         worker=str(about.get("worker") or ""),
         is_in_chord=_names_chord(body) if is_in_chord is None else bool(is_in_chord),
