@@ -21,7 +21,7 @@ from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
-from cyme.models.moments import app_key
+from cyme.models.moments import Moments, app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule
 from cyme.monitoring.leader import brokers_in_use, rank_of
 from cyme.scheduler.application_sender import Applications, ApplicationSender
@@ -153,6 +153,9 @@ class Scheduler(PeriodicTask):
                     for name, app in its_apps.items()
                 ]
         self._without_lease = without_lease
+        remembered = self._parts.sent_until
+        for key in remembered.keys() - Moments(remembered).advanced({}).by_key.keys():
+            del remembered[key]  # the bounds of the broker's moments apply here too
         serving = (each for each in self._brokers.values() if each.is_held or each.host)
         self._applications.keep_loaded([app for each in serving for app in each.apps])
 
