@@ -203,11 +203,11 @@ class ApplicationRuns(UseCases):
         applications, now = self._controller.applications, self._clock.monotonic()
         if is_to_be_current and now >= self._retry_at.get(app.name, 0.0):
             try:
-                applications.load_here(app.spec, timeout_s)
+                applications.load_here(applications.spec_in_use(None, app), timeout_s)
             except CymeError:
                 self._retry_at[app.name] = now + RETRY_S  # the loaded code goes on
         source = applications.sender_of(app, timeout_s)
-        application = self._records.said(app.spec)
+        application = self._records.said(applications.spec_in_use(None, app))
         return AppCode(app.name, source, hash(application and application.files))
 
     # --- at the event leader ---------------------------------------------------------------------

@@ -13,7 +13,7 @@ import gevent
 from gevent.pool import Pool
 from gevent.util import wrap_errors
 
-from cyme.application.launch import broker_of, source_of, told_spec
+from cyme.application.launch import broker_of, source_of
 from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.controller.applications import OWN_PYTHON
@@ -73,9 +73,9 @@ class OwnSerializers(UseCases):
         default, said, found = self._default_broker, self._records.said, None
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
-                its = broker_of(instance, app, default, said)
-                if its.options == broker.options and told_spec(instance, app).celery_app:
-                    if broker_key(its) == broker_key(broker):
+                application = said(self._controller.applications.spec_in_use(instance, app))
+                if application is not None and application.broker_options == broker.options:
+                    if broker_key(broker_of(instance, app, default, said)) == broker_key(broker):
                         return app, instance
                     found = found or (app, instance)  # its workers may be on their earlier broker
         return found

@@ -33,6 +33,9 @@ COUNTDOWN_HEADER: Final = "cyme_countdown"
 #: schedule, but they pass its message on whole.
 PLAN_HEADER: Final = "cyme_plan"
 
+#: The property of AMQP for the time that a message may wait in its queue: milliseconds, as text.
+TTL_PROPERTY: Final = "expiration"
+
 #: The header by which django-celery-beat names the row that a task is from.
 _ROW_HEADER: Final = "periodic_task_name"
 
@@ -90,7 +93,11 @@ class PreparedTask:
             expires_s: How long after that a worker may still begin it, in seconds; None for what
                 the application says.
         """
-        expires_s = self.expires_s if expires_s is None else expires_s
+        properties = {**self.properties, "correlation_id": task_id}
+        if expires_s is None and self.expires_s is not None:
+            expires_s = self.expires_s
+            # As with beat, RabbitMQ drops such runs, so they do not pile up while no worker runs.
+            properties[TTL_PROPERTY] = str(max(0, int((due + expires_s - now) * 1000)))
         expires = None if expires_s is None else datetime.fromtimestamp(due + expires_s, UTC)
         own = {
             "id": task_id,
@@ -106,7 +113,7 @@ class PreparedTask:
         return replace(
             self,
             headers={**stored, **own},
-            properties={**self.properties, "correlation_id": task_id},
+            properties=properties,
         )
 
     def as_text(self) -> str:

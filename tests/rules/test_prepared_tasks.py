@@ -94,3 +94,12 @@ def test_no_message_is_not_read_as_a_message(stored):
     assert is_same(stored, None)
     with pytest.raises(ValueError, match="has not written one"):
         prepared_task_of(stored)
+
+
+def test_a_run_waits_in_its_queue_only_until_its_application_lets_it_expire():
+    def ttl(task, now):
+        run = task.as_run("r", schedule="s", due=100.0, expires_s=None, now=now)
+        return run.properties.get("expiration")
+
+    expiring = replace(TASK, expires_s=60.0)
+    assert [ttl(expiring, 101.5), ttl(expiring, 200.0), ttl(TASK, 101.5)] == ["58500", "0", None]

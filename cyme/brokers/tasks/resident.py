@@ -13,7 +13,7 @@ from typing import Final
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.tasks.application import ApplicationTasks
-from cyme.errors import BrokerUnavailable
+from cyme.errors import STILL_LOADING, BrokerUnavailable
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 
@@ -36,6 +36,7 @@ class ResidentApplication:
         self._loading = BoundedSemaphore(1)
         self._current: ApplicationTasks | None = None
         self._code: Hashable = None
+        self._next: tuple[Hashable, ApplicationTasks] | None = None  # code that is being loaded
         #: The code that did not load, when it is tried again, and why it failed.
         self._broken: tuple[Hashable, float, str] = (None, 0.0, "")
 
@@ -74,11 +75,19 @@ class ResidentApplication:
                 return earlier
         elif is_broken:
             raise BrokerUnavailable(why)
-        new = self._start(source)
+        if self._next is not None and self._next[0] != code:
+            self._next[1].close()
+            self._next = None
+        _, new = self._next or (code, self._start(source))
+        self._next = None
         try:
             new.load(timeout_s=timeout_s)
         except BrokerUnavailable as exc:
-            new.close()  # it may still be loading
+            if exc.reason == STILL_LOADING:  # a large application outlasts its first caller
+                self._next = code, new
+                if earlier is None:
+                    raise
+                return earlier
             retry_s = ALONE_RETRY_S if earlier is None else RETRY_S
             self._broken = code, self._clock.monotonic() + retry_s, exc.detail
             if earlier is None:
@@ -95,5 +104,7 @@ class ResidentApplication:
         return not self._loading.locked() and (self._current is None or self._current.is_idle)
 
     def stop(self) -> None:
+        if self._next is not None:
+            self._next[1].stop()
         if self._current is not None:
             self._current.stop()

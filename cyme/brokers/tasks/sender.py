@@ -40,7 +40,7 @@ from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.tasks.messages import FANOUT
 from cyme.errors import BrokerRefused, BrokerUnavailable, CymeError
 from cyme.models.clock import Clock
-from cyme.models.prepared_tasks import PreparedTask
+from cyme.models.prepared_tasks import TTL_PROPERTY, PreparedTask
 from cyme.models.records import Broker
 
 #: The exchange for messages that the broker delivers later.
@@ -218,6 +218,9 @@ class TaskSender:
 
     def _publish(self, task: PreparedTask) -> None:
         self._returned = False
+        properties = {"delivery_mode": 2, **task.properties}
+        if TTL_PROPERTY in properties:  # kombu takes seconds
+            properties[TTL_PROPERTY] = int(properties[TTL_PROPERTY]) / 1000
         try:
             self._producer.publish(
                 task.body,
@@ -229,7 +232,7 @@ class TaskSender:
                 content_encoding=task.content_encoding,
                 mandatory=True,
                 retry=False,
-                **{"delivery_mode": 2, **task.properties},
+                **properties,
             )
         except MessageNacked as exc:
             raise BrokerRefused(

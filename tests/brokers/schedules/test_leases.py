@@ -305,3 +305,15 @@ def test_a_queue_that_is_no_list_keeps_nothing_back(url, lease_of, inbox):
         client.delete("text", "_kombu.binding.text")
     assert refused.keys() == {"lost"}
     assert inbox() == ["a"]
+
+
+@pytest.mark.parametrize("url", ["rabbitmq"], indirect=True)
+def test_the_broker_drops_a_run_that_has_expired(lease_of, inbox):
+    def due(name, now):
+        task = run(name, expires_s=60.0).task
+        return Outgoing(task.as_run(name, schedule=name, due=0.0, expires_s=None, now=now), PLAIN)
+
+    lease = lease_of("one")
+    lease.take(ASK)
+    assert not lease.send([due("expired", 61.0), due("fresh", 1.0)], at(1.0))
+    assert inbox() == ["fresh"]

@@ -8,7 +8,7 @@ import pytest
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.resident import ResidentApplication
-from cyme.errors import BrokerUnavailable
+from cyme.errors import STILL_LOADING, BrokerUnavailable
 from cyme.models.prepared_tasks import RunRequest, has_body, plan_of, prepared_task_of
 from cyme.models.tasks import TaskRequest
 from tests.brokers.tasks.test_application_beat import beat, entries_of
@@ -206,3 +206,15 @@ def test_an_interpreter_that_ends_while_it_sends_is_not_asked_again(load, acts):
     with pytest.raises(BrokerUnavailable, match="could not confirm that it sent the task"):
         shop.send(TaskRequest(id="t", name="plain"), timeout_s=60)
     assert [each["id"] for each in acts()] == ["t"]
+
+
+def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time(
+    load, acts, request
+):
+    source, clock = load(SHOP + "act('loaded')\nimport time; time.sleep(1)")._source, SystemClock()
+    resident = ResidentApplication(lambda its: ApplicationTasks(its, {}, clock), clock)
+    request.addfinalizer(resident.stop)
+    with pytest.raises(BrokerUnavailable, match=STILL_LOADING):
+        resident.loaded(source, 1, 0.1)
+    assert resident.loaded(source, 1, 60).is_loaded
+    assert acts() == ["loaded"]

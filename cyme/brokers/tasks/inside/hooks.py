@@ -97,7 +97,7 @@ def _of_app(app: Any) -> Iterator[Hook]:
     from kombu import Producer
 
     if not is_stock(app, "send_task"):
-        yield Hook("the application overrides send_task", is_optional=True)
+        yield Hook("send_task is overridden or wrapped", is_optional=True)
     if not is_stock(Producer, "publish"):
         yield Hook("a library wraps Producer.publish", is_optional=True)
     if not is_stock(backend_class(app), "on_task_call"):
