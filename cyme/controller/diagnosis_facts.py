@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING, Final
 import gevent
 from gevent.pool import Group
 
-from cyme.application.launch import result_backend_of, told_spec
+from cyme.application.launch import result_backend_of
+from cyme.application.released import wanted_spec
 from cyme.controller.diagnosis.cluster import ClusterFactFinder
 from cyme.controller.diagnosis.outcomes import OutcomeFactFinder
 from cyme.controller.diagnosis.question import Asked
@@ -259,7 +260,8 @@ class DiagnosisFacts(UseCases):
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
         if spec.celery_app is not None:
-            application = self._records.said(told_spec(instance, self._records.app(instance.app)))
+            app = self._records.app(instance.app)
+            application = self._records.said(wanted_spec(self._records, instance, app))
             return spec.result_backend or (application.result_backend if application else None)
         return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
 
