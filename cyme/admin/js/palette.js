@@ -8,11 +8,16 @@
 
    The best 50 that match are shown; letters need not stand side by side. */
 
-import { fill, h, icon, uniqueId } from "./dom.js";
+import { api } from "./api.js";
+import { debounce, fill, h, icon, uniqueId } from "./dom.js";
+import { shortly } from "./format.js";
 import { go, href } from "./router.js";
 import { toast } from "./toast.js";
 
 const SHOWN_MAX = 50;
+const TASKS_MAX = 5;
+const TASK_CHARS_MIN = 2;
+const TYPING_MS = 300;
 const sources = new Map();
 let opened = null;
 
@@ -28,7 +33,7 @@ export function openPalette(text = "") {
   const input = h("input", {
     type: "text",
     class: "palette-input",
-    placeholder: "Go to a screen, an instance, a queue, or do something …",
+    placeholder: "Find a screen, an instance, a queue, a task by its argument …",
     value: text,
     autocomplete: "off",
     spellcheck: "false",
@@ -64,9 +69,25 @@ export function openPalette(text = "") {
         .then(command.run)
         .catch((error) => toast.problem(error));
   };
+  let asking = new AbortController();
+  const askForTasks = debounce(async (text) => {
+    const tasks = await tasksFound(text, asking.signal);
+    if (tasks.length && text === input.value.trim()) show([...matches.slice(0, -1), ...tasks, matches.at(-1)]);
+  }, TYPING_MS);
+  const stopAsking = () => {
+    askForTasks.cancel();
+    asking.abort();
+    asking = new AbortController();
+  };
   const find = () => {
-    matches = [...found(commands, input.value), ...tasksWith(input.value.trim())];
+    const text = input.value.trim();
+    stopAsking();
     at = 0;
+    show([...found(commands, text), ...tasksWith(text)]);
+    if (text.length >= TASK_CHARS_MIN) askForTasks(text);
+  };
+  const show = (all) => {
+    matches = all;
     let group = "";
     fill(
       list,
@@ -116,6 +137,7 @@ export function openPalette(text = "") {
   });
   node.addEventListener("click", (event) => event.target === node && node.close());
   node.addEventListener("close", () => {
+    stopAsking();
     node.remove();
     opened = null;
   });
@@ -126,11 +148,22 @@ export function openPalette(text = "") {
   input.focus();
 }
 
-/** There are too many tasks to be known here, so their own screen looks for them. */
+/** Leads to the list of tasks, which opens the task if only one matches. */
 function tasksWith(text) {
-  return text
-    ? [{ title: `Tasks with “${text}”`, group: "Tasks", icon: "tasks", href: href("tasks", { q: text, hours: "24" }) }]
-    : [];
+  const address = href("tasks", { q: text, open: 1 });
+  return text ? [{ title: `Tasks with “${text}”`, group: "Tasks", icon: "search", href: address }] : [];
+}
+
+async function tasksFound(text, signal) {
+  // The list of tasks reports a failure, if the user goes on to it.
+  const tasks = await api.get("/cluster/tasks/", { query: { q: text, limit: TASKS_MAX }, signal }).catch(() => []);
+  return tasks.map((task) => ({
+    title: task.url || task.name || task.uuid,
+    group: "Tasks",
+    icon: "tasks",
+    hint: `${task.state.toLowerCase()} · ${shortly(task.at)}`,
+    href: href("tasks", task.app || "-", task.uuid),
+  }));
 }
 
 function found(commands, text) {

@@ -2,9 +2,10 @@
 
    /admin/tasks/?q=mail&state=FAILURE&app=shop&queue=orders&name=shop.pay&hours=24 */
 
+import { anApp } from "../../app-names.js";
 import { seriesChart } from "../../chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
-import { duration, NOTHING } from "../../format.js";
+import { count, duration, NOTHING, plural } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { button, code, empty, failed, link, panel, screenHead, searchBox, select, time } from "../../parts.js";
 import { releaseMarks } from "../../release-list.js";
@@ -14,8 +15,11 @@ import { taskBadge } from "../../task-view.js";
 import { queueUrl } from "../../url-form.js";
 import { loaded, waiting } from "../../waiting.js";
 import { taskNames } from "./names.js";
+import { privateApps, privateArguments } from "./private-arguments.js";
 
 const PAGE = 100;
+/** The list grows up to this many rows; a narrower filter reaches older tasks. */
+const ROWS_MAX = 5_000;
 const LOOK_MS = 3_000;
 /** Figures of minutes need no looks at every moment. */
 const LOOKS_PER_CHART = 5;
@@ -35,12 +39,15 @@ const HOURS = [
   ["1", "Last hour"],
   ["6", "Last 6 hours"],
   ["24", "Last 24 hours"],
+  ["all", "Whole history"],
 ];
 /** How many minutes a step of the chart has, by its hours. */
 const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
-const FILTERS = ["q", "state", "app", "queue", "name"];
+const FILTERS = ["q", "state", "app", "queue", "name", "instance"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
+
+const periodOf = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
 
 export async function mount(root, context) {
   fill(root, screenHead({ title: "Tasks" }), waiting());
@@ -55,20 +62,34 @@ class TaskList {
     this.root = root;
     this.context = context;
     this.filters = Object.fromEntries(FILTERS.map((name) => [name, context.query.get(name) ?? ""]));
-    this.hours = context.query.get("hours") ?? "1";
+    this.chosenHours = context.query.get("hours") ?? "";
+    this.rows = [];
+    this.opensMatch = Boolean(context.takeQuery("open"));
     this.isPaused = false;
     this.looks = 0;
     this.names = taskNames(context, { chosen: (row) => this.#set({ name: row.name, app: row.app ?? "" }) });
     this.table = this.#table();
     this.#build();
     void this.#look();
-    this.timer = setInterval(() => !document.hidden && !this.isPaused && void this.#look(), LOOK_MS);
+    this.timer = setInterval(() => this.#tick(), LOOK_MS);
+    this.unsubscribe = context.live.apps.subscribe(() => this.#options());
     const create = context.takeQuery("create");
     if (create && !roleRefusal(context.session)) void this.#send(create === "url" ? queueUrl : sendTask);
   }
 
+  /** A search looks through the whole history unless a time is chosen. */
+  get hours() {
+    return HOURS.some(([hours]) => hours === this.chosenHours) ? this.chosenHours : this.filters.q ? "all" : "1";
+  }
+
+  get isFiltered() {
+    return Object.values(this.filters).some(Boolean);
+  }
+
   close() {
     clearInterval(this.timer);
+    this.unsubscribe();
+    this.looking?.abort();
     this.names.close();
     this.table.destroy();
   }
@@ -99,6 +120,31 @@ class TaskList {
         { name: "Done", tone: "accent" },
       ],
     });
+    this.privacy = h("div", { class: "trouble" });
+    this.total = h("span", { role: "status" });
+    this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
+    this.older.hidden = true;
+    this.list = panel(
+      { title: "One by one", note: this.total, flush: true, actions: [this.retry, this.pause] },
+      this.trouble,
+      this.table.node,
+      h("div", { class: "list-foot" }, this.older),
+    );
+    this.namesPeriod = h("span");
+    this.chartPeriod = h("span");
+    this.figures = [
+      panel({ title: "By name", note: this.namesPeriod, flush: true }, this.names.node),
+      panel({ title: "Over time", note: this.chartPeriod }, this.chart.node),
+    ];
+    this.search = searchBox({
+      label: "Search tasks",
+      value: this.filters.q,
+      placeholder: "Argument, id, name or exception",
+      ms: 250,
+      run: (q) => this.#set({ q }),
+    });
+    this.search.addEventListener("keydown", (event) => event.key === "Enter" && (this.opensMatch = true));
+    this.search.addEventListener("input", () => (this.opensMatch = false));
     fill(
       this.root,
       screenHead({
@@ -109,25 +155,10 @@ class TaskList {
           button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guarded }),
         ],
       }),
-      h(
-        "div",
-        { class: "toolbar" },
-        searchBox({
-          label: "Search tasks",
-          value: this.filters.q,
-          placeholder: "Id, name, exception or URL",
-          ms: 250,
-          run: (q) => this.#set({ q }),
-        }),
-        this.selects,
-      ),
-      panel({ title: "By name", flush: true }, this.names.node),
-      panel({ title: "Over time" }, this.chart.node),
-      panel(
-        { title: "One by one", note: "The latest first.", flush: true, actions: [this.retry, this.pause] },
-        this.trouble,
-        this.table.node,
-      ),
+      h("div", { class: "toolbar" }, this.search, this.selects),
+      this.privacy,
+      this.figures,
+      this.list,
     );
     this.#options();
   }
@@ -150,11 +181,18 @@ class TaskList {
         run: (value) => this.#set({ [name]: value }),
         options: [["", all], ...new Set([this.filters[name], ...values].filter(Boolean))],
       });
+    const isSearch = Boolean(this.filters.q) && !TASK_ID.test(this.filters.q);
+    const hidden = privateApps(live, this.filters.app);
+    refill(this.privacy, [isSearch, hidden], () => isSearch && privateArguments(this.context, hidden));
+    // With a filter the list comes first. It is the figures that move, so a focus in the list stays.
+    if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
+    else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
     refill(this.selects, [apps, queues, this.filters, this.hours], () => [
       select({ label: "State", value: this.filters.state, options: STATES, run: (state) => this.#set({ state }) }),
       choice("app", "App", "All apps", apps),
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
+      this.filters.instance ? choice("instance", "Instance", "All instances", []) : null,
       select({ label: "Time", value: this.hours, options: HOURS, run: (hours) => this.#setHours(hours) }),
     ]);
   }
@@ -213,22 +251,19 @@ class TaskList {
   }
 
   #nothing() {
-    if (Object.values(this.filters).some(Boolean)) {
+    if (this.isFiltered) {
       return empty({
         icon: "filter",
         title: `No task matches in the ${this.#period()}`,
         body: "Loosen a filter, or choose a longer time.",
       });
     }
-    const queue = this.context.live.queues.all()[0];
     return empty({
       icon: "tasks",
       title: `No task was heard of in the ${this.#period()}`,
       body: [
         h("p", {}, "Send one above, or from a terminal:"),
-        code(`curl ${location.origin}/${queue?.app ?? "shop"}/queue/${queue?.name ?? "orders"}/https://example.com/`, {
-          copy: true,
-        }),
+        code(`cyme send ${anApp(this.context.live)} TASK`, { copy: true }),
       ],
     });
   }
@@ -236,25 +271,37 @@ class TaskList {
   #set(changes) {
     Object.assign(this.filters, changes);
     this.context.setQuery(changes);
-    this.#options();
-    this.looks = 0;
-    void this.#look();
+    this.#lookAnew();
   }
 
   #setHours(hours) {
-    this.hours = hours;
-    this.context.setQuery({ hours: hours === "1" ? "" : hours });
+    this.chosenHours = hours;
+    this.context.setQuery({ hours });
+    this.#lookAnew();
+  }
+
+  #lookAnew() {
+    this.#options();
     this.looks = 0;
-    void this.#look();
+    if (this.isPaused && this.rows.length > PAGE) this.#toggle();
+    else void this.#look();
+  }
+
+  /** A search may read the whole history, so it is repeated seldom. */
+  #tick() {
+    if (document.hidden || this.isPaused) return;
+    if (this.filters.q && this.looks % LOOKS_PER_CHART) this.looks += 1;
+    else void this.#look();
   }
 
   #since() {
-    return new Date(Date.now() - (Number(this.hours) || 1) * 3_600_000).toISOString();
+    // An id names one task, however old that is.
+    if (this.hours === "all" || TASK_ID.test(this.filters.q)) return "";
+    return new Date(Date.now() - Number(this.hours) * 3_600_000).toISOString();
   }
 
   #period() {
-    const [, period] = HOURS.find(([hours]) => hours === this.hours) ?? HOURS[0];
-    return period.toLowerCase();
+    return periodOf(this.hours).toLowerCase();
   }
 
   #toggle() {
@@ -268,17 +315,23 @@ class TaskList {
     this.looking?.abort();
     this.looking = new AbortController();
     const { signal } = this.looking;
-    if (this.looks++ % LOOKS_PER_CHART === 0) void this.#lookAtHours();
+    const isThorough = this.looks++ % LOOKS_PER_CHART === 0;
+    if (isThorough) void this.#lookAtHours();
     try {
-      // Who has the id of a task wants that one, however old it is.
-      const since = TASK_ID.test(this.filters.q.trim()) ? "" : this.#since();
-      const rows = await this.context.api.get("/cluster/tasks/", {
-        query: { ...this.filters, since, limit: PAGE },
-        signal,
-      });
+      const { api, go, href } = this.context;
+      const query = { ...this.filters, since: this.#since() };
+      const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit: PAGE }, signal });
+      const [first, second] = page.data;
+      if (this.opensMatch && this.filters.q && first && !second) return go(href("tasks", first.app || "-", first.uuid));
+      this.opensMatch = false;
       fill(this.trouble);
-      this.table.setRows(rows);
-      this.table.retell();
+      this.#show([], page);
+      if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, the latest first`);
+      else if (isThorough) {
+        const total = await api.get("/cluster/tasks/count/", { query, signal });
+        const number = count(Math.max(total.count, this.rows.length));
+        write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, the latest first`);
+      }
     } catch (error) {
       if (signal.aborted) return;
       fill(
@@ -288,21 +341,40 @@ class TaskList {
     }
   }
 
+  #show(before, { data, headers }) {
+    this.rows = [...before, ...data];
+    this.next = /<([^>]+)>; rel="?next/.exec(headers.get("Link") ?? "")?.[1];
+    this.older.hidden = !this.next || this.rows.length >= ROWS_MAX;
+    this.table.setRows(this.rows);
+    this.table.retell();
+  }
+
+  /** Pauses the list, so that the older rows stay. */
+  async #showOlder() {
+    if (!this.isPaused) this.#toggle();
+    this.looking?.abort();
+    this.looking = new AbortController();
+    this.#show(this.rows, await this.context.api.request("GET", this.next, { signal: this.looking.signal }));
+  }
+
   async #lookAtHours() {
     const { app, queue, name } = this.filters;
-    const query = { app, queue, name, hours: this.hours };
+    const hours = this.hours === "all" ? "24" : this.hours;
+    const query = { app, queue, name, hours };
+    write(this.chartPeriod, periodOf(hours));
+    write(this.namesPeriod, periodOf(hours));
     void this.names.show(query);
     try {
       const { points } = await this.context.api.get("/cluster/tasks/series/", { query, signal: this.context.signal });
-      this.chart.update(perMinute(points, Number(this.hours)));
-      this.chart.mark(await releaseMarks(this.context, { app, since: Number(this.hours) * 3600 }));
+      this.chart.update(perMinute(points, Number(hours)));
+      this.chart.mark(await releaseMarks(this.context, { app, since: Number(hours) * 3600 }));
     } catch {
       // The list tells of the trouble.
     }
   }
 
   async #retry() {
-    await retryMany(this.context, { ...this.filters, since: this.#since() }, this.#period());
+    await retryMany(this.context, { ...this.filters, arguments: true, since: this.#since() }, this.#period());
     void this.#look();
   }
 

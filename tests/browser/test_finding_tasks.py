@@ -1,0 +1,82 @@
+"""A task is found by its argument, also after a restart, and only by those who may see it."""
+
+import json
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press, told
+from tests.browser.chromium import barriers
+from tests.waiting import eventually
+
+SHOP = """
+from celery import Celery
+
+app = Celery("shop")
+
+@app.task
+def charge(order):
+    return order
+
+@app.task
+def charge_all(first, count):
+    for order in range(first, first + count):
+        charge.delay(order)
+"""
+
+
+def charge_all(branch, first, count, total):
+    body = json.dumps({"name": "shop.charge_all", "args": [first, count]}).encode()
+    sent = branch.ask(
+        "POST", "/shop/tasks/", body=body, headers={"Content-Type": "application/json"}
+    )
+    assert sent.status == 202, sent.body
+    done = "/cluster/tasks/count/?state=SUCCESS&name=shop.charge"
+    eventually(lambda: branch.member(done, "count") == total, WORKER_MS / 1000)
+
+
+@pytest.mark.timeout(240)
+def test_an_order_is_found_by_its_number(start_branch, open_page, tmp_path, axe):
+    (tmp_path / "shop.py").write_text(SHOP)
+    branch = start_branch(name="branch1")
+    branch.put("/shop/", celery_app="shop", workdir=str(tmp_path), pool="threads")
+    branch.put("/shop/instances/till/")
+    branch.running("shop", "till")
+    charge_all(branch, 90_001, 1, 1)
+    page = open_page(branch, "/admin/tasks?q=90001")
+    expect(page.get_by_text("The task arguments of shop are private")).to_be_visible()
+    expect(page.get_by_text("No task matches in the whole history")).to_be_in_viewport()
+    log_in(page, branch, "admin")
+    assert barriers(page, axe) == []
+    press(page, "Record those of shop")
+    press(dialog(page, "Record the task arguments"), "Record arguments")
+    told(page, "can be found by their arguments")
+    charge_all(branch, 470_000, 120, 121)
+
+    page.goto("/ping/")
+    branch.stop()
+    branch.start()
+    page.goto("/admin/")
+    expect(page.locator("#main h1")).to_be_visible()
+    page.keyboard.press("Control+k")
+    page.keyboard.type("470011")
+    expect(page.get_by_role("option").first).to_contain_text("shop.charge")
+    page.keyboard.press("Enter")
+    expect(page.locator(".task-story")).to_contain_text(re.compile(r"Arguments.470011"))
+
+    page.evaluate(GO, "/admin/tasks?name=shop.charge")
+    listed = page.get_by_role("region", name="One by one")
+    expect(listed).to_contain_text("121 tasks")
+    expect(listed.get_by_role("row").nth(1)).to_be_in_viewport()
+    press(page, "Show older tasks")
+    expect(page.get_by_role("button", name="Show older tasks")).to_be_hidden()
+    page.get_by_role("searchbox").fill("470012")
+    page.keyboard.press("Enter")
+    expect(page.locator(".task-story")).to_contain_text("470012")
+
+    log_in(page, branch, "viewer")
+    page.watch.allow("reply: GET .*/wait/.*: 403")  # type: ignore[attr-defined]
+    page.evaluate(GO, "/admin/tasks?q=470012")
+    expect(page.get_by_text("Viewers cannot search arguments")).to_be_visible()
+    expect(page.get_by_text("No task matches")).to_be_visible()
