@@ -6,7 +6,7 @@ import pytest
 from playwright.sync_api import expect
 
 from cyme.monitoring.diagnosis.remedies import Action
-from tests.browser.actions import WORKER_MS, dialog, press, queue_urls, told
+from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls, told
 from tests.browser.chromium import barriers
 from tests.waiting import eventually
 
@@ -65,3 +65,36 @@ def test_a_queue_gets_one_more_worker_and_loses_it_again(workshop, open_page):
     press(dialog(page, "Remove rush-1"), "Remove")
     expect(page.locator(".stepper")).to_have_text("1 worker")
     assert workshop.get("/rush/instances/") == ["courier"]
+
+
+ROUTED = """
+import time
+from celery import Celery
+
+app = Celery("routed")
+app.conf.task_routes = {"routed.report": {"queue": "reports"}}
+
+@app.task
+def report():
+    time.sleep(300)
+"""
+
+
+@pytest.mark.timeout(180)
+def test_a_queue_that_is_only_routed_to_has_no_worker_until_it_gets_one(
+    workshop, open_page, tmp_path
+):
+    (tmp_path / "routed.py").write_text(ROUTED)
+    workshop.put(
+        "/routed/", celery_app="routed", workdir=str(tmp_path), pool="threads", stop_timeout=1
+    )
+    workshop.put("/routed/instances/usual/")
+    workshop.running("routed", "usual")
+    workshop.post("/routed/tasks/?name=routed.report")
+    page = open_page(workshop, "/admin/queues?app=routed")
+    expect(page.locator(".stepper")).to_have_text(["1 worker", "0 workers"], timeout=WORKER_MS)
+    press(page, "Add a worker to reports")
+    expect(page.locator(".stepper")).to_have_text(["1 worker", "1 worker"])
+    workshop.running("routed", "routed-1")
+    page.evaluate(GO, "/admin/instances/routed-1")
+    expect(page.get_by_role("region", name="Running tasks")).to_contain_text("routed.report")

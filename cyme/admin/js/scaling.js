@@ -1,6 +1,6 @@
 /* More or fewer workers for a queue, as "cyme scale --like" makes them.
 
-   consumersOf(live, { app, name })            the instances that are set to consume from a queue
+   await consumersOf(context, { app, name })   the instances that are set to consume from a queue
    await addWorker(context, queue)             -> the new instance
    await removeWorker(context, queue)          -> true if one was deleted; it asks first
    await copyInstance(context, model)          -> the new instance
@@ -18,18 +18,33 @@ const BEAT = /(^|\s)(-B|--beat)(?=\s|$)/g;
 
 const byAge = (a, b) => Date.parse(a.created_at) - Date.parse(b.created_at);
 
-export function consumersOf(live, { app, name }) {
-  // An instance without queues of its own consumes from those that its application names.
-  const isOwn = live.queues.get(`${app}/${name}`)?.is_own;
-  return live.instances
-    .ofApp(app)
-    .filter((row) => row.is_enabled && (row.queues.length ? row.queues.includes(name) : isOwn && row.celery_app))
+/** The answers of applications are kept this long; a release may change their queues. */
+const KEPT_MS = 30_000;
+const asked = new Map();
+
+/** Returns the queues of an instance that has none of its own: those that its application names. */
+function usualQueues(api, app) {
+  if (!(Date.now() - asked.get(app)?.at < KEPT_MS)) {
+    const queues = api.get(api.path(app, "application")).then((application) => application.consumed);
+    queues.catch(() => asked.delete(app));
+    asked.set(app, { at: Date.now(), queues });
+  }
+  return asked.get(app).queues;
+}
+
+export async function consumersOf({ api, live }, { app, name }) {
+  const enabled = () => live.instances.ofApp(app).filter((row) => row.is_enabled);
+  const follows = (row) => !row.queues.length && row.celery_app && row.celery_app === live.apps.get(app)?.celery_app;
+  const usual = enabled().some(follows) ? await usualQueues(api, app) : [];
+  return enabled()
+    .map((row) => ({ ...row, consumed: follows(row) ? usual : row.queues }))
+    .filter((row) => row.consumed.includes(name))
     .sort(byAge);
 }
 
 export async function addWorker(context, queue) {
-  const consumers = consumersOf(context.live, queue);
-  const model = consumers.find((row) => row.queues.length === 1) ?? consumers[0];
+  const consumers = await consumersOf(context, queue);
+  const model = consumers.find((row) => row.consumed.length === 1) ?? consumers[0];
   const row = await (model ? copyInstance(context, model) : create(context, queue.app, { queues: [queue.name] }));
   toast(`${row.name} starts on ${row.branch}`, { detail: model ? `It has the settings of ${model.name}.` : "" });
   return row;
@@ -52,11 +67,11 @@ async function create({ api, live }, app, settings) {
 }
 
 export async function removeWorker({ api, live }, queue) {
-  const consumers = consumersOf(live, queue);
+  const consumers = await consumersOf({ api, live }, queue);
   const youngest = consumers.toReversed();
   const row = youngest.find((each) => each.state !== "running") ?? youngest[0];
   if (!row) return false;
-  const others = row.queues.filter((name) => name !== queue.name);
+  const others = row.consumed.filter((name) => name !== queue.name);
   const body = [
     "The worker finishes its tasks, and its instance is deleted.",
     others.length > 0 && `It also consumes from ${others.join(", ")}.`,
@@ -77,11 +92,11 @@ export function workerStepper(context, queue) {
   const more = iconButton(`Add a worker to ${queue.name}`, "plus", () => addWorker(context, queue), guarded);
   const words = h("span", { class: "stepper-count" });
   const node = h("span", { class: "stepper" }, fewer, words, more);
-  node.refresh = () => {
-    const number = consumersOf(context.live, queue).length;
-    write(words, plural(number, "worker"));
-    fewer.disabled = Boolean(refusal) || number === 0;
+  node.refresh = async () => {
+    const consumers = await consumersOf(context, queue).catch(() => null);
+    write(words, consumers ? plural(consumers.length, "worker") : "workers");
+    fewer.disabled = Boolean(refusal) || consumers?.length === 0;
   };
-  node.refresh();
+  void node.refresh();
   return node;
 }

@@ -24,6 +24,7 @@ import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
 import { editWorker } from "../../worker-edit.js";
 import { canGrow, fieldsOf, shownValue } from "../../worker-fields.js";
+import { runningTasks } from "./running.js";
 import { earlierWorkers } from "./earlier.js";
 
 const EVENTS_SHOWN_MAX = 100;
@@ -113,6 +114,7 @@ class InstanceScreen {
     this.reason = h("span", {});
     const rows = () => (this.row ? [this.row] : []);
     this.actions = ["start", "stop", "restart", "move", "remove"].map((action) => actionButton(context, action, rows));
+    this.running = runningTasks(context, row.name);
     this.chips = h("div");
     this.adder = h("div");
     this.panels = {
@@ -146,6 +148,7 @@ class InstanceScreen {
           { class: "detail-main" },
           panel({ title: "Now", actions: [this.pinButton] }, this.panels.facts),
           this.earlier.node,
+          this.running.node,
           panel({ title: "Queues it consumes" }, this.panels.queues),
           panel({ title: "What happened", note: "The latest first.", flush: true }, this.panels.events),
         ),
@@ -230,6 +233,7 @@ class InstanceScreen {
     this.usage.bar.node.hidden = slots === null;
     this.usage.bar.update(vitals?.busy ?? 0, slots ?? 1);
     this.#drawProcesses(row, vitals);
+    void this.running.update();
     this.#drawWaiting();
   }
 

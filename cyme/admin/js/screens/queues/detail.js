@@ -249,7 +249,7 @@ class QueueScreen {
   #drawConsumers() {
     const { live, session, href } = this.context;
     const refusal = roleRefusal(session);
-    this.stepper.refresh();
+    void this.stepper.refresh();
     const rows = live.instances.ofApp(this.app);
     const [mine, others] = [
       rows.filter((row) => row.queues.includes(this.name)),

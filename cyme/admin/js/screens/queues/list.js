@@ -8,7 +8,7 @@ import { count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../queue-actions.js";
-import { consumersOf, workerStepper } from "../../scaling.js";
+import { workerStepper } from "../../scaling.js";
 import { createTable } from "../../table.js";
 import { tally } from "../../table-bars.js";
 
@@ -37,7 +37,7 @@ class QueueList {
     this.unsubscribe = [
       live.queues.subscribe(() => this.#show()),
       live.vitals.subscribe(() => (this.table.redraw(), this.#filter())),
-      live.instances.subscribe(() => this.table.redraw()),
+      live.instances.subscribe(() => this.table.node.querySelectorAll(".stepper").forEach((each) => each.refresh())),
       live.apps.subscribe(() => this.#apps()),
     ];
     this.#show();
@@ -159,7 +159,6 @@ class QueueList {
           align: "end",
           class: "actions-cell",
           card: "wide",
-          watch: (row) => consumersOf(live, row).length,
           render: (row) => [
             workerStepper(this.context, row),
             button("Why?", {
