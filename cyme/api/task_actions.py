@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
-from cyme.api.tasks import SeenTaskParameters, TaskListParameters, task_filter
+from cyme.api.tasks import SeenTaskParameters, TaskListParameters, wanted_tasks
 from cyme.controller.task_cancelling import CANCEL_S
 from cyme.controller.task_limits import LIMITS, TaskType
 from cyme.controller.task_reports import SELECTED_MAX
@@ -192,7 +192,7 @@ class TaskActionsResource(Resource):
     def retry_all(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """Run all failed tasks again that match, or with ``dry_run`` count them."""
         retries = self._service.task_retries.retry_all(
-            task_filter(req.given, self._service.events.now()),
+            wanted_tasks(req, self._service),
             rate=req.given["rate"],
             dry_run=req.given["dry_run"],
             **req.call,
@@ -220,7 +220,7 @@ class TaskActionsResource(Resource):
     def cancel_all(self, req: ApiRequest) -> CancelledReply:
         """Cancel all tasks that match and are not over, or with ``dry_run`` count them."""
         cancelled = self._service.task_cancelling.cancel_all(
-            task_filter(req.given, self._service.events.now()),
+            wanted_tasks(req, self._service),
             terminate=req.given["terminate"],
             dry_run=req.given["dry_run"],
             caller=req.caller,

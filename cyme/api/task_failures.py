@@ -12,7 +12,7 @@ import msgspec
 from cyme.api.inputs import whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.api.tasks import SeenTaskParameters, task_filter
+from cyme.api.tasks import SeenTaskParameters, wanted_tasks
 from cyme.controller.task_reports import SELECTED_MAX
 from cyme.models.access import Role
 from cyme.models.tasks import TaskState
@@ -58,7 +58,7 @@ class TaskFailuresResource(Resource):
     @operation("List failed tasks by cause", "GET /cluster/failures", takes=FailureParameters)
     def list_failures(self, req: ApiRequest) -> FailuresReply:
         """Group the failed tasks by exception class and by the place in the code."""
-        wanted = task_filter(req.given, self._service.events.now())
+        wanted = wanted_tasks(req, self._service)
         wanted = replace(wanted, states=wanted.states or (str(TaskState.FAILURE),))
         groups = grouped(self._service.task_reports.matching(wanted))
         hidden = {} if req.caller.role >= Role.OPERATOR else {"place": None}

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from typing import Annotated, Any
 
 import falcon
 import msgspec
 
-from cyme.api.inputs import Since, Text, Texts, moment_meant, whole
+from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
+from cyme.controller.controller import Controller
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Role, require
 from cyme.models.task_ids import origin_hint
@@ -38,7 +40,9 @@ class WaitParameters(msgspec.Struct, kw_only=True):
 class SeenTaskParameters(msgspec.Struct, kw_only=True):
     """Which tasks; a task must be as every one of these says.
 
-    ``since`` and ``until`` are about the latest that was heard of it.
+    ``since`` and ``until`` are about the latest that was heard of it. With ``arguments``, ``q`` of
+    an operator is also looked for in the recorded arguments: by default when tasks are read, and
+    only on request when they are retried or cancelled.
     """
 
     app: Texts | None = None
@@ -52,6 +56,7 @@ class SeenTaskParameters(msgspec.Struct, kw_only=True):
     since: Since | None = None
     until: Since | None = None
     q: Text | None = None
+    arguments: Flag | None = None
     cursor: (
         Annotated[int, msgspec.Meta(ge=0, description="what the link to the next page has")] | None
     ) = None
@@ -62,6 +67,13 @@ class TaskListParameters(SeenTaskParameters, kw_only=True):
     """The same, and a ``failure`` as ``GET /cluster/failures/`` lists them."""
 
     failure: Text | None = None
+
+
+class TaskCountReply(msgspec.Struct, frozen=True):
+    """A number of tasks. If it is not exact, a limit was reached or a branch did not answer."""
+
+    count: int
+    is_exact: bool
 
 
 class TaskStateReply(msgspec.Struct, frozen=True):
@@ -169,12 +181,20 @@ class TasksResource(Resource):
     )
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers told of, the newest first; ``Link`` has the next page."""
-        wanted = task_filter(req.given, self._service.events.now())
+        wanted = wanted_tasks(req, self._service)
         page = self._service.task_reports.page(wanted)
         if page.cursor is not None:
             query = falcon.to_query_str({**req.params, "cursor": page.cursor})
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
         return [reply(SeenTaskReply, each) for each in page.tasks]
+
+    @operation(
+        "Count the tasks that were seen", "GET /cluster/tasks/count", takes=SeenTaskParameters
+    )
+    def count_seen(self, req: ApiRequest) -> TaskCountReply:
+        return reply(
+            TaskCountReply, self._service.task_reports.count(wanted_tasks(req, self._service))
+        )
 
     @operation("Show a task that was seen lately", "GET /cluster/tasks/{task}")
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
@@ -190,6 +210,17 @@ class TasksResource(Resource):
             workflow=relatives.workflow,
             **hidden,
         )
+
+
+def wanted_tasks(req: ApiRequest, service: Controller) -> TaskFilter:
+    """Return the filter of a request. Viewers cannot search arguments: a match reveals them."""
+    wanted = task_filter(req.given, service.events.now())
+    is_asked = req.given.get("arguments")
+    if is_asked is None:
+        is_asked = req.method in {"GET", "HEAD"}
+    if wanted.text and is_asked and req.caller.role >= Role.OPERATOR:
+        return replace(wanted, in_arguments=service.task_reports.keeps_arguments())
+    return wanted
 
 
 def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:

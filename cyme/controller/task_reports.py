@@ -19,7 +19,7 @@ import gevent
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import NotFound
 from cyme.events.event import Event, EventFilter
-from cyme.models.records import BranchId
+from cyme.models.records import App, BranchId, Instance
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.diagnosis.seen import usual_runtimes
@@ -28,7 +28,7 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_feed import TaskPage
-from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, matcher
+from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
 from cyme.monitoring.task_lists import (
     PAGE_MAX,
     FoundTasks,
@@ -114,8 +114,25 @@ class TaskReports(UseCases):
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS]
         known = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
         latest = (known.get(task.uuid, task) for task in tasks)
-        matches = matcher(wanted, self._telemetry.place_of)
+        # A sighting may lack the arguments that its task was found by.
+        recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
+        matches = matcher(recheck, self._telemetry.place_of)
         return tuple(task for task in latest if matches(task))
+
+    def count(self, wanted: TaskFilter) -> TaskCount:
+        """Count the tasks that are wanted. A task that two branches collected counts twice."""
+        parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
+        is_exact = len(parts) > len(self._owners.others()) and all(each.is_exact for each in parts)
+        return TaskCount(sum(each.count for each in parts), is_exact)
+
+    @remote(writes=False)
+    def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
+        return self._telemetry.count(wanted, timeout_s=timeout_s)
+
+    def keeps_arguments(self) -> bool:
+        """Return whether the arguments of any tasks are recorded; to search them takes time."""
+        records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
+        return any(each.spec.show_arguments for each in records)
 
     def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
         """Yield the tasks that are wanted, the newest first, up to its limit."""

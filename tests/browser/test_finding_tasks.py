@@ -1,4 +1,4 @@
-"""A task is found by its argument, also after a restart, and only by those who may see it."""
+"""Tasks are found by their arguments and by the cause of their failure."""
 
 import json
 import re
@@ -11,12 +11,17 @@ from tests.browser.chromium import barriers
 from tests.waiting import eventually
 
 SHOP = """
+import os
 from celery import Celery
 
 app = Celery("shop")
 
 @app.task
 def charge(order):
+    if order == 0:
+        raise KeyError("price")
+    if order <= 300 and not os.path.exists("open"):
+        raise ConnectionError(f"the bank refused {order}")
     return order
 
 @app.task
@@ -26,23 +31,49 @@ def charge_all(first, count):
 """
 
 
-def charge_all(branch, first, count, total):
+def charge_all(branch, first, count, total, state="SUCCESS"):
     body = json.dumps({"name": "shop.charge_all", "args": [first, count]}).encode()
     sent = branch.ask(
         "POST", "/shop/tasks/", body=body, headers={"Content-Type": "application/json"}
     )
     assert sent.status == 202, sent.body
-    done = "/cluster/tasks/count/?state=SUCCESS&name=shop.charge"
+    done = f"/cluster/tasks/count/?state={state}&name=shop.charge"
     eventually(lambda: branch.member(done, "count") == total, WORKER_MS / 1000)
 
 
-@pytest.mark.timeout(240)
-def test_an_order_is_found_by_its_number(start_branch, open_page, tmp_path, axe):
+@pytest.fixture
+def branch(start_branch, tmp_path):
     (tmp_path / "shop.py").write_text(SHOP)
     branch = start_branch(name="branch1")
     branch.put("/shop/", celery_app="shop", workdir=str(tmp_path), pool="threads")
     branch.put("/shop/instances/till/")
     branch.running("shop", "till")
+    return branch
+
+
+@pytest.mark.timeout(240)
+def test_300_failed_tasks_are_seen_run_again_and_watched(branch, open_page, tmp_path, axe):
+    charge_all(branch, 0, 301, 301, "FAILURE")
+    page = open_page(branch, "/admin/tasks")
+    groups = page.get_by_role("region", name="Failures").get_by_role("listitem")
+    expect(groups).to_contain_text([re.compile("300 . ConnectionError.*shop.py"), "KeyError"])
+    assert barriers(page, axe) == []
+    (tmp_path / "open").touch()
+    press(page, "Run these 300 again")
+    dialog(page, "Run 300 tasks again").get_by_label("Tasks a second").fill("60")
+    page.keyboard.press("Enter")
+    progress = dialog(page, "Running tasks again")
+    expect(progress).to_contain_text(re.compile(r"[1-9]\d* of 300 sent"))
+    expect(progress).to_contain_text("300 tasks sent again", timeout=WORKER_MS)
+    expect(progress).to_contain_text("No task has failed in this way")
+    done = "/cluster/tasks/count/?state=SUCCESS&name=shop.charge"
+    eventually(lambda: branch.member(done, "count") == 300, 30)
+    page.keyboard.press("Escape")
+    expect(groups).to_have_text([re.compile("KeyError")])
+
+
+@pytest.mark.timeout(240)
+def test_an_order_is_found_by_its_number(branch, open_page, axe):
     charge_all(branch, 90_001, 1, 1)
     page = open_page(branch, "/admin/tasks?q=90001")
     expect(page.get_by_text("The task arguments of shop are private")).to_be_visible()

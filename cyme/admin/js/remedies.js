@@ -58,8 +58,8 @@ const CHANGES = {
   retry: (remedy) => [
     remedy.task ? "Run the task again" : "Run the failed tasks again",
     async (context) => {
-      const { retryMany, retryTask } = await taskActions();
-      if (remedy.task) return retryTask(context, await taskOf(context, remedy));
+      if (remedy.task) return (await taskActions()).retryTask(context, await taskOf(context, remedy));
+      const { retryMany } = await import("./task-retries.js");
       return retryMany(context, { app: remedy.app, name: remedy.name });
     },
   ],

@@ -3,21 +3,17 @@
    await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
    await retryTask(context, task)              -> true if it was sent again
    await cancelTask(context, task)             -> true if it was cancelled
-   await retryMany(context, filters, "last hour")
-                                               runs failed tasks again, once their number was seen
    await showStack(context, task)              where it hangs; without a uuid, all of task.instance */
 
 import { appNames } from "./app-names.js";
 import { check, confirm, field, openDialog } from "./dialog.js";
-import { fill, h, write } from "./dom.js";
-import { count, plural } from "./format.js";
-import { code, failed, meter } from "./parts.js";
+import { fill, h } from "./dom.js";
+import { code, failed } from "./parts.js";
 import { argumentFields, readArguments, taskField } from "./task-fields.js";
 import { toast } from "./toast.js";
 import { waiting } from "./waiting.js";
 
-const POLL_MS = 1_000;
-const RATE = 100;
+export const IN_CHORD = "The callback of a chord that has failed does not run. Send the chord anew for that.";
 
 const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
 
@@ -63,8 +59,9 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
 }
 
 export async function retryTask({ api }, task) {
-  await api.post(api.path("cluster", "tasks", task.uuid, "retry"));
-  toast(`${nameOf(task)} runs again`);
+  const { retries = [] } = await api.post(api.path("cluster", "tasks", task.uuid, "retry"));
+  const isInChord = retries.some((each) => each.in_chord);
+  toast(`${nameOf(task)} runs again`, isInChord ? { kind: "warn", detail: IN_CHORD } : {});
   return true;
 }
 
@@ -79,8 +76,10 @@ export async function cancelTask({ api }, task) {
     danger: true,
   });
   if (!isSure) return false;
-  await api.post(api.path("cluster", "tasks", task.uuid, "cancel"), { query: { terminate: isRunning || "" } });
-  toast(`${nameOf(task)} was cancelled`);
+  const path = api.path("cluster", "tasks", task.uuid, "cancel");
+  const { count, warnings = [] } = await api.post(path, { query: { terminate: isRunning || "" } });
+  const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
+  toast(outcome, warnings.length ? { kind: "warn", detail: warnings.join(" "), timeoutMs: 0 } : {});
   return true;
 }
 
@@ -112,96 +111,4 @@ function stackView({ threads }) {
   return threads.map((thread, index) =>
     h("details", { open: index === 0 }, h("summary", {}, thread.name || "Thread"), code(text(thread), { copy: true })),
   );
-}
-
-/** Counts first: what is confirmed is that number, and what is left out is told. */
-export async function retryMany({ api }, filters, period = "") {
-  const path = api.path("cluster", "tasks", "retry");
-  const found = await counted(api, path, await api.post(path, { query: { ...filters, dry_run: true } }));
-  if (!found.kept) {
-    toast("No failed task can be run again", { kind: "info", detail: leftOut(found) });
-    return false;
-  }
-  const isSure = await confirm({
-    title: `Run ${plural(found.kept, "task")} again?`,
-    body: h(
-      "div",
-      {},
-      h(
-        "p",
-        {},
-        `${period && `They failed in the ${period}. `}Each is sent again as it was, at most ${RATE} a second.`,
-      ),
-      h("p", { class: "quiet-note" }, leftOut(found)),
-    ),
-    action: `Run ${count(found.kept)} again`,
-  });
-  if (!isSure) return false;
-  return followRetries(api, path, await api.post(path, { query: { ...filters, rate: RATE } }));
-}
-
-/** Waits until each broker was looked through, and returns the sums. */
-async function counted(api, path, begun) {
-  let retries = begun;
-  while (retries.some((each) => each.state === "running")) {
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-    retries = await latest(api, path, begun);
-  }
-  return sumOf(retries);
-}
-
-/** How it goes with those that were begun here: others may have begun some too. */
-async function latest(api, path, begun) {
-  const now = new Map((await api.get(path)).map((each) => [each.id, each]));
-  return begun.map((each) => now.get(each.id) ?? { ...each, state: "stopped" });
-}
-
-function sumOf(retries) {
-  const sum = (member) => retries.reduce((all, each) => all + (each[member] ?? 0), 0);
-  return {
-    matched: sum("matched"),
-    kept: sum("kept"),
-    sent: sum("sent"),
-    succeeded: sum("succeeded"),
-    notKept: sum("not_kept"),
-    reason: retries
-      .map((each) => each.reason)
-      .filter(Boolean)
-      .join(" "),
-  };
-}
-
-function leftOut({ succeeded, notKept }) {
-  return [
-    succeeded ? `${count(succeeded)} succeeded since and are left out.` : "",
-    notKept ? `Of ${count(notKept)} the message was not kept.` : "",
-  ]
-    .filter(Boolean)
-    .join(" ");
-}
-
-function followRetries(api, path, begun) {
-  const bar = meter(0, 1, "Progress");
-  const words = h("p", { role: "status" });
-  let timer = 0;
-  const tell = (retries) => {
-    const now = sumOf(retries);
-    const isOver = retries.every((each) => each.state !== "running");
-    bar.update(now.sent, isOver ? now.sent || 1 : now.matched);
-    bar.node.dataset.tone = "ok"; // a full meter is a warning elsewhere
-    write(
-      words,
-      `${plural(now.sent, "task")} ${isOver ? "run again" : "sent so far"}. ${leftOut(now)} ${now.reason}`.trim(),
-    );
-    if (!isOver) timer = setTimeout(look, POLL_MS);
-  };
-  const look = async () => tell(await latest(api, path, begun).catch(() => begun));
-  tell(begun);
-  return openDialog({
-    title: "Running tasks again",
-    size: "small",
-    body: [words, bar.node, h("p", { class: "quiet-note" }, "It goes on if you close this.")],
-    actions: [{ label: "Close", kind: "primary", run: () => true }],
-    onClose: () => clearTimeout(timer),
-  }).done;
 }

@@ -51,7 +51,7 @@ class AlertsScreen {
     if (alerts) {
       refill(this.#firing, alerts, () =>
         alerts.length
-          ? h("ul", { class: "target-list" }, alerts.map(alertRow))
+          ? h("ul", { class: "split-list" }, alerts.map(alertRow))
           : h("p", { class: "quiet" }, "No alert is firing."),
       );
     }
@@ -66,7 +66,7 @@ class AlertsScreen {
         targets.length
           ? h(
               "ul",
-              { class: "target-list" },
+              { class: "split-list" },
               targets.map((target) => this.#row(target)),
             )
           : empty({
@@ -89,14 +89,14 @@ class AlertsScreen {
       {},
       h(
         "div",
-        { class: "target-text" },
+        { class: "split-text" },
         h("p", {}, h("strong", {}, target.name), " ", target.error && badge("failing", "bad")),
         h("p", { class: "quiet" }, `${target.origin} · ${target.is_fixed ? "from --alert-url · " : ""}${sent}`),
         target.error && h("p", { class: "problem-text" }, `The last delivery failed: ${target.error}`),
       ),
       h(
         "div",
-        { class: "target-actions", role: "group", aria: { label: target.name } },
+        { class: "split-actions", role: "group", aria: { label: target.name } },
         button("Send a test", {
           small: true,
           disabled: Boolean(refusal),
@@ -186,7 +186,7 @@ function alertRow({ kind, subject, app, reason, since, holds }) {
     {},
     h(
       "div",
-      { class: "target-text" },
+      { class: "split-text" },
       h("p", {}, badge(kind, holds ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
       h("p", { class: "quiet" }, reason, !holds && " (over; it is resolved shortly)"),
     ),

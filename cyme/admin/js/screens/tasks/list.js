@@ -5,17 +5,18 @@
 import { anApp } from "../../app-names.js";
 import { seriesChart } from "../../chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
-import { count, duration, NOTHING, plural } from "../../format.js";
+import { count, plural } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
-import { button, code, empty, failed, link, panel, screenHead, searchBox, select, time } from "../../parts.js";
+import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
 import { releaseMarks } from "../../release-list.js";
-import { createTable } from "../../table.js";
-import { retryMany, sendTask } from "../../task-actions.js";
-import { taskBadge } from "../../task-view.js";
+import { sendTask } from "../../task-actions.js";
+import { retryMany } from "../../task-retries.js";
 import { queueUrl } from "../../url-form.js";
 import { loaded, waiting } from "../../waiting.js";
+import { failureGroups } from "./failures.js";
 import { taskNames } from "./names.js";
 import { privateApps, privateArguments } from "./private-arguments.js";
+import { taskTable } from "./table.js";
 
 const PAGE = 100;
 /** The list grows up to this many rows; a narrower filter reaches older tasks. */
@@ -43,8 +44,7 @@ const HOURS = [
 ];
 /** How many minutes a step of the chart has, by its hours. */
 const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
-const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
-const FILTERS = ["q", "state", "app", "queue", "name", "instance"];
+const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
 const periodOf = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
@@ -68,7 +68,11 @@ class TaskList {
     this.isPaused = false;
     this.looks = 0;
     this.names = taskNames(context, { chosen: (row) => this.#set({ name: row.name, app: row.app ?? "" }) });
-    this.table = this.#table();
+    this.failures = failureGroups(context, {
+      chosen: (failure) => this.#set({ failure, state: "FAILURE" }),
+      retry: (failure) => this.#retry(failure),
+    });
+    this.table = taskTable(context, () => this.#nothing());
     this.#build();
     void this.#look();
     this.timer = setInterval(() => this.#tick(), LOOK_MS);
@@ -90,6 +94,7 @@ class TaskList {
     clearInterval(this.timer);
     this.unsubscribe();
     this.looking?.abort();
+    this.failures.hide();
     this.names.close();
     this.table.destroy();
   }
@@ -157,6 +162,7 @@ class TaskList {
       }),
       h("div", { class: "toolbar" }, this.search, this.selects),
       this.privacy,
+      this.failures.node,
       this.figures,
       this.list,
     );
@@ -188,66 +194,18 @@ class TaskList {
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
     refill(this.selects, [apps, queues, this.filters, this.hours], () => [
-      select({ label: "State", value: this.filters.state, options: STATES, run: (state) => this.#set({ state }) }),
+      select({
+        label: "State",
+        value: this.filters.state,
+        options: STATES,
+        run: (state) => this.#set({ state, failure: "" }),
+      }),
       choice("app", "App", "All apps", apps),
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
       this.filters.instance ? choice("instance", "Instance", "All instances", []) : null,
       select({ label: "Time", value: this.hours, options: HOURS, run: (hours) => this.#setHours(hours) }),
     ]);
-  }
-
-  #table() {
-    const { href, go } = this.context;
-    const address = (row) => href("tasks", row.app || "-", row.uuid);
-    return createTable({
-      label: "Recent tasks",
-      key: (row) => row.uuid,
-      columns: [
-        {
-          id: "at",
-          label: "Heard of",
-          value: (row) => row.at,
-          first: "down",
-          watch: (row) => row.at,
-          render: (row) => time(row.at),
-        },
-        { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
-        {
-          id: "name",
-          label: "Task",
-          value: (row) => row.url ?? row.name,
-          head: true,
-          class: "task-name-cell",
-          render: (row) => [
-            link(row.url || row.name || row.uuid, address(row)),
-            row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null,
-          ],
-          watch: (row) => `${row.name} ${row.url} ${row.exception}`,
-        },
-        { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
-        { id: "queue", label: "Queue", value: (row) => row.queue, hide: "medium", card: "none" },
-        {
-          id: "instance",
-          label: "Instance",
-          value: (row) => row.instance,
-          hide: "narrow",
-          render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING),
-        },
-        {
-          id: "runtime",
-          label: "Took",
-          value: (row) => row.runtime_s ?? null,
-          align: "end",
-          first: "down",
-          render: (row) => duration(row.runtime_s),
-        },
-      ],
-      sort: { by: "at", down: true },
-      open: (row) => go(address(row)),
-      tone: (row) => TONES[row.state] ?? "",
-      empty: () => this.#nothing(),
-    });
   }
 
   #nothing() {
@@ -290,7 +248,7 @@ class TaskList {
   /** A search may read the whole history, so it is repeated seldom. */
   #tick() {
     if (document.hidden || this.isPaused) return;
-    if (this.filters.q && this.looks % LOOKS_PER_CHART) this.looks += 1;
+    if ((this.filters.q || this.filters.failure) && this.looks % LOOKS_PER_CHART) this.looks += 1;
     else void this.#look();
   }
 
@@ -319,7 +277,12 @@ class TaskList {
     if (isThorough) void this.#lookAtHours();
     try {
       const { api, go, href } = this.context;
+      /** @type {Record<string, string>} */
       const query = { ...this.filters, since: this.#since() };
+      const { failure, ...others } = query;
+      // Other filters ask for the list, which must stay above the fold.
+      if (this.isFiltered && query.state !== "FAILURE") this.failures.hide();
+      else if (isThorough) void this.failures.show(others, failure);
       const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit: PAGE }, signal });
       const [first, second] = page.data;
       if (this.opensMatch && this.filters.q && first && !second) return go(href("tasks", first.app || "-", first.uuid));
@@ -327,6 +290,7 @@ class TaskList {
       fill(this.trouble);
       this.#show([], page);
       if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, the latest first`);
+      else if (failure) write(this.total, "The tasks of this group, the latest first");
       else if (isThorough) {
         const total = await api.get("/cluster/tasks/count/", { query, signal });
         const number = count(Math.max(total.count, this.rows.length));
@@ -373,9 +337,9 @@ class TaskList {
     }
   }
 
-  async #retry() {
-    await retryMany(this.context, { ...this.filters, arguments: true, since: this.#since() }, this.#period());
-    void this.#look();
+  async #retry(failure = this.filters.failure) {
+    await retryMany(this.context, { ...this.filters, failure, arguments: true, since: this.#since() }, this.#period());
+    this.#lookAnew();
   }
 
   async #send(how) {

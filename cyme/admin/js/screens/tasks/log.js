@@ -14,7 +14,7 @@ const LINES_MAX = 500;
 /** A log has whole seconds, and its last line may follow the event of the task. */
 const MARGIN_MS = 2_000;
 
-export function taskLog({ api, href, signal }) {
+export function taskLog({ api, href, live, signal }) {
   const place = h("div");
   const whole = h("span");
   const node = panel({ title: "Its log lines", actions: [whole] }, place);
@@ -22,6 +22,8 @@ export function taskLog({ api, href, signal }) {
   let reading = null;
 
   const read = async (task) => {
+    await live.ready;
+    if (!live.instances.get(task.instance)) throw new Error(`The instance ${task.instance} does not exist any more.`);
     if (reading?.instance !== task.instance) {
       const began = millis(task.received_at ?? task.started_at ?? task.at);
       const query = { since: new Date(began - MARGIN_MS).toISOString() };
@@ -44,10 +46,7 @@ export function taskLog({ api, href, signal }) {
     if (!task?.instance) return;
     node.hidden = false;
     if (reading?.instance !== task.instance) {
-      fill(
-        whole,
-        link(`Log of ${task.instance}`, href("logs", { instance: task.instance }), { class: "button small" }),
-      );
+      fill(whole, link("Whole log", href("logs", { instance: task.instance }), { class: "button small" }));
     }
     queue = queue
       .then(() => read(task))

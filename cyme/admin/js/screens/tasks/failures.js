@@ -1,0 +1,89 @@
+/* Failed tasks, grouped by their exception and the place in the code.
+
+   const failures = failureGroups(context, { chosen(id) {}, retry(id) {} });
+   failures.node    await failures.show(query, id)    failures.hide()    with an id, that group alone */
+
+import { h, refill, write } from "../../dom.js";
+import { count, plural } from "../../format.js";
+import { roleRefusal } from "../../instance-actions.js";
+import { button, failed, link, panel, time } from "../../parts.js";
+
+const SHOWN_FIRST = 5;
+
+export function failureGroups({ api, href, session }, { chosen, retry }) {
+  const place = h("div");
+  const note = h("span");
+  const node = panel({ title: "Failures", note }, place);
+  node.hidden = true;
+  const refusal = roleRefusal(session);
+  let asking = new AbortController();
+  let showsAll = false;
+
+  const row = (group, isChosen) =>
+    h(
+      "li",
+      {},
+      h(
+        "div",
+        { class: "split-text" },
+        h("p", {}, h("strong", {}, `${count(group.count)} × ${group.exception}`), ` in ${group.names.join(", ")}`),
+        h("p", { class: "failure-message" }, link(group.message, href("tasks", group.apps[0] || "-", group.example))),
+        h("p", { class: "quiet" }, group.place && [h("code", {}, group.place), " · "], "last ", time(group.last_at)),
+      ),
+      h(
+        "div",
+        { class: "split-actions" },
+        button(isChosen ? "All failures" : "List them", { small: true, run: () => chosen(isChosen ? "" : group.id) }),
+        button(group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`, {
+          small: true,
+          icon: "restart",
+          disabled: Boolean(refusal),
+          title: refusal,
+          run: () => retry(group.id),
+        }),
+      ),
+    );
+  const draw = (groups, id) => {
+    const shown = groups.filter((group) => !id || group.id === id).slice(0, showsAll ? undefined : SHOWN_FIRST);
+    const more = () => ((showsAll = true), draw(groups, id));
+    refill(place, [shown, id, groups.length], () => [
+      h(
+        "ul",
+        { class: "split-list" },
+        shown.map((group) => row(group, Boolean(id))),
+      ),
+      id &&
+        !shown.length &&
+        h(
+          "p",
+          { class: "quiet" },
+          "No task of this group is failed now. ",
+          button("All failures", { small: true, run: () => chosen("") }),
+        ),
+      !id &&
+        groups.length > shown.length &&
+        h("p", { class: "inline-form" }, button(`Show all ${groups.length} groups`, { small: true, run: more })),
+    ]);
+  };
+  const hide = () => {
+    asking.abort();
+    node.hidden = true;
+  };
+  const show = async (query, id) => {
+    asking.abort();
+    asking = new AbortController();
+    const { signal } = asking;
+    try {
+      const { groups, is_complete: isComplete } = await api.get("/cluster/failures/", { query, signal });
+      const total = groups.reduce((sum, group) => sum + group.count, 0);
+      write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and place in the code`);
+      node.hidden = !groups.length && !id;
+      draw(groups, id);
+    } catch (error) {
+      if (signal.aborted) return;
+      node.hidden = false;
+      refill(place, error.message, () => failed(error, () => show(query, id)));
+    }
+  };
+  return { node, show, hide };
+}

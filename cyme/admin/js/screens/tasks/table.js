@@ -1,0 +1,61 @@
+/* Tasks one by one. */
+
+import { h } from "../../dom.js";
+import { duration, NOTHING } from "../../format.js";
+import { link, time } from "../../parts.js";
+import { createTable } from "../../table.js";
+import { taskBadge } from "../../task-view.js";
+
+const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
+
+export function taskTable({ href, go }, empty) {
+  const address = (row) => href("tasks", row.app || "-", row.uuid);
+  return createTable({
+    label: "Recent tasks",
+    key: (row) => row.uuid,
+    columns: [
+      {
+        id: "at",
+        label: "Heard of",
+        value: (row) => row.at,
+        first: "down",
+        watch: (row) => row.at,
+        render: (row) => time(row.at),
+      },
+      { id: "state", label: "State", value: (row) => row.state, render: (row) => taskBadge(row.state) },
+      {
+        id: "name",
+        label: "Task",
+        value: (row) => row.url ?? row.name,
+        head: true,
+        class: "task-name-cell",
+        render: (row) => [
+          link(row.url || row.name || row.uuid, address(row), { class: "strong" }),
+          row.exception ? h("span", { class: "reason", title: row.exception }, row.exception) : null,
+        ],
+        watch: (row) => `${row.name} ${row.url} ${row.exception}`,
+      },
+      { id: "app", label: "App", value: (row) => row.app, hide: "narrow", card: "none" },
+      { id: "queue", label: "Queue", value: (row) => row.queue, hide: "medium", card: "none" },
+      {
+        id: "instance",
+        label: "Instance",
+        value: (row) => row.instance,
+        hide: "narrow",
+        render: (row) => (row.instance ? link(row.instance, href("instances", row.instance)) : NOTHING),
+      },
+      {
+        id: "runtime",
+        label: "Took",
+        value: (row) => row.runtime_s ?? null,
+        align: "end",
+        first: "down",
+        render: (row) => duration(row.runtime_s),
+      },
+    ],
+    sort: { by: "at", down: true },
+    open: (row) => go(address(row)),
+    tone: (row) => TONES[row.state] ?? "",
+    empty,
+  });
+}
