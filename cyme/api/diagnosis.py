@@ -14,9 +14,13 @@ from cyme.models.access import Role
 
 
 class WhyParameters(msgspec.Struct, kw_only=True):
-    """What may be stuck: a queue, a task, a schedule, an instance, an app; all if not given."""
+    """What may be stuck: a queue, a task, a schedule, an instance, an app; all if not given.
+
+    ``app`` chooses among the queues or schedules of one name.
+    """
 
     subject: Text | None = None
+    app: Name | None = None
 
 
 class RunningParameters(msgspec.Struct, kw_only=True):
@@ -137,7 +141,7 @@ class DiagnosisResource(Resource):
     @operation("Show why something is stuck", "GET /cluster/why", takes=WhyParameters)
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
         """Find out within three seconds why tasks are not done, with what mends it."""
-        found = self._service.diagnoses.why(req.given.get("subject") or "")
+        found = self._service.diagnoses.why(req.given.get("subject") or "", req.given.get("app"))
         return reply(DiagnosisReply, found, as_of=self._service.parts.clock.wall())
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)

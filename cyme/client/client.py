@@ -245,12 +245,12 @@ class Client(Apps):
         """Do the same as ``cancel_matching``, and return only the count."""
         return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
 
-    def why(self, subject: str | None = None) -> Info:
+    def why(self, subject: str | None = None, *, app: str | None = None) -> Info:
         """Return why a queue, a task, an instance or an app is stuck; None is for everything.
 
         The first of its ``findings`` is the cause; there are none where nothing is ``stuck``.
         """
-        return self._calls.info("GET", "/cluster/why/", query={"subject": subject})
+        return self._calls.info("GET", "/cluster/why/", query={"subject": subject, "app": app})
 
     def running_tasks(self, *, app: str | None = None, instance: str | None = None) -> list[Info]:
         """Return what each worker runs at this moment, and holds beside that."""

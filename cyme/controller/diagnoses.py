@@ -53,21 +53,27 @@ _LATE: Final = Diagnosis(unknown=("what is on a broker: it took too long",), is_
 
 
 class Diagnoses(UseCases):
-    def why(self, subject: str = "") -> Diagnosis:
+    def why(self, subject: str = "", app: str | None = None) -> Diagnosis:
         """Return why something is stuck, if it is; without a subject, why anything is.
 
         That is the name of a queue, an instance, an app, a schedule or a task, or a task's id.
+        ``app`` chooses among queues or schedules of one name; alone it is the subject.
         """
         if self._parts.inspections is None:
             raise NotSupported(
                 "Only a running branch finds out why something is stuck. Start it, and ask it."
             )
         deadline = self._deadlines.after(TIMEOUT_S)
-        if not subject:
+        if not subject and app is None:
             return _shortened(self._with_cluster(lambda: self._ask(self._places(None), TIMEOUT_S)))
-        if asked := self._named(subject):
-            return self._with_cluster(lambda: self._ask(asked, TIMEOUT_S), self._concerns(subject))
-        if (schedule := self._schedule(subject)) is not None:
+        subject = subject or self._find.app(app or "").name
+        if named := self._named(subject):
+            asked = [each for each in named if app in each.there.queues.get(subject, ())]
+            concerns = self._concerns(subject, app if asked else None)
+            return self._with_cluster(lambda: self._ask(asked or named, TIMEOUT_S), concerns)
+        if (
+            schedule := self._schedule(f"{app or ''}/{subject}") or self._schedule(subject)
+        ) is not None:
             return self._with_cluster(
                 lambda: self._of_schedule(schedule, deadline),
                 lambda each: each.app == schedule.app and each.name == schedule.name,
@@ -91,7 +97,7 @@ class Diagnoses(UseCases):
         wanted = (each for each in whole.findings if each in brokers.findings or concerns(each))
         return replace(brokers, findings=tuple(wanted))
 
-    def _concerns(self, subject: str) -> Callable[[Finding], bool]:
+    def _concerns(self, subject: str, app: str | None = None) -> Callable[[Finding], bool]:
         """Return a test for the findings of the cluster that concern a queue, instance or app."""
         instances = {
             each.name: each.app
@@ -100,6 +106,8 @@ class Diagnoses(UseCases):
         }
 
         def concerns(finding: Finding) -> bool:
+            if app is not None and finding.app != app:
+                return False
             if subject in {finding.app, finding.queue}:
                 return True
             if finding.instances:

@@ -35,7 +35,7 @@ def test_says_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, bra
     branch.watching.depths["orders"] = 5
     lines = cli("why orders", code=Exit.FAILED).lines
     assert lines[:4] == [
-        "The only slot is busy with mail for 60 s.",
+        "The only slot is busy with mail for 60 s, and 5 more wait.",
         f"  w1 runs mail for 60 s ({TASK})",
         "  5 messages in orders",
         "  -> cyme scale shop 2 --like w1",
@@ -53,7 +53,7 @@ def test_what_could_not_be_asked_is_not_taken_for_well(cli, branch, monkeypatch)
     nothing = Diagnosis(
         unknown=("what is on amqp://mq//: there was no answer in time",), is_whole=False
     )
-    monkeypatch.setattr(branch.service.diagnoses, "why", lambda _subject: nothing)
+    monkeypatch.setattr(branch.service.diagnoses, "why", lambda *_: nothing)
     lines = cli("why", code=Exit.UNREACHABLE).lines
     assert lines[0] == "It could not be found out whether something is stuck."
     assert lines[-1].startswith("Not known: what is on amqp://mq//")

@@ -8,6 +8,7 @@ from cyme.controller.diagnosis import queues
 from cyme.controller.diagnosis.watch import IDLE_PERIOD_S, DiagnosisWatch
 from cyme.errors import NotFound
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.alerts.rules import AlertKind
@@ -227,6 +228,17 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     leader.clock.advance(IDLE_PERIOD_S)
     watch.look()
     assert len(leader.inspections.asked) == 3
+
+
+def test_an_app_chooses_among_queues_of_one_name(town):
+    runs(town)
+    house = town["b1"]
+    house.admin.apps.put("bank", {"broker": Broker("redis://127.0.0.1:7000/5")})
+    house.declare("lonely", app="bank")
+    town.gossip()
+    why = house.service.diagnoses.why
+    assert sorted(each.app for each in why("lonely").findings) == ["bank", "shop"]
+    assert [each.app for each in why("lonely", "bank").findings] == ["bank"]
 
 
 def _leads(town, name):

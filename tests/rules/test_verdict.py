@@ -60,8 +60,8 @@ def test_a_failed_branch_is_certain_and_a_silent_one_is_not():
     found = verdict(branches=branches, fenced="alive").findings
     assert [(each.command, each.is_certain) for each in found] == [
         ("cyme describe branch failed", True),
-        ("cyme describe branch alive", True),
         ("cyme describe branch suspect", False),
+        ("cyme describe branch alive", True),
     ]
 
 

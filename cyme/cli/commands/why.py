@@ -14,6 +14,7 @@ from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
+from cyme.client.errors import InvalidRequest
 
 #: Evidence that is older than this says so, in seconds.
 _FRESH_S = 2.0
@@ -33,7 +34,10 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 @click.argument("subject", required=False, type=_SUBJECT)
 @OUTPUT
 def why(session: Session, subject: str | None) -> int:
-    found = session.get("cluster", "why", subject=subject)
+    try:
+        found = session.get("cluster", "why", subject=subject, app=session.app if subject else None)
+    except InvalidRequest:  # a branch of an older release takes no app
+        found = session.get("cluster", "why", subject=subject)
     print_told(session, found, _diagnosis(session, found))
     if found["stuck"]:
         return Exit.FAILED
@@ -53,12 +57,14 @@ def _diagnosis(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
 
 def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> Iterator[str]:
     """Yield each finding with its evidence and its remedy."""
+    has_several_apps = len({each["app"] for each in findings} - {""}) > 1
     for index, finding in enumerate(findings):
         if index:
             yield ""
         paint = Paint.BAD if index == 0 else Paint.BUSY
         doubt = "" if finding["is_certain"] else "Probably: "
-        yield session.painted(doubt + one_line(finding["reason"]), paint)
+        app = f" (app {finding['app']})" if has_several_apps and finding["app"] else ""
+        yield session.painted(doubt + one_line(finding["reason"] + app), paint)
         for each in finding["evidence"]:
             age_s = each["age_s"]
             age = f" ({figures.age(age_s)} ago)" if age_s > _FRESH_S else ""

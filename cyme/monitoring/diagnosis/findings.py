@@ -147,12 +147,15 @@ class Diagnosis:
         )
 
 
-def _rank(finding: Finding) -> tuple[bool, bool, int]:
-    return finding.cause in _EFFECTS, not finding.is_certain, _ORDER[finding.cause]
+def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
+    """Rank whatever stops a queue now before the fate of some tasks, and effects last."""
+    place = _ORDER[finding.cause]
+    is_of_tasks = place >= _ORDER[Cause.QUEUE_SHARED]
+    return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, place
 
 
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:
-    """Return several diagnoses as one: certain causes first, and each only once."""
+    """Return several diagnoses as one: the gravest cause first, and each only once."""
     told = list(parts)
     findings: dict[object, Finding] = {}
     for each in (finding for part in told for finding in part.findings):
