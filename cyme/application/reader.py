@@ -4,7 +4,7 @@ Its arguments are how many seconds it has, and the arguments of ``cyme.loading.l
 literal of Python to its standard output; what the application prints goes to standard error. If
 loading takes longer, the program ends there with a traceback.
 
-It imports the standard library, Celery, ``cyme.loading`` and ``lifecycle`` alone, connects to
+It imports the standard library, Celery and those modules of Cyme that do the same. It connects to
 nothing, and runs on Python 3.8.
 """
 
@@ -12,23 +12,18 @@ from __future__ import annotations
 
 import faulthandler
 import importlib
-import math
 import os
 import sys
-import sysconfig
-import time
 import traceback
-from pathlib import Path
 from typing import Any
 
 from cyme.application.lifecycle import lifecycle_hooks
+from cyme.application.loaded_files import LoadedFiles
 from cyme.loading import Loaded, load
 from cyme.zone_names import name_of_zone
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.
 ANY_QUEUE = "<queue>"
-#: Source files that are remembered, to notice when they change.
-FILES_MAX = 5000
 #: What Cyme would say for itself, or shows; what the application says of these counts more.
 ASKED = (
     "accept_content", "broker_connection_max_retries", "broker_connection_retry_on_startup",
@@ -159,34 +154,6 @@ def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
     if queues.create_missing:
         missing = declaration(queues.add(queues.new_missing(ANY_QUEUE)))
     return {"queues": declared, "consumed": consumed, "missing_queue": missing}
-
-
-def file_of(module: Any) -> Any:
-    """Return the file of a module, and run none of the code by which it may load parts late."""
-    try:
-        return object.__getattribute__(module, "__dict__").get("__file__")
-    except AttributeError:
-        return None
-
-
-def files(began_ns: int) -> list[list[Any]]:
-    """Return the loaded files that belong to no installed package, and when they changed.
-
-    Of one that changed after loading began it is not known what was read: 0 stands for its time.
-    """
-    installed = {os.path.realpath(path) for path in sysconfig.get_paths().values()}
-    installed.update(os.path.realpath(path) for path in sys.path if "-packages" in path)
-    roots = tuple(path + os.sep for path in installed)
-    found: dict[str, None] = {}
-    for module in list(sys.modules.values()):
-        path = file_of(module)
-        if isinstance(path, str) and not os.path.realpath(path).startswith(roots):
-            found[path] = None
-    limits: dict[str, float] = dict.fromkeys(list(found)[:FILES_MAX], began_ns)
-    # To install or remove a package changes the directory that it stands in.
-    limits.update((path, math.inf) for path in installed if "-packages" in path)
-    moments = {path: Path(path).stat().st_mtime_ns for path in limits if Path(path).exists()}
-    return [[path, moment if moment < limits[path] else 0] for path, moment in moments.items()]
 
 
 def number(value: Any, kind: type[Any] = int) -> Any:
@@ -333,7 +300,8 @@ def cause(exc: BaseException) -> BaseException:
 
 def answer(name: str, *arguments: str) -> dict[str, Any]:
     """Return the application's settings, or why it cannot be loaded."""
-    began_ns = time.time_ns()
+    files = LoadedFiles()
+    files.watch()
     try:
         import celery  # noqa: PLC0415 - whether it is there is the first question
     except ImportError as exc:
@@ -350,7 +318,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
         **said,
         "celery": celery.__version__,
         "has_own_tasks": has_own_tasks(),
-        "files": files(began_ns),
+        "files": files.moments(),
     }
 
 

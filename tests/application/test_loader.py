@@ -180,6 +180,23 @@ def test_is_loaded_once_for_each_change(project):
     assert len(loads(project)) == 2
 
 
+def test_a_changed_configuration_file_is_a_change_and_changed_data_is_none(project):
+    reading = """
+from pathlib import Path
+app.conf.worker_concurrency = int(Path(".env").read_text())
+Path("prices.csv").read_text()
+Path("cache.json").write_text("{}")
+Path("cache.json").read_text()
+"""
+    (project / "shop.py").write_text(SHOP + reading)
+    here, found = applications(project), []
+    (project / "prices.csv").touch()
+    for name, text in ((".env", "1"), ("prices.csv", "9"), (".env", "2")):
+        (project / name).write_text(text)
+        found.append(here.load(source(project)).concurrency)
+    assert (found, len(loads(project))) == ([1, 1, 2], 2)
+
+
 def test_what_changes_while_it_is_loaded_is_loaded_again(project):
     """As by a deployment that is under way."""
     (project / "limits.py").write_text("most = 4\n")

@@ -31,6 +31,8 @@ from celery import Celery, signals
 from click import Option
 from kombu import Queue
 
+if "DOTENV" in os.environ:
+    os.environ["CELERY_BROKER_URL"] = os.environ["DOTENV"]
 app = Celery("shop", broker={OWN!r}, backend={OWN!r})
 app.conf.task_queues = [Queue("a"), Queue("b")]
 app.conf.worker_concurrency = 2
@@ -153,6 +155,8 @@ def test_variables_win_over_the_settings(tmp_path, is_inherited):
             {"pool": "custom", "max_concurrency": 4},
             {"most": 4, "pool": "extra"},
         ),
+        ({"DOTENV": VARIABLE}, {"broker": Broker(PARAMETER)}, {"broker": PARAMETER}),
+        ({"DOTENV": VARIABLE}, {}, {"broker": VARIABLE}),
         ({}, {"arguments": "--site=eu"}, {"queues": ["eu"]}),
         ({}, {"extra_config": "worker_prefetch_multiplier=1"}, {"prefetch": 1}),
     ],

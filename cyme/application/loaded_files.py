@@ -1,0 +1,87 @@
+"""Finds the files that an application was loaded from, so that the branch notices a change.
+
+These are its modules and its configuration files, without those of installed packages. This module
+runs in the application's interpreter, with the standard library alone.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+import sys
+import sysconfig
+import time
+from pathlib import Path
+from typing import Any
+
+FILES_MAX = 5000
+
+#: Other files that an application reads are data, and may change at any time.
+_SUFFIXES = (".cfg", ".conf", ".env", ".ini", ".json", ".py", ".toml", ".yaml", ".yml")
+_SECRETS = ("/run/secrets/", "/var/run/secrets/")
+_LIBRARIES = ("stdlib", "platstdlib", "purelib", "platlib")
+
+
+class LoadedFiles:
+    """Notes the files that this process opens, from ``watch`` on."""
+
+    def __init__(self) -> None:
+        self._began_ns = 0
+        self._read: dict[str, None] = {}
+        self._written: set[str] = set()
+
+    def watch(self) -> None:
+        self._began_ns = time.time_ns()
+        sys.addaudithook(self._note)
+
+    def _note(self, event: str, arguments: tuple[Any, ...]) -> None:
+        if event == "open" and (path := _configuration(arguments[0])):
+            if arguments[2] & os.O_ACCMODE == os.O_RDONLY:
+                self._read[path] = None
+            else:
+                self._written.add(path)
+        elif event == "os.rename" and (path := _configuration(arguments[1])):
+            self._written.add(path)
+
+    def moments(self) -> list[list[Any]]:
+        """Return each file and when it changed, in nanoseconds since 1970.
+
+        A file that changed after loading began has 0, as it is not known which content was read.
+        """
+        installed = {os.path.realpath(sysconfig.get_path(name)) for name in _LIBRARIES}
+        installed.update(os.path.realpath(path) for path in sys.path if "-packages" in path)
+        roots = tuple(path + os.sep for path in installed)
+        modules = [_file_of(module) for module in list(sys.modules.values())]
+        # A file that the application writes as it loads would be new each time.
+        read = [path for path in list(self._read) if path not in self._written]
+        own = dict.fromkeys(
+            path
+            for path in (*modules, *read)
+            if isinstance(path, str) and not os.path.realpath(path).startswith(roots)
+        )
+        limits: dict[str, float] = dict.fromkeys(list(own)[:FILES_MAX], self._began_ns)
+        # To install or remove a package changes the directory that it stands in.
+        limits.update((path, math.inf) for path in installed if "-packages" in path)
+        moments = {
+            path: Path(path).stat().st_mtime_ns for path in limits if os.access(path, os.F_OK)
+        }
+        return [[path, moment if moment < limits[path] else 0] for path, moment in moments.items()]
+
+
+def _configuration(name: object) -> str:
+    """Return the absolute path of a configuration file, else an empty text."""
+    if not isinstance(name, (str, os.PathLike)):
+        return ""
+    path = os.fsdecode(name)
+    is_dotenv = path.rpartition(os.sep)[2].startswith(".env")
+    if not (is_dotenv or path.endswith(_SUFFIXES) or path.startswith(_SECRETS)):
+        return ""
+    return os.path.abspath(path)  # noqa: PTH100 - links are to stay as they are
+
+
+def _file_of(module: Any) -> Any:
+    """Return the file of a module, and run none of the code by which it may load parts late."""
+    try:
+        return object.__getattribute__(module, "__dict__").get("__file__")
+    except AttributeError:
+        return None
