@@ -7,7 +7,7 @@ later ones read how far it is. A branch that restarts begins that work again.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
@@ -292,9 +292,9 @@ def enabled(app: App, instances: list[Instance]) -> list[Instance]:
     return [each for each in instances if told_spec(each, app).is_enabled is not False]
 
 
-def without_secrets(text: str, release: Release) -> str:
+def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:
     """Return a text of an application as it may stand in a reason, which every caller reads."""
-    for spec in (release.before.spec, release.after.spec):
+    for spec in {release.before.spec, release.after.spec, *(each.spec for each in instances)}:
         urls = (spec.broker.url if spec.broker else None, spec.result_backend)
         text = masked_text(text, secrets_of(env_map(spec), urls))
     return text[:ERROR_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()

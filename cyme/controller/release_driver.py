@@ -28,7 +28,7 @@ from cyme.monitoring.leader import leader_of
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step, stranded
-from cyme.supervisor.rules.task_comparison import Comparison, TaskRun, compare
+from cyme.supervisor.rules.task_comparison import HUNG_S, Comparison, TaskRun, compare
 
 if TYPE_CHECKING:
     import gevent
@@ -196,7 +196,9 @@ class ReleaseDriver(UseCases):
             deadline = self._deadlines.after(WRITE_S)
             with self._writes.holding_app(name, deadline, alone=True):
                 if self._is_unchanged(app, release):
-                    step = replace(step, reason=without_secrets(step.reason, release))
+                    step = replace(
+                        step, reason=without_secrets(step.reason, release, fleet.instances)
+                    )
                     self._controller.releases.take_step(app, release, step, deadline)
         return 0.0
 
@@ -284,23 +286,32 @@ class ReleaseDriver(UseCases):
             name for name in names if name in judged and releases.is_admitted(release, name)
         )
         old = tuple(name for name in names if name not in new)
-        lately = TaskFilter(since=began, limit=COMPARED_MAX)
         of_new = [
             task
-            for task in self._seen(release, replace(lately, instances=new))
+            for task in self._lately(release, new, since=began)
             if (start := starts.get(task.instance or "")) and (task.started_at or 0.0) >= start
         ]
         return compare(
             self._runs(release, of_new),
-            self._runs(release, self._seen(release, replace(lately, instances=old))),
+            self._runs(release, self._lately(release, old, since=began)),
             attention.earlier[1],
             is_strict=release.kind is ReleaseKind.DEPLOY,
         )
 
+    def _lately(
+        self, release: Release, instances: tuple[str, ...], *, since: float
+    ) -> list[TaskSighting]:
+        """Return the latest tasks of some instances, and those that have run for long."""
+        latest = TaskFilter(instances=instances, since=since, limit=COMPARED_MAX)
+        until = self._clock.wall() - HUNG_S
+        long = replace(latest, since=since - EARLIER_S, until=until, states=(TaskState.STARTED,))
+        found = [*self._seen(release, long), *self._seen(release, latest)]
+        return list({task.uuid: task for task in found}.values())
+
     def _seen(self, release: Release, wanted: TaskFilter) -> list[TaskSighting]:
         if wanted.instances == ():
             return []
-        wanted = replace(wanted, apps=(release.app,), states=_RUN)
+        wanted = replace(wanted, apps=(release.app,), states=wanted.states or _RUN)
         return self._controller.task_reports.recent(wanted, timeout_s=ASK_S)
 
     def _runs(self, release: Release, tasks: Sequence[TaskSighting]) -> list[TaskRun]:

@@ -21,8 +21,9 @@ from cyme.cluster.codec.wire import (
     unpack,
 )
 from cyme.cluster.protocol.messages import ITEMS_MAX, Hello
-from cyme.cluster.protocol.sync import ITEMS_BYTES_MAX
+from cyme.cluster.protocol.sync import ITEM_BYTES_MAX, ITEMS_BYTES_MAX
 from cyme.controller.queues import QUEUES_PAUSED_MAX
+from cyme.controller.release_checks import ERROR_CHARS_MAX
 from cyme.controller.schedules import MESSAGE_CHARS_MAX
 from cyme.errors import ProtocolError, TooLarge
 from cyme.models.declarations import OPTIONS_CHARS_MAX
@@ -40,6 +41,7 @@ from cyme.models.records import (
     Broker,
     Instance,
     Queue,
+    Revision,
     Schedule,
     Stamp,
     WorkerSpec,
@@ -48,6 +50,7 @@ from cyme.models.worker_options import ARGUMENTS_CHARS_MAX
 from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.scheduler.changes import ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX
+from cyme.supervisor.rules.rollout import EXCUSED_MAX
 from tests.cluster import messages
 from tests.cluster.messages import many
 from tests.cluster.said import (
@@ -64,6 +67,7 @@ from tests.cluster.said import (
     read,
 )
 from tests.rules import records
+from tests.rules.cluster import known
 
 
 @many
@@ -219,9 +223,17 @@ def test_the_largest_record_that_the_api_takes_is_taken_and_synced(letter):
         options=letter * OPTIONS_CHARS_MAX,
         stamp=instance.stamp,
     )
-    for item in (instance, app, queue, schedule):
+    revision = Revision(spec=instance.spec)
+    release = dataclasses.replace(
+        known.release(),
+        before=revision,
+        after=revision,
+        reason=letter * ERROR_CHARS_MAX,
+        excused=(instance.name,) * EXCUSED_MAX,
+    )
+    for item in (instance, app, queue, schedule, release):
         assert read(items(item)) == items(item)
-        assert size_of(item) <= ITEMS_BYTES_MAX
+        assert size_of(item) <= (ITEM_BYTES_MAX if item is release else ITEMS_BYTES_MAX)
 
 
 @many

@@ -115,6 +115,9 @@ def test_the_verdict_says_what_it_rests_on():
     assert step.reason == "w2 ran 20 tasks, of which 1 failed; it passed the gate shop.selftest"
     assert (step.state, step.has_passed, step.reached) == (RUNNING, True, "w1")
     assert next_step(first(), fleet()).reason == "w2 answers, and no task came to judge it by"
+    assert (
+        "none of its 2 tasks ended" in next_step(first(), fleet(tasks=Comparison(running=2))).reason
+    )
 
 
 @pytest.mark.parametrize(

@@ -85,3 +85,8 @@ def test_a_long_task_does_not_hang():
     assert not fault(running(100.0), running(90.0), ran(0, 500))
     assert not fault(running(100.0, name="new"), earlier=ran(0, 500))
     assert fault(running(*[26.0] * 8), earlier=mixed)
+
+
+def test_tasks_that_are_always_long_do_not_hang_beside_many_that_have_just_begun():
+    always_long = [TaskRun(name="shop.charge", runtime_s=60.0)] * 100
+    assert not fault(running(*[26.0] * 100), running(*[1.0] * 100), always_long)

@@ -49,8 +49,9 @@ from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_
 MESSAGES_MAX = 20
 
 #: What a message may come to, in bytes: items and the keys that are wanted, or summaries. Branches
-#: take twice as much, and the largest record that the API takes has room among the items.
+#: take twice as much. A larger item goes alone, up to ``ITEM_BYTES_MAX``: a release has two specs.
 ITEMS_BYTES_MAX = 384 * 1024
+ITEM_BYTES_MAX = 640 * 1024
 KEYS_BYTES_MAX = 128 * 1024
 SUMMARIES_BYTES_MAX = 384 * 1024
 
@@ -80,7 +81,7 @@ class Sync:
     """One branch's part in the exchange.
 
     ``size_of`` estimates the bytes of an item in a message; one that is larger than
-    ``ITEMS_BYTES_MAX`` is never sent.
+    ``ITEM_BYTES_MAX`` is never sent.
     """
 
     def __init__(self, me: LocalBranch, table: ItemTable, size_of: Callable[[Item], int]) -> None:
@@ -286,9 +287,9 @@ def _parts(
     size = 0
     for thing in things:
         more = size_of(thing)
-        if more > bytes_max:
+        if more > ITEM_BYTES_MAX:
             continue
-        if len(part) == count_max or size + more > bytes_max:
+        if part and (len(part) == count_max or size + more > bytes_max):
             yield part
             part, size = [], 0
         part.append(thing)

@@ -247,6 +247,8 @@ class _Rollout:
         verdict = f"{release.first} answers"
         if tasks.ended:
             verdict = f"{release.first} ran {tasks.ended} tasks, of which {tasks.failed} failed"
+        elif tasks.running:
+            verdict += f", and none of its {tasks.running} tasks ended in time to judge it by"
         elif self.is_deploy:
             verdict += ", and no task came to judge it by"
         if release.gate is not None:

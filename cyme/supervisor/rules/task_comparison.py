@@ -52,6 +52,7 @@ class Comparison:
 
     ended: int = 0  # how many of their tasks have ended
     failed: int = 0
+    running: int = 0
     has_baseline: bool = False  # whether the app ran any other tasks lately
     is_undecided: bool = False  # whether some tasks may turn out to hang
     fault: str = ""  # why they are worse, as it reads after 'release 43'; empty if they are not
@@ -93,6 +94,7 @@ def compare(
     return Comparison(
         ended=len(_ended(new)),
         failed=len(_failed(new)),
+        running=len(new) - len(_ended(new)),
         has_baseline=bool(beside or earlier),
         is_undecided=bool(slow),
         fault=fault,
@@ -151,7 +153,9 @@ def _is_slow(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> bool:
     # Where a few tasks are always long, many long ones at once are unlikely.
     limit_s = min(HUNG_S, max(SLOW_S, longest_s / 2))
     long, old_long = (sum(run.runtime_s >= limit_s for run in runs) for runs in (new, old))
-    return chance_of(long, long, old_long, len(old)) < CHANCE_MAX**2
+    # A task that has just begun may still become a long one, so it counts on neither side.
+    old_short = sum(run.runtime_s < limit_s for run in _ended(old))
+    return chance_of(long, long, old_long, old_long + old_short) < CHANCE_MAX**2
 
 
 def chance_of(hits: int, tries: int, other_hits: int, other_tries: int) -> float:

@@ -16,7 +16,7 @@ from cyme.cluster.protocol.messages import (
     Summaries,
 )
 from cyme.cluster.protocol.sync import (
-    ITEMS_BYTES_MAX,
+    ITEM_BYTES_MAX,
     MESSAGES_MAX,
     Sync,
 )
@@ -249,7 +249,7 @@ def test_items_go_in_messages_of_a_bounded_number_and_the_rest_with_the_next_exc
 
 def test_an_item_that_fits_no_message_does_not_hold_up_the_others():
     a = Branch("a")
-    b = Branch("b", _apps(10), size_of=lambda item: ITEMS_BYTES_MAX + (item == known.app("a3")))
+    b = Branch("b", _apps(10), size_of=lambda item: ITEM_BYTES_MAX + (item == known.app("a3")))
     Network([a, b]).exchange(a, b)
     assert len(a.known()) == 9
     assert a.table.get(("app", "a3")) is None
