@@ -10,10 +10,10 @@ No message carries a secret: a URL is masked before it enters an error.
 from __future__ import annotations
 
 import errno
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from types import MappingProxyType
-from typing import Any
+from typing import Any, Self
 
 _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 
@@ -21,8 +21,59 @@ _NO_ROOM = frozenset({errno.ENOSPC, errno.EDQUOT, errno.EFBIG})
 STILL_LOADING = "it is still being loaded; try again"
 
 
+#: The words of each remedy for users of the HTTP API and of the Python client.
+_REMEDIES = {
+    "list": "GET /{name}/ lists those that are there",
+    "list-running": "GET /cluster/tasks/running/ lists those that run",
+    "list-task-names": "GET /{app}/tasks/ lists those that workers know",
+    "create-app": "PUT /{app}/ creates it",
+    "declare-queue": "PUT /{app}/queues/{name}/ declares it",
+    "create-schedule": "PUT /{app}/schedules/{name}/ creates it",
+    "force": "give force=true",
+    "send-token": "send 'Authorization: Bearer TOKEN', or the token as the password of Basic",
+    "list-tokens": "'cyme-branch token list' shows which are known",
+    "create-token": "cyme-branch token create",
+    "name-authority": "with ca=",
+    "queue-url": "in {name}http://host/path?query",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Remedy:
+    """A step that resolves an error.
+
+    The message of the error contains ``text``. The command and the page replace that by their own
+    words for the ``action``.
+    """
+
+    action: str
+    app: str = ""
+    name: str = ""
+    text: str = ""
+
+    def __post_init__(self) -> None:
+        if not self.text:
+            words = _REMEDIES.get(self.action, "")
+            object.__setattr__(self, "text", words.format(app=self.app, name=self.name))
+
+    def __str__(self) -> str:
+        return self.text
+
+
+def worded(message: str, remedies: Iterable[Remedy], words: Mapping[str, str]) -> str:
+    """Return a message with other words for its remedies; ``words`` has a template an action."""
+    for each in remedies:
+        if each.text and each.action in words:
+            message = message.replace(
+                each.text, words[each.action].format(app=each.app, name=each.name)
+            )
+    return message
+
+
 class CymeError(Exception):
     """Something went wrong in a way that Cyme understands."""
+
+    remedies: tuple[Remedy, ...] = ()
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail)
@@ -30,6 +81,12 @@ class CymeError(Exception):
 
     def __str__(self) -> str:  # a KeyError would quote it
         return self.detail
+
+    def suggesting(self, *remedies: Remedy) -> Self:
+        """Attach the remedies that the message names, and return the error."""
+        if remedies:
+            self.remedies = remedies
+        return self
 
 
 # --- what a branch answers, and its client raises again -------------------------------------------
@@ -108,8 +165,11 @@ class NotFound(ClientError, KeyError):
     name = ""
 
     @classmethod
-    def of(cls, kind: str, name: str, hint: str = "") -> NotFound:
-        error = cls(f"There is no {kind} named {name!r}.{' ' + hint if hint else ''}")
+    def of(cls, kind: str, name: str, hint: str | Remedy = "", end: str = ".") -> NotFound:
+        """Build the error; ``end`` closes the sentence of a remedy."""
+        remedies = (hint,) if isinstance(hint, Remedy) else ()
+        words = f"{hint}{end}" if remedies else hint
+        error = cls(f"There is no {kind} named {name!r}. {words}".rstrip()).suggesting(*remedies)
         error.kind = kind
         error.name = name
         return error

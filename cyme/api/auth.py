@@ -14,7 +14,7 @@ from typing import Any
 
 from cyme.api.operations import ApiRequest
 from cyme.api.sessions import Authenticate, Sessions, check_csrf
-from cyme.errors import CymeError, NotAuthenticated
+from cyme.errors import CymeError, NotAuthenticated, Remedy
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role
 
@@ -65,18 +65,19 @@ class Authenticator:
                 return caller
             if self.open_access:
                 return _ANYBODY
+            remedy = Remedy("send-token")
             raise NotAuthenticated(
-                "This branch asks for a token: send 'Authorization: Bearer TOKEN', or the token "
-                "as the password of Basic. 'cyme-branch token create' makes one."
-            )
+                f"This branch asks for a token: {remedy}. 'cyme-branch token create' makes one."
+            ).suggesting(remedy)
         token = _token_in(credentials)
         known = self.authenticate(token) if token else None
         if known is None:
             self.count_unknown(env)
+            remedy = Remedy("list-tokens")
             raise NotAuthenticated(
-                "The token is not known here, or was revoked. 'cyme-branch token list' shows "
-                "which are known, 'cyme-branch token create' makes one."
-            )
+                f"The token is not known here, or was revoked. {remedy}, "
+                "'cyme-branch token create' makes one."
+            ).suggesting(remedy)
         return known
 
     def count_unknown(self, env: Mapping[str, Any]) -> None:

@@ -21,8 +21,8 @@ from cyme.api.queues import declaration
 from cyme.api.replies import in_turns
 from cyme.api.schedules import schedule_changes
 from cyme.api.workers import app_changes, instance_changes
-from cyme.controller.dry_run import DryRun
-from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest
+from cyme.controller.proposals import Trial
+from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest, NotFound, Remedy
 from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
 
@@ -64,6 +64,7 @@ class RefusedChange(Struct, kw_only=True, frozen=True):
     name: str
     forbidden: bool
     errors: Sequence[ParameterProblem]
+    remedies: Sequence[Remedy] = ()
 
 
 class DryRunsResource(Resource):
@@ -79,15 +80,17 @@ class DryRunsResource(Resource):
         tried = (self._refused(dry_run, change) for change in in_turns(req.given["changes"]))
         return [refused for refused in tried if refused is not None]
 
-    def _refused(self, dry_run: DryRun, change: TriedChange) -> RefusedChange | None:
+    def _refused(self, dry_run: Trial, change: TriedChange) -> RefusedChange | None:
         """Return all that is wrong with a change, None if nothing is."""
         parameters = dict(change.parameters)
         faults: list[Fault] = []
+        remedies: list[Remedy] = []
         is_forbidden = False
         while True:
             try:
                 self._try(dry_run, change, parameters)
             except InvalidRequest as exc:
+                remedies += exc.remedies
                 removed = {fault.parameter for fault in faults}  # which may be missing now
                 new = exc.faults or [Fault("", exc.detail)]
                 faults += [fault for fault in new if fault.parameter not in removed - {""}]
@@ -97,8 +100,10 @@ class DryRunsResource(Resource):
                 if wrong:
                     continue
             except CymeError as exc:
+                remedies += exc.remedies
                 is_forbidden = isinstance(exc, Forbidden) and not faults
-                faults.append(Fault("", exc.detail))
+                about = exc.kind if isinstance(exc, NotFound) and exc.kind in parameters else ""
+                faults.append(Fault(about, exc.detail))
             break
         if not faults:
             return None
@@ -108,9 +113,10 @@ class DryRunsResource(Resource):
             name=change.name,
             forbidden=is_forbidden,
             errors=[ParameterProblem(fault.parameter, fault.detail) for fault in faults],
+            remedies=remedies,
         )
 
-    def _try(self, dry_run: DryRun, change: TriedChange, parameters: Mapping[str, Any]) -> None:
+    def _try(self, dry_run: Trial, change: TriedChange, parameters: Mapping[str, Any]) -> None:
         app, name = change.app, change.name
         if change.deleted:
             if change.kind == "instance":

@@ -18,7 +18,7 @@ from cyme.api.inputs import Delay, Expiry, Moment, whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters, read_body
 from cyme.api.replies import path_of
-from cyme.errors import InvalidRequest
+from cyme.errors import InvalidRequest, Remedy
 from cyme.models.tasks import SendOptions, WebhookRequest
 
 #: A queued URL may carry a body of so many bytes.
@@ -122,9 +122,9 @@ def _with_scheme(url: str, path: str) -> str:
         url = quote(unquote_to_bytes(url.encode("latin-1")), safe=_URL_SAFE)
     scheme, _, rest = url.partition(":")
     if scheme.lower() not in {"http", "https"}:
-        raise InvalidRequest.of(
-            "url", f"must begin with http:// or https://, as in {path}http://host/path?query"
-        )
+        remedy = Remedy("queue-url", name=path)
+        detail = f"must begin with http:// or https://, as {remedy}"
+        raise InvalidRequest.of("url", detail).suggesting(remedy)
     if rest.startswith("/") and not rest.startswith("//"):
         rest = "/" + rest
     return f"{scheme}:{rest}"

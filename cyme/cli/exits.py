@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from enum import IntEnum
 from typing import Self
 
-from cyme.errors import CymeError
+from cyme.errors import CymeError, worded
 
 
 class Exit(IntEnum):
@@ -42,29 +41,25 @@ class Exit(IntEnum):
 
 
 _CLOSE = 0.5
-#: What a branch tells of its API is told of the command here.
-_SPELLINGS = (
-    (r"GET /(instances|branches)/ lists (?:all of them|those that are there)",
-     r"'cyme get \1' lists those that are there"),
-    (r"PUT /([^/ ]+)/ creates it", r"'cyme create app \1' creates it"),
-    (r"PUT /([^/ ]+)/queues/([^/ ]+)/ declares it",
-     r"'cyme create queue \2 -a \1' declares it"),
-    (r"PUT /([^/ ]+)/schedules/([^/ ]+)/ creates it",
-     r"'cyme create schedule \2 -a \1' creates it"),
-    (r"declare it first \(PUT /([^/ ]+)/queues/([^/ ]+)/\)",
-     r"declare it first ('cyme create queue \2 -a \1')"),
-    (r"send 'Authorization: Bearer TOKEN', or the token as the password of Basic\.",
-     "'cyme login' keeps one, CYME_TOKEN has one for this once."),
-    (r"'cyme-branch token list' shows which are known",
-     "'cyme context show' tells where it is from, 'cyme-branch token list' which are known"),
-    (r", as in /[^/ ]+/queue/[^/ ]+/(http\S+)", r", as \1"),
-    (r"with ca=", "with CYME_CA, or --ca of 'cyme context set'"),
-    (r"give token= instead", "'cyme login' keeps a token"),
-    (r"(?:give|say) force=true", "say --force"),
-    (r"with force=true", "with --force"),
-    (r"\(cyme-branch token create\)",
-     "('cyme-branch token create' on the branch's machine makes one, 'cyme login' keeps it)"),
-)  # fmt: skip
+#: The command's words for each remedy.
+_REMEDIES = {
+    "list": "'cyme get {name}' lists those that are there",
+    "list-running": "'cyme get tasks --state STARTED' lists those that run",
+    "list-task-names": "'cyme describe app {app}' lists those that it has",
+    "create-app": "'cyme create app {app}' creates it",
+    "declare-queue": "'cyme create queue {name} -a {app}' declares it",
+    "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
+    "force": "say --force",
+    "send-token": "'cyme login' keeps one, CYME_TOKEN has one for this once",
+    "list-tokens": (
+        "'cyme context show' tells where it is from, 'cyme-branch token list' which are known"
+    ),
+    "create-token": (
+        "'cyme-branch token create' on the branch's machine makes one, 'cyme login' keeps it"
+    ),
+    "name-authority": "with CYME_CA, or --ca of 'cyme context set'",
+    "queue-url": "http://host/path?query",
+}
 
 #: By the names of classes: those of ``cyme.errors`` and ``cyme.client.errors`` mean the same, and
 #: neither has to be loaded here.
@@ -96,10 +91,7 @@ class BadUsage(CommandFailed):
 
 def told(error: CymeError) -> str:
     """Return what went wrong, in the words of the command."""
-    detail = error.detail
-    for spelling, ours in _SPELLINGS:
-        detail = re.sub(spelling, ours, detail)
-    return detail
+    return worded(error.detail, error.remedies, _REMEDIES)
 
 
 def exit_of(error: CymeError) -> Exit:

@@ -45,7 +45,7 @@ def address_of(url: str) -> BranchAddress:
     if scheme not in _PORTS or not host or not text.isascii() or not text.isprintable():
         raise ValueError(f"{_shown(url)!r} is no URL of a branch, as {DEFAULT_URL} is one.")
     if "@" in parts.netloc:
-        raise ValueError("A URL of a branch holds no user and no password; give token= instead.")
+        raise ValueError("A URL of a branch has no user or password; use token= or 'cyme login'.")
     if parts.query or parts.fragment:
         raise ValueError(f"The URL {_shown(url)!r} has a query or a fragment; leave it out.")
     prefix = parts.path.rstrip("/")

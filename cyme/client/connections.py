@@ -31,6 +31,7 @@ from cyme.client.addresses import BranchAddress
 from cyme.client.chunks import ChunkDecoder
 from cyme.client.errors import BadReply, ClientError, ConnectionFailed, Timeout, TooLarge
 from cyme.client.messages import Deadline, Reply, Request
+from cyme.errors import Remedy
 
 if TYPE_CHECKING:
     from typing_extensions import Buffer
@@ -221,15 +222,18 @@ class _BranchConnection(HTTPConnection):
                 self.sock = tls.wrap_socket(self.sock, server_hostname=self.address.host)
         except OSError as exc:
             self.close()
+            remedies = []
             why = f"cannot be reached: {_reason(exc)}. Is its branch running?"
             if isinstance(exc, ssl.SSLCertVerificationError):
+                remedies = [Remedy("name-authority")]
                 why = (
                     f"shows a certificate that is not trusted ({exc.verify_message}). Name the "
-                    "authority that signed it with ca=."
+                    f"authority that signed it {remedies[0]}."
                 )
             elif isinstance(exc, ssl.SSLError):
                 why = f"cannot be reached: {_reason(exc)}. Does it speak https, or http?"
-            raise ConnectionFailed(f"{self.address.url} {why}", **self._about()) from exc
+            error = ConnectionFailed(f"{self.address.url} {why}", **self._about())
+            raise error.suggesting(*remedies) from exc
 
     def ask(self, request: Request, deadline: Deadline, token: str | None) -> HTTPResponse:
         """Send a request, and return its answer once the head is there."""

@@ -23,6 +23,7 @@ from cyme.errors import (
     NotFound,
     NotSupported,
     PreconditionFailed,
+    Remedy,
     TooLarge,
     Unavailable,
 )
@@ -31,7 +32,7 @@ __all__ = [
     "ClientError", "InvalidRequest", "NotAuthenticated", "Forbidden", "NotFound", "Conflict",
     "PreconditionFailed", "TooLarge", "Misdirected", "NotSupported", "ServerFailed",
     "BrokerRefused", "Unavailable", "Timeout", "TaskPending", "ConnectionFailed", "BadReply",
-    "Fault", "error_of",
+    "Fault", "Remedy", "error_of",
 ]  # fmt: skip
 
 _DETAIL_CHARS_MAX = 2000
@@ -100,6 +101,22 @@ def error_of(
 ) -> ClientError:
     """Return the error that an answer tells of: a problem document, or a proxy's words."""
     problem = _problem_in(headers, body)
+    return _error(status, headers, problem, request, url).suggesting(*remedies_in(problem))
+
+
+def remedies_in(problem: Mapping[str, Any]) -> list[Remedy]:
+    """Return the remedies of a problem document, or of a refused change."""
+    listed = problem.get("remedies")
+    return [
+        Remedy(*(str(each.get(name, "")) for name in ("action", "app", "name", "text")))
+        for each in (listed if isinstance(listed, list) else ())
+        if isinstance(each, dict)
+    ]
+
+
+def _error(
+    status: int, headers: Mapping[str, str], problem: Mapping[str, Any], request: str, url: str
+) -> ClientError:
     detail = str(problem.get("detail") or problem.get("title") or "")[:_DETAIL_CHARS_MAX]
     if not detail:
         detail = f"{url or 'The server'} answered {request or 'the request'} with {status}."

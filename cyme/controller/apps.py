@@ -5,22 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from cyme.application.launch import effective_spec, told_spec
 from cyme.controller.owner_calls import names_told
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases, remote
-from cyme.controller.writes import allow_change, check_match
-from cyme.errors import Conflict, Fault, InvalidRequest, TooLarge
+from cyme.controller.writes import check_match
+from cyme.errors import Conflict, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
-from cyme.models.application import Said
-from cyme.models.changes import spec_with, what_changed
-from cyme.models.names import check_name
-from cyme.models.parameters import check_changes, check_spec
+from cyme.models.changes import what_changed
 from cyme.models.records import (
     EPOCH_STAMP,
     App,
     AppName,
-    Broker,
     Instance,
     Record,
     WorkerSpec,
@@ -54,21 +49,16 @@ class Apps(UseCases):
         restarts workers starts a release.
         """
         require(caller, Role.OPERATOR, "create or change apps")
-        check_name("app", name)
-        check_changes(changes)
-        if "queues" in changes:
-            raise InvalidRequest.of("queues", "an app consumes from no queues; its instances do")
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(name, deadline, alone=True):
             before = self._records.app(name)
             check_match("app", before, if_match)
-            after = self._after(name, before, changes)
-            if after == before:
-                return Written(after, created=False, changed=False)
+            proposal = self._controller.judge.app(before or self._new_app(name), changes)
+            if proposal.record == before:
+                return Written(proposal.record, created=False, changed=False)
+            proposal.allow(caller)
+            after = self._writes.next_version(proposal.record) if before else proposal.record
             changed = what_changed(before.spec if before else WorkerSpec(), after.spec)
-            instances = self._records.instances_of(name)
-            check_fits(after, instances, self._default_broker, self._records.said)
-            allow_change(caller, {key: changes[key] for key in changed if key in changes})
             releases = self._controller.releases
             release = None if before is None else releases.of_change(before, after, caller.name)
             if release is None:
@@ -82,21 +72,6 @@ class Apps(UseCases):
                 self._writes.record("app.changed", caller, action, app=name, changed=changed)
         return Written(after, created=before is None, changed=True)
 
-    def _after(self, name: str, before: App | None, changes: Mapping[str, object]) -> App:
-        start = before or self._new_app(name)
-        spec = self.spec_after(start, changes)
-        if before is None:
-            return replace(start, spec=spec)
-        return before if spec == before.spec else self._writes.next_version(before, spec=spec)
-
-    def spec_after(self, app: App, changes: Mapping[str, object]) -> WorkerSpec:
-        spec = spec_with(app.spec, changes)
-        if spec.celery_app is None:
-            return replace(spec, broker=spec.broker or self._default_broker)
-        if app.spec.celery_app is None and "broker" not in changes:
-            return self._left_to_its_application(spec)
-        return spec
-
     def _new_app(self, name: str) -> App:
         if len(self._records.apps()) >= APPS_MAX:
             raise TooLarge(f"There are {APPS_MAX} apps already. Delete one first.")
@@ -105,10 +80,6 @@ class Apps(UseCases):
             spec=WorkerSpec(broker=self._default_broker),
             **self._writes.first_version(self._records.app_or_tombstone(name)),
         )
-
-    def _left_to_its_application(self, spec: WorkerSpec) -> WorkerSpec:
-        """Return a spec without the default broker: the application may name one of its own."""
-        return replace(spec, broker=None) if spec.broker == self._default_broker else spec
 
     def implied(self, name: str, changes: Mapping[str, object]) -> App:
         """Return the app that an instance with some changes brings with it.
@@ -119,7 +90,7 @@ class Apps(UseCases):
         deleted = self._records.app_or_tombstone(name)
         before = deleted.stamp if deleted is not None else EPOCH_STAMP
         new = self._new_app(name)
-        spec = self._left_to_its_application(new.spec) if changes.get("celery_app") else new.spec
+        spec = WorkerSpec() if changes.get("celery_app") else new.spec
         return replace(new, spec=spec, stamp=before.next(0, self._records.branch_id))
 
     def delete(
@@ -202,26 +173,12 @@ class Apps(UseCases):
         """Return the instances that are to be deleted with their app, if they may be."""
         instances = self._records.instances_of(app)
         if instances and not force:
+            remedy = Remedy("force")
             raise Conflict(
                 f"The app {app!r} has instances: {names_told([i.name for i in instances])}. "
-                "Delete them first, or give force=true to delete all of it."
-            )
+                f"Delete them first, or {remedy} to delete all of it."
+            ).suggesting(remedy)
         return instances
 
     def _of_present_branches(self, instances: Sequence[Instance]) -> list[Instance]:
         return [each for each in instances if not self._owners.is_absent(each.owner)]
-
-
-def check_fits(app: App, instances: Sequence[Instance], default_broker: Broker, said: Said) -> None:
-    check_spec(app.spec, effective_spec(None, app, default_broker, said), said(app.spec))
-    for instance in instances:
-        try:
-            whole = told_spec(instance, app)
-            check_spec(whole, effective_spec(instance, app, default_broker, said), said(whole))
-        except InvalidRequest as exc:
-            about = f"for the instance {instance.name!r}"
-            raise InvalidRequest(
-                f"The instance {instance.name!r} would not fit any more: {exc.detail}. "
-                "Change it first.",
-                [Fault(each.parameter, f"{about}: {each.detail}") for each in exc.faults],
-            ) from exc

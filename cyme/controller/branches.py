@@ -17,6 +17,7 @@ from cyme.errors import (
     DeadlineExceeded,
     NotFound,
     NotSupported,
+    Remedy,
     TooLarge,
     Unavailable,
 )
@@ -56,7 +57,7 @@ class Branches(UseCases):
     def get(self, branch: str) -> BranchInfo:
         info = self._members.info(branch)
         if info is None:
-            raise NotFound.of("branch", branch, "GET /branches/ lists those that are there.")
+            raise NotFound.of("branch", branch, Remedy("list", name="branches"))
         return info
 
     def count_owned(self, branch: str) -> int:

@@ -15,7 +15,6 @@ from cyme.controller.consumers import Consumers
 from cyme.controller.diagnoses import Diagnoses
 from cyme.controller.diagnosis_facts import DiagnosisFacts
 from cyme.controller.draining import Draining
-from cyme.controller.dry_run import DryRun
 from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.events import Events
 from cyme.controller.instances import Instances, InstanceStatuses
@@ -25,6 +24,7 @@ from cyme.controller.lookup import Lookup
 from cyme.controller.moves import Moves
 from cyme.controller.own_serializers import OwnSerializers
 from cyme.controller.owner_calls import OwnerCalls
+from cyme.controller.proposals import Judge, Trial
 from cyme.controller.queues import Queues
 from cyme.controller.release_checks import ReleaseChecks
 from cyme.controller.release_driver import ReleaseDriver
@@ -88,6 +88,7 @@ class Controller:
             queues=parts.watching.known,
         )
         self.deadlines = Deadlines(clock)
+        self.judge = Judge(records, parts.default_broker)
         self.find = Lookup(records=records, default_broker=parts.default_broker)
         self.owners = OwnerCalls(
             records=records,
@@ -147,9 +148,9 @@ class Controller:
         self.background.stop(timeout_s)
         self.feed.stop(timeout_s)
 
-    def dry_run(self, caller: Caller) -> DryRun:
+    def dry_run(self, caller: Caller) -> Trial:
         broker, now = self.parts.default_broker, self.parts.clock.wall()
-        return DryRun(self._records, broker, self.branches.get, caller, now)
+        return Trial(self._records, broker, self.branches.get, caller, now)
 
     def tell_session(self, kind: str, caller: Caller, reason: str) -> None:
         """Record that somebody began or ended to use the page (``session.began``, ``.ended``)."""

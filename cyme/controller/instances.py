@@ -7,19 +7,17 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from functools import partial
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
-from cyme.application.launch import effective_spec, told_spec
 from cyme.application.released import next_spec
+from cyme.controller.proposals import queues_after
 from cyme.controller.results import FreshStatus, Written
 from cyme.controller.use_cases import UseCases, remote
-from cyme.controller.writes import allow_change, check_match
+from cyme.controller.writes import check_match
 from cyme.errors import (
     Conflict,
     CymeError,
     DeadlineExceeded,
-    Fault,
-    InvalidRequest,
     NotOwner,
     Unavailable,
     WorkerStartFailed,
@@ -27,7 +25,7 @@ from cyme.errors import (
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.names import check_name
-from cyme.models.parameters import check_changes, check_spec
+from cyme.models.parameters import check_changes
 from cyme.models.records import (
     App,
     AppName,
@@ -35,7 +33,6 @@ from cyme.models.records import (
     Instance,
     InstanceName,
     Queue,
-    QueueName,
     WorkerSpec,
 )
 from cyme.models.status import NO_SUCCESSOR, InstanceState, InstanceStatus
@@ -101,7 +98,7 @@ class Instances(UseCases):
         is_retriable = not name and idempotency_key is not None
         name = check_name("instance", name or _anonymous_name(app, idempotency_key))
         check_changes(changes)
-        existing = self._existing(app, name)
+        existing = self._controller.judge.existing_instance(app, name)
         if is_retriable and existing is not None:
             return Written(existing, created=False, changed=False)
         known = self._records.app(app)
@@ -122,7 +119,7 @@ class Instances(UseCases):
             home=home,
             name=name,
             changes=changes,
-            context=self._find.context(app, _queues(changes, ())),
+            context=self._find.context(app, queues_after(changes)),
             pinned=True if pinned is None and branch is not None else pinned,
             caller=caller,
             if_match=if_match,
@@ -155,24 +152,25 @@ class Instances(UseCases):
         self._owners.merge(context)
         app = home.name
         is_new_app = self._records.app(app) is None
-        self._controller.applications.insist_on_queues(app, _queues(changes, ()), timeout_s)
+        self._controller.applications.insist_on_queues(app, queues_after(changes), timeout_s)
         with self._writes.holding("instance", app, name, deadline, creates_app=is_new_app):
             known = self._records.app(app)
             if known is None and not is_new_app:
                 raise Conflict(f"The app {app!r} was deleted at this moment. Try again.")
-            before = self._existing(app, name)
+            before = self._controller.judge.existing_instance(app, name)
             if before is not None and before.owner != self._records.branch_id:
                 raise NotOwner(before.owner, before.epoch)
             check_match("instance", before, if_match)
-            after = self._after(before, app, name, changes, pinned=pinned)
-            if after == before:
-                return Written(after, created=False, changed=False)
             created = before is None
             belongs_to = known if known is not None else self._not_outdated(home)
-            self._check(after, belongs_to)
+            start = self._pinned(before or self._new_instance(app, name), pinned)
+            proposal = self._controller.judge.instance(start, belongs_to, changes)
+            if proposal.record == before:
+                return Written(proposal.record, created=False, changed=False)
+            proposal.allow(caller)
+            after = proposal.record if created else self._writes.next_version(proposal.record)
             self._controller.branches.check_room_for_broker(after, belongs_to)
             changed = _differences(before, after)
-            allow_change(caller, {key: changes[key] for key in changed if key in changes})
             with self._controller.branches.room_for(name) if created else nullcontext():
                 self._writes.commit([after] if known is not None else [belongs_to, after], deadline)
             if known is None:
@@ -183,37 +181,12 @@ class Instances(UseCases):
             self._writes.record(kind, caller, action, app=app, instance=name, changed=changed)
         return Written(after, created=created, changed=True)
 
-    def _existing(self, app: str, name: str) -> Instance | None:
-        """Return the instance if there is one; its name must not be another app's."""
-        instance = self._records.instance(name)
-        if instance is not None and instance.app != app:
-            raise Conflict(
-                f"There is an instance {name!r} in the app {instance.app!r} already, and names "
-                "of instances are unique. Choose another name."
-            )
-        return instance
-
-    def _after(
-        self,
-        before: Instance | None,
-        app: str,
-        name: str,
-        changes: Mapping[str, object],
-        *,
-        pinned: bool | None,
-    ) -> Instance:
-        start = before or self._new_instance(app, name)
-        if pinned and start.home != start.owner:
+    def _pinned(self, instance: Instance, pinned: bool | None) -> Instance:
+        if pinned and instance.home != instance.owner:
             # Its home would take back what is pinned as well, so it gets its home here.
             self._controller.branches.check_unfenced()
-            start = replace(start, home=start.owner, epoch=start.epoch + 1)
-        after = replace(
-            start,
-            spec=spec_with(start.spec, changes),
-            queues=_queues(changes, start.queues),
-            pinned=start.pinned if pinned is None else pinned,
-        )
-        return after if before is None or after == before else self._writes.next_version(after)
+            instance = replace(instance, home=instance.owner, epoch=instance.epoch + 1)
+        return instance if pinned is None else replace(instance, pinned=pinned)
 
     def _new_instance(self, app: str, name: str) -> Instance:
         deleted = self._records.instance_or_tombstone(name)
@@ -234,22 +207,6 @@ class Instances(UseCases):
         if deleted is not None and deleted.stamp > home.stamp:
             return replace(self._controller.apps.implied(home.name, {}), spec=home.spec)
         return home
-
-    def _check(self, instance: Instance, app: App) -> None:
-        whole, said = told_spec(instance, app), self._records.said
-        check_spec(whole, effective_spec(instance, app, self._default_broker, said), said(whole))
-        faults = [
-            Fault(
-                "queues",
-                f"the app {app.name!r} has no queue {queue!r}; declare it first "
-                f"(PUT /{app.name}/queues/{queue}/){self._find.slip_of_queue(app, queue)}",
-            )
-            for queue in instance.queues
-            if self._records.queue(app.name, queue) is None
-            and self._find.own_queue(app, queue) is None
-        ]
-        if faults:
-            raise InvalidRequest("; ".join(fault.detail for fault in faults), faults)
 
     def delete(
         self,
@@ -401,13 +358,6 @@ def _anonymous_name(app: str, idempotency_key: str | None) -> str:
     if idempotency_key is None:
         return str(uuid.uuid4())
     return str(uuid.uuid5(_ANONYMOUS, f"{app}\0{idempotency_key}"))
-
-
-def _queues(changes: Mapping[str, object], before: tuple[QueueName, ...]) -> tuple[QueueName, ...]:
-    if "queues" not in changes:
-        return before
-    names = cast("list[str] | None", changes["queues"])
-    return tuple(sorted({QueueName(name) for name in names or ()}))
 
 
 def _differences(before: Instance | None, after: Instance) -> list[str]:

@@ -7,7 +7,8 @@ from typing import NamedTuple
 
 from cyme.application.launch import broker_of, effective_spec, told_spec
 from cyme.brokers.keys import Access, shares_queues
-from cyme.errors import Conflict, InvalidRequest, NotFound, NotOwner
+from cyme.controller.proposals import queue_missing
+from cyme.errors import Conflict, NotFound, NotOwner, Remedy
 from cyme.models.application import Application
 from cyme.models.names import DIRECT_QUEUE_PREFIX, RESERVED_APP_NAMES
 from cyme.models.records import (
@@ -49,14 +50,16 @@ class Lookup:
         app = self._records.app(name)
         if app is None:
             is_reserved = name in RESERVED_APP_NAMES
-            hint = "That name is reserved." if is_reserved else f"PUT /{name}/ creates it."
+            hint: str | Remedy = (
+                "That name is reserved." if is_reserved else Remedy("create-app", name)
+            )
             raise NotFound.of("app", name, hint)
         return app
 
     def instance(self, name: str, app: str | None = None) -> Instance:
         instance = self._records.instance(name)
         if instance is None:
-            raise NotFound.of("instance", name, "GET /instances/ lists all of them.")
+            raise NotFound.of("instance", name, Remedy("list", name="instances"))
         if app is not None and instance.app != app:
             self.app(app)
             raise NotFound.of("instance", name, f"There is one in the app {instance.app!r}.")
@@ -78,7 +81,7 @@ class Lookup:
         queue = self._records.queue(record.name, name) or self.own_queue(record, name)
         if queue is None:
             slip = self.slip_of_queue(record, name) or "."
-            raise NotFound.of("queue", name, f"PUT /{app}/queues/{name}/ declares it{slip}")
+            raise NotFound.of("queue", name, Remedy("declare-queue", app, name), slip)
         return queue
 
     def slip_of_queue(self, app: App, name: str) -> str:
@@ -171,12 +174,3 @@ class Lookup:
         """Return what is known here of an app and some queues of it."""
         records = (self._records.app(app), *(self._records.queue(app, name) for name in queues))
         return tuple(record for record in records if record is not None)
-
-
-def queue_missing(app: str) -> InvalidRequest:
-    """Return what is told of a task without a queue where no application says where it goes."""
-    return InvalidRequest.of(
-        "queue",
-        f"must be named: the app {app!r} runs no application of its own, which would say "
-        "where its tasks go",
-    )

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import replace
 
 from cyme.controller.owner_calls import names_told
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, NotFound, TooLarge
+from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
-from cyme.models.declarations import checked_declaration
-from cyme.models.names import check_name
 from cyme.models.records import App, AppName, Instance, Queue, QueueName, Record
 
 QUEUES_PER_APP_MAX = 10_000
@@ -36,7 +33,7 @@ class Queues(UseCases):
         """Return a queue that Cyme was told of, whatever the app's own application declares."""
         queue = self._records.queue(self._find.app(app).name, name)
         if queue is None:
-            raise NotFound.of("queue", name, f"PUT /{app}/queues/{name}/ declares it.")
+            raise NotFound.of("queue", name, Remedy("declare-queue", app, name))
         return queue
 
     def put(
@@ -54,14 +51,13 @@ class Queues(UseCases):
         ``changes`` are fields of ``Queue``; what is not given stays, None resets.
         """
         require(caller, Role.OPERATOR, "declare queues")
-        check_name("queue", name)
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding("queue", app, name, deadline):
             self._find.app(app)
             before = self._records.queue(app, name)
             check_match("queue", before, if_match)
             start = before or self._new_queue(app, name)
-            after = checked_declaration(replace(start, **changes))  # type: ignore[arg-type]
+            after = self._controller.judge.queue(start, changes)
             if after == before:
                 return Written(after, created=False, changed=False)
             created = before is None
@@ -200,11 +196,12 @@ class Queues(UseCases):
         queue = self._find.queue(app, name)
         consuming = [i for i in self._records.instances_of(queue.app) if name in i.queues]
         if consuming and not force:
+            remedy = Remedy("force")
             raise Conflict(
                 f"These instances consume from the queue {name!r}: "
-                f"{names_told([i.name for i in consuming])}. Cancel that first, or give "
-                "force=true to cancel it for all of them."
-            )
+                f"{names_told([i.name for i in consuming])}. Cancel that first, or {remedy} "
+                "to cancel it for all of them."
+            ).suggesting(remedy)
         return consuming
 
 

@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from cyme.application.launch import effective_spec, pool_of
-from cyme.controller.apps import check_fits
+from cyme.controller.proposals import allow_change
 from cyme.controller.release_checks import enabled
 from cyme.controller.use_cases import UseCases, remote
-from cyme.controller.writes import allow_change, check_match
+from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
@@ -94,7 +94,7 @@ class Releases(UseCases):
                 releases.current(app, self._records.release(app.name)),
                 self._next(app),
             )
-            spec = self._controller.apps.spec_after(app, changes)
+            spec = self._controller.judge.app_spec(app.spec, changes)
             revisions = releases.deployed(running, spec, number, places)
             release = self._new(app, revisions, ReleaseKind.DEPLOY, caller.name, options)
             is_same_place = not releases.restarts_workers(running.spec, spec)
@@ -117,7 +117,7 @@ class Releases(UseCases):
             sorted({each.owner for each in self._records.instances_of(app)}),
             self._controller.release_checks.code_places_here,
             app=app,
-            spec=self._controller.apps.spec_after(record, changes),
+            spec=self._controller.judge.app_spec(record.spec, changes),
             timeout_s=PLACES_S,
         )
         return Places(
@@ -126,9 +126,7 @@ class Releases(UseCases):
         )
 
     def _check(self, app: App, release: Release, caller: Caller) -> None:
-        instances = self._records.instances_of(app.name)
-        after = replace(app, spec=release.after.spec)
-        check_fits(after, instances, self._default_broker, self._records.said)
+        self._controller.judge.check_fits(replace(app, spec=release.after.spec))
         _allow(caller, release.before, release.after)
 
     # --- rollback -------------------------------------------------------------------------------

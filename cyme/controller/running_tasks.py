@@ -7,7 +7,7 @@ from typing import Final
 
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.workers import ASKABLE
-from cyme.errors import Conflict, CymeError, NotFound, NotSupported
+from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Remedy
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
@@ -123,9 +123,7 @@ class RunningTasks(UseCases):
         require(caller, Role.OPERATOR, "read stacks")
         record = self._records.instance(uuid) or self._records.instance(self._instance_of(uuid))
         if record is None:
-            raise NotFound.of(
-                "running task", uuid, "GET /cluster/tasks/running/ lists those that run."
-            )
+            raise NotFound.of("running task", uuid, Remedy("list-running"))
         return self._owners.at_owner(
             record,
             self.stack_here,

@@ -12,18 +12,18 @@ from dataclasses import replace
 from typing import Any, Final
 from uuid import uuid4
 
+from cyme.controller.proposals import OWN_OF_FOLLOWED
 from cyme.controller.results import Written
 from cyme.controller.schedule_runs import queue_of
 from cyme.controller.task_sending import id_of
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, InvalidRequest, NotFound, TooLarge
+from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
 from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
 from cyme.models.records import App, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
-from cyme.scheduler.changes import changed_schedule
 from cyme.scheduler.stored_messages import with_message
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
@@ -34,8 +34,6 @@ MESSAGE_CHARS_MAX: Final = 65_536
 #: What is written into the message.
 _SENT: Final = ("task", "arguments", "queue", "priority")
 
-#: What no application has to be asked about.
-_OWN: Final = frozenset({"is_enabled", "missed", "overlap"})
 
 #: An application may take so long to say how it sends a task, in seconds.
 PREPARE_S: Final = 30.0
@@ -50,7 +48,7 @@ class Schedules(UseCases):
     def get(self, app: str, name: str) -> Schedule:
         schedule = self._records.schedule(self._find.app(app).name, name)
         if schedule is None:
-            raise NotFound.of("schedule", name, f"PUT /{app}/schedules/{name}/ creates it.")
+            raise NotFound.of("schedule", name, Remedy("create-schedule", app, name))
         return schedule
 
     def put(
@@ -70,14 +68,12 @@ class Schedules(UseCases):
         record = self._find.app(app)
         before = self._records.schedule(app, name)
         check_match("schedule", before, if_match)
-        if before is not None:
-            check_followed(before, changes)
-        if before is None or changes.keys() - _OWN:
+        if before is None or changes.keys() - OWN_OF_FOLLOWED:
             # It says how its tasks are sent, and in which zone they run.
             self._controller.applications.insist_on(record, min(PREPARE_S, timeout_s))
-        zone, now = self._zone_of(record), self._clock.wall()
-        start = before or self._new(record, name, zone)
-        after = changed_schedule(start, changes, timezone=zone, now=now)
+        judge = self._controller.judge
+        start = before or self._new(record, name, judge.zone_of(record))
+        after = judge.schedule(start, record, changes, self._clock.wall())
         if before is None or any(getattr(after, each) != getattr(before, each) for each in _SENT):
             # No lock is held while others work, as they might wait for this branch meanwhile.
             message = self._prepared(
@@ -111,11 +107,6 @@ class Schedules(UseCases):
         """Return a new schedule that says nothing yet."""
         common = self._writes.first_version(self._records.schedule_or_tombstone(app.name, name))
         return Schedule(app=app.name, name=name, task="", **common)
-
-    def _zone_of(self, app: App) -> str:
-        """Return the zone that an application's schedules mean unless they name one."""
-        application = self._records.said(app.spec)
-        return (application.timezone if application is not None else "") or "UTC"
 
     def _prepared(self, app: App, schedule: Schedule, timeout_s: float) -> str:
         """Return a schedule as the message that its application sends."""
@@ -211,18 +202,6 @@ class Schedules(UseCases):
         action = f"schedule {name!r} run once more"
         self._writes.record("tasks.sent", caller, action, app=app, schedule=name, uuid=uuid)
         return uuid
-
-
-def check_followed(schedule: Schedule, changes: Mapping[str, Any]) -> None:
-    """Refuse to change what the application says of a schedule, as that would not last."""
-    is_application = schedule.source == "application"
-    others = changes.keys() - (_OWN if is_application else _OWN - {"is_enabled"})
-    if schedule.source and others:
-        where = "the application's beat_schedule" if is_application else "Django's admin"
-        names = sorted(each.removeprefix("is_").removesuffix("_s") for each in others)
-        raise Conflict(
-            f"The schedule {schedule.name!r} follows {where}: change {', '.join(names)} there."
-        )
 
 
 def _request(schedule: Schedule) -> TaskRequest:

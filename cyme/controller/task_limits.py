@@ -11,7 +11,7 @@ from typing import Final
 
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases, remote
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 
@@ -86,7 +86,7 @@ class TaskLimits(UseCases):
             raise Conflict(f"The app {app!r} has no worker that could be told.")
         known = self._ask(app, timeout_s)
         if name not in known:
-            raise NotFound.of("task", name, f"GET /{app}/tasks/ lists those that workers know.")
+            raise NotFound.of("task", name, Remedy("list-task-names", app))
         limits = {**dict.fromkeys(LIMITS), **known[name].limits, **changes}
         commands: dict[str, dict[str, object]] = {}
         if "rate_limit" in changes:

@@ -7,7 +7,7 @@ stands neither in events nor in logs.
 from __future__ import annotations
 
 from cyme.controller.use_cases import UseCases, remote
-from cyme.errors import Conflict, NotSupported
+from cyme.errors import Conflict, NotSupported, Remedy
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade, require
 from cyme.store.interfaces import TokenKeeping
@@ -72,10 +72,11 @@ class Tokens(UseCases):
         require(caller, Role.ADMIN, _ACTION)
         id_ = self._controller.branches.get(branch).id
         if name == caller.name and id_ == self._controller.branches.branch_id and not force:
+            remedy = Remedy("force")
             raise Conflict(
                 f"{name!r} is the token that this request was made with. Use another one to "
-                "revoke it, or say force=true."
-            )
+                f"revoke it, or {remedy}."
+            ).suggesting(remedy)
         self._owners.at(id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)

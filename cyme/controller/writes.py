@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeVar
 
@@ -10,9 +10,8 @@ from cyme.controller.results import MUST_BE_NEW
 from cyme.errors import DeadlineExceeded, PreconditionFailed
 from cyme.events.log import Journal
 from cyme.models import changes
-from cyme.models.access import Caller, Role, require
+from cyme.models.access import Caller
 from cyme.models.clock import Clock
-from cyme.models.parameters import role_needed
 from cyme.models.records import App, Instance, Queue, Record, Release, Schedule
 from cyme.store.locks import Locks
 from cyme.store.records import RecordStore
@@ -106,13 +105,6 @@ class Writes:
         """Record an event: what was done, and by whom."""
         reason = f"{action} by {caller.name}"
         self._journal.record(kind, reason, app=app, instance=instance, by=caller.name, **data)
-
-
-def allow_change(caller: Caller, changed: Mapping[str, object]) -> None:
-    """Let the caller make changes to a spec, if its role is high enough for all of them."""
-    role, action = role_needed(changed)
-    if role > Role.OPERATOR:
-        require(caller, role, action)
 
 
 def check_match(

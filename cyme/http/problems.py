@@ -15,6 +15,7 @@ from typing import Any
 import msgspec
 
 from cyme import errors
+from cyme.errors import Remedy
 
 MEDIA_TYPE = "application/problem+json"
 TYPE_PREFIX = "urn:cyme:problem:"
@@ -56,7 +57,8 @@ class ParameterProblem(msgspec.Struct, frozen=True):
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """An error, as RFC 9457 writes it.
 
-    ``errors`` has each parameter that was not accepted, ``id`` is what the branch's log calls the
+    ``errors`` has each parameter that was not accepted, ``remedies`` the steps that ``detail``
+    suggests. ``id`` is what the branch's log calls the
     error where the fault is the branch's own, ``uuid`` and ``state`` are of a task that was waited
     for.
     """
@@ -66,6 +68,7 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     status: int
     detail: str
     errors: tuple[ParameterProblem, ...] = ()
+    remedies: tuple[Remedy, ...] = ()
     id: str | None = None
     uuid: str | None = None
     state: str | None = None
@@ -116,7 +119,9 @@ def problem_of(error: errors.CymeError) -> tuple[Problem, dict[str, str]]:
         )
     elif isinstance(error, StillWaiting):
         more = {"uuid": error.task_id, "state": error.state}
-    return _problem(kind, error.detail, **more), _headers_of(error, kind[0])
+    return _problem(kind, error.detail, remedies=error.remedies, **more), _headers_of(
+        error, kind[0]
+    )
 
 
 def internal_problem(incident: str) -> Problem:

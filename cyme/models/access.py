@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 
-from cyme.errors import Forbidden
+from cyme.errors import Forbidden, Remedy
 
 
 class Role(IntEnum):
@@ -66,7 +66,8 @@ class TokenMade:
 def require(caller: Caller, role: Role, action: str) -> None:
     """Let the caller pass if it has the role; the action reads after 'to'."""
     if caller.role < role:
+        remedy = Remedy("create-token")
         raise Forbidden(
             f"To {action} takes the role {role.label}; {caller.name!r} has {caller.role.label}. "
-            f"Use a token with the role {role.label} (cyme-branch token create)."
-        )
+            f"Use a token with the role {role.label} ({remedy})."
+        ).suggesting(remedy)

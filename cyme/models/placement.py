@@ -14,7 +14,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 
-from cyme.errors import Conflict, NotFound, TooLarge
+from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.labels import Labels, labels_told
 from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
 
@@ -123,7 +123,7 @@ def place(
     if wanted is not None:
         candidates = [candidate for candidate in candidates if candidate.branch == wanted]
         if not candidates:
-            raise NotFound.of("branch", wanted, "GET /branches/ lists those that are there.")
+            raise NotFound.of("branch", wanted, Remedy("list", name="branches"))
     able = [each for each in candidates if each.suits(labels) and each.free > 0]
     if not able:
         raise _refusal(candidates, wanted, labels)

@@ -1,5 +1,7 @@
 """Changes that are only tried."""
 
+import random
+
 import gevent
 
 from cyme.api.replies import RECORDS_A_TURN
@@ -34,12 +36,50 @@ def test_all_that_would_be_refused_is_told_and_nothing_is_changed(branch, client
         ("schedule", {"cron": "0 3 * * mon"}, {"task": "is missing"}),
         ("schedule", {"task": "t", "every": 60}, {"queue": "must be named"}),
         ("schedule", {"task": "t", "every": 60, "queue": "nope"},
-         {"queue": "the app 'shop' has no queue 'nope'"}),
+         {"queue": "There is no queue named 'nope'"}),
     ):  # fmt: skip
         told = dict(tried(client, (kind, "new", parameters)).get("new", ()))
         assert told.keys() == faults.keys()
         assert all(text in told[name] for name, text in faults.items()), told
     assert not branch.writes
+
+
+def test_a_trial_refuses_what_a_write_refuses_in_the_same_words(client):
+    chance = random.Random(24)
+    workers = {
+        "pool": ["solo", "threads", "prefork", None],
+        "min_concurrency": [1, 3, None],
+        "max_concurrency": [1, 2, 5000, None],
+        "celery_app": ["shop"],
+        "arguments": ["--time-limit=5", "--nonsense"],
+    }
+    kinds = {
+        "app": ("/shop/", workers),
+        "instance": ("/shop/instances/{}/", workers | {"queues": ["a", "a,b", None]}),
+        "queue": ("/shop/queues/{}/", {"exchange_type": ["topic", "odd"], "routing_key": ["k"]}),
+    }
+    client.put("/shop/")
+    refusals = 0
+    for _ in range(200):
+        kind = chance.choice(list(kinds))
+        path, values = kinds[kind]
+        name = "shop" if kind == "app" else chance.choice("ab")
+        given = {key: chance.choice(values[key]) for key in chance.sample(list(values), 2)}
+        faults = tried(client, (kind, name, given)).get(name, [])
+        written = client.put(path.format(name), json=given)
+        assert bool(faults) == (written.status_code >= 400), (kind, given)
+        if faults:
+            refusals += 1
+            first = written.json.get("errors", [written.json])[0]
+            assert faults[0][1] == first["detail"]
+    assert 40 < refusals < 160
+
+
+def test_a_refusal_has_its_remedy_as_data(client):
+    refused = client.put("/shop/instances/w1/", json={"queues": "mails"}).json
+    text = "PUT /shop/queues/mails/ declares it"
+    remedy = {"action": "declare-queue", "app": "shop", "name": "mails", "text": text}
+    assert (refused["remedies"], text in refused["detail"]) == ([remedy], True)
 
 
 def test_changes_are_tried_one_upon_the_other(client):

@@ -14,7 +14,7 @@ from cyme.branch import registry
 from cyme.branch.registry import RunningBranch, start_mark
 from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import Exit, told
-from cyme.errors import CymeError
+from cyme.errors import _REMEDIES, CymeError, Remedy
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 from tests.cli.conftest import served
 
@@ -257,15 +257,10 @@ def in_shell(line, *words, **variables):
     )
 
 
-@pytest.mark.parametrize(
-    ("of_the_api", "of_the_command"),
-    [
-        ("Name the authority that signed it with ca=.",
-         "Name the authority that signed it with CYME_CA, or --ca of 'cyme context set'."),
-        ("'cyme-branch token list' shows which are known",
-         "'cyme context show' tells where it is from, 'cyme-branch token list' which are known"),
-        ("PUT /shop/queues/orders/ declares it", "'cyme create queue orders -a shop' declares it"),
-    ],
-)  # fmt: skip
-def test_errors_are_told_in_the_words_of_the_command(of_the_api, of_the_command):
-    assert told(CymeError(of_the_api)) == of_the_command
+@pytest.mark.parametrize("action", _REMEDIES)
+def test_the_command_has_its_own_words_for_each_remedy(action):
+    remedy = Remedy(action, "shop", "orders")
+    worded = told(CymeError(f"It failed; {remedy}.").suggesting(remedy))
+    assert worded.startswith("It failed; ")
+    assert worded != f"It failed; {remedy}."
+    assert told(CymeError(f"A task printed {remedy}")) == f"A task printed {remedy}"

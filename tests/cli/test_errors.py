@@ -32,7 +32,7 @@ create queue a/b -a shop | 2 | is not a name for a queue
 purge b/c -a shop | 3 | There is no queue named 'b/c'
 create instance w9 | 2 | Which app? Name it with -a APP
 create instance w9 -a shpo | 3 | 'cyme create app shpo' creates it. Did you mean 'shop'?
-create instance w9 -a shop -q nope | 2 | declare it first ('cyme create queue nope -a shop')
+create instance w9 -a shop -q nope | 2 | 'cyme create queue nope -a shop' declares it
 create consumer w1 | 2 | INSTANCE QUEUE
 create pool=solo | 2 | Create what?
 create app | 2 | What shall the app be called?
@@ -82,7 +82,7 @@ wait branch b | 2 | cannot be done with branches
 token create x --branch a --all-branches | 2 | not both
 --url a --context b get apps | 2 | not both
 --url ftp://a get apps | 2 | is no URL of a branch
---url http://me:pw@a get apps | 2 | 'cyme login' keeps a token
+--url http://me:pw@a get apps | 2 | use token= or 'cyme login'
 context use prd | 3 | There is no context named 'prd'
 login | 2 | Which branch?
 diff -f nope.toml | 2 | cannot be read: no such file

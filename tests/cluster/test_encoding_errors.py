@@ -16,6 +16,7 @@ from cyme.cluster.codec.calls import (
 from cyme.cluster.codec.rows import DURATION_S_MAX
 from cyme.cluster.codec.wire import packed
 from cyme.errors import (
+    Conflict,
     CymeError,
     Fault,
     InvalidRequest,
@@ -23,6 +24,7 @@ from cyme.errors import (
     NotOwner,
     OwnerUnreachable,
     ProtocolError,
+    Remedy,
 )
 from tests.cluster.messages import many
 
@@ -42,6 +44,7 @@ def classes():
 SPECIAL = {
     NotFound: NotFound.of("app", "shop", "PUT /shop/ creates it."),
     InvalidRequest: InvalidRequest("two", [Fault("pool", "is odd"), Fault("env", "is too long")]),
+    Conflict: Conflict("it is in use").suggesting(Remedy("force")),
     NotOwner: NotOwner("branch2", 7),
     OwnerUnreachable: OwnerUnreachable("it is away", retry_after_s=2.5),
 }

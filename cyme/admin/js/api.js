@@ -14,14 +14,29 @@
 
 const TIMEOUT_MS = 30_000;
 
+/** The page's words for each remedy that the branch suggests in the words of the API. */
+const REMEDIES = {
+  list: ({ name }) => `The list of ${name} has those that exist`,
+  "list-running": () => "The list of tasks shows those that run",
+  "create-app": () => "You can create it under Apps",
+  "declare-queue": () => "you can declare it under Queues",
+  "create-schedule": () => "You can create it under Schedules",
+};
+
+function worded(text, remedies) {
+  const known = remedies.filter((each) => each.text && Object.hasOwn(REMEDIES, each.action));
+  const replaced = known.reduce((so, each) => so.replaceAll(each.text, () => REMEDIES[each.action](each)), text);
+  return replaced.replace(". you can", ". You can");
+}
+
 export class Problem extends Error {
-  constructor({ status = 0, title = "", detail = "", errors = [], ...rest }) {
-    super(detail || title);
+  constructor({ status = 0, title = "", detail = "", errors = [], remedies = [], ...rest }) {
+    super(worded(detail, remedies) || title);
     this.name = "Problem";
     this.status = status;
     this.title = title;
-    this.detail = detail || title;
-    this.errors = errors;
+    this.detail = this.message;
+    this.errors = errors.map((each) => ({ ...each, detail: worded(each.detail, remedies) }));
     this.rest = rest;
   }
 }

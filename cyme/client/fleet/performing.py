@@ -26,6 +26,7 @@ from cyme.client.errors import (
     NotSupported,
     PreconditionFailed,
     TooLarge,
+    remedies_in,
 )
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan
 from cyme.client.fleet.model import FleetFault, Parameters, value_of
@@ -41,6 +42,7 @@ from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.queues import Queues
 from cyme.client.schedules import Schedules
+from cyme.errors import worded
 
 #: What makes the parameters of a thing of its representation.
 _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
@@ -202,10 +204,20 @@ def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[F
     except (InvalidRequest, NotFound, NotSupported, TooLarge):
         return ()
     return tuple(
-        FleetFault(file, _table(each), fault["parameter"], fault["detail"], each["forbidden"])
+        FleetFault(
+            file,
+            _table(each),
+            fault["parameter"],
+            _in_a_file(fault["detail"], each),
+            each["forbidden"],
+        )
         for each in refused
         for fault in each["errors"]
     )
+
+
+def _in_a_file(detail: str, refused: Mapping[str, Any]) -> str:
+    return worded(detail, remedies_in(refused), {"declare-queue": "declare it in the file too"})
 
 
 def _tried(change: Change) -> dict[str, Any]:

@@ -60,6 +60,7 @@ from cyme.errors import (
     NotFound,
     NotOwner,
     ProtocolError,
+    Remedy,
     TooLarge,
     Unavailable,
 )
@@ -376,6 +377,7 @@ _error = pair(listed(text(SHORT_CHARS_MAX), CLASSES_MAX), text(WORDS_CHARS_MAX))
 _fault = RowFormat(Fault, parameter=text(FAULT_CHARS_MAX), detail=text(FAULT_CHARS_MAX))
 
 #: What an error says beside its message, by the class that says it.
+_remedies = listed(RowFormat(Remedy).type, FAULTS_MAX)
 _FIELDS: Mapping[type[CymeError], Mapping[str, Any]] = {
     InvalidRequest: {"faults": listed(_fault.type, FAULTS_MAX)},
     NotFound: {"kind": text(WORDS_CHARS_MAX), "name": text(WORDS_CHARS_MAX)},
@@ -399,6 +401,7 @@ def encode_error(error: Exception) -> bytes:
         )
     classes = [cls.__name__ for cls in type(error).__mro__]
     fields = {name: _cut(getattr(error, name)) for name in _fields_of(type(error))}
+    fields["remedies"] = [dataclasses.astuple(each) for each in error.remedies[:FAULTS_MAX]]
     return packed([classes, error.detail[:WORDS_CHARS_MAX], fields])
 
 
@@ -421,7 +424,7 @@ def decode_error(data: bytes) -> CymeError:
     CymeError.__init__(error, detail)
     for name, type_ in _fields_of(cls).items():
         setattr(error, name, converted(told.get(name), type_))
-    return error
+    return error.suggesting(*converted(told.get("remedies", ()), _remedies))
 
 
 def _fields_of(cls: type[CymeError]) -> dict[str, Any]:
