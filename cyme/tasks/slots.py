@@ -64,6 +64,15 @@ def _in_pool(pool: Any) -> set[Any]:
     return {each for each in requests if (job := each._apply_result) and job() in known}  # noqa: SLF001 - a weak reference to the job
 
 
+def _spare(pool: Any, pids: set[int]) -> None:
+    """Keep a shrinking pool from killing processes that run tasks which it has forgotten."""
+    processes = pool._pool  # noqa: SLF001 - billiard's pool
+    spared = vars(processes).setdefault("cyme_spared", set())
+    spared |= pids
+    is_active = type(processes)._worker_active  # noqa: SLF001
+    processes._worker_active = lambda each: each.pid in spared or is_active(processes, each)  # noqa: SLF001
+
+
 class FullPrefetch:
     """A mixin for Celery's ``Consumer``, which derives the prefetch count from the upper limit."""
 
@@ -92,6 +101,13 @@ class FullPrefetch:
         self.initial_prefetch_count = self._wanted_count()
         # Celery would raise the count only as new tasks end, which takes long with long tasks.
         self._maximum_prefetch_restored = True
+
+    def on_close(self) -> None:
+        running = set(state.active_requests)
+        super().on_close()  # type: ignore[misc]
+        forgotten = running - _in_pool(self.pool)
+        if forgotten and hasattr(getattr(self.pool, "_pool", None), "_worker_active"):
+            _spare(self.pool, {each.worker_pid for each in forgotten})
 
     def _update_prefetch_count(self, index: int = 0) -> None:
         """Follow a change of the upper limit by ``index`` slots."""

@@ -184,3 +184,20 @@ def test_a_lower_limit_holds_for_a_worker_that_is_never_idle(rabbitmq_url, tmp_p
         eventually(lambda: worker.running("b") >= 2, WAIT_S)
         assert worker.celery.control.ping([worker.node], timeout=WAIT_S)
         assert worker.running("b") == 2
+
+
+def test_a_pool_that_shrinks_after_a_reconnect_spares_its_busy_processes(
+    redis_url, tmp_path, monkeypatch
+):
+    monkeypatch.setenv("AUTOSCALE_KEEPALIVE", "2")
+    with started(redis_url, tmp_path, "--autoscale=4,1", task_acks_late=False) as worker:
+        worker.send("long", 1)
+        worker.runs(1)
+        worker.reconnect()
+        worker.send("short", 2)
+        eventually(lambda: worker.running("short"), WAIT_S)
+        worker.release("short")
+        eventually(lambda: "Scaling down" in worker.log.read_text(), WAIT_S)
+        assert worker.celery.control.ping([worker.node], timeout=WAIT_S)
+        worker.release("long")
+        worker.runs(0)  # a task that was killed leaves its file
