@@ -1,0 +1,144 @@
+"""Celery's own command, as Cyme runs it in an application's interpreter.
+
+It differs from plain ``celery`` in these ways:
+
+* The interpreter's environment is activated, so that tasks find its programs.
+* A variable has no effect where it would override a parameter or defeat the supervisor.
+* A setting on the command line always wins over the application's.
+* It does not load what only other commands of Celery need: a sixth of a worker's memory, and a
+  quarter where Flower is installed.
+
+This module imports the standard library and Celery alone, and runs on Python 3.8.
+"""
+
+# ruff: noqa: PLC0415 - little may be imported before a pool has patched the standard library
+
+from __future__ import annotations
+
+import importlib.metadata
+import os
+import sys
+import types
+from collections.abc import Collection
+from pathlib import Path
+from typing import Any
+
+#: The branch sets these flags beside Celery's variable for an option of ``celery``. The option's
+#: other variables, such as ``BROKER_URL``, stay visible to the application and have no effect.
+OVERRIDES = {
+    "CYME_SETS_BROKER": ("broker", "CELERY_BROKER_URL"),
+    "CYME_SETS_RESULT_BACKEND": ("result_backend", "CELERY_RESULT_BACKEND"),
+}
+
+#: Options of ``celery worker`` that a worker does not take from its environment. The branch has
+#: read them there, and has turned them into the queues and limits of the instance.
+SUPERVISED = ("autoscale", "detach", "exclude_queues")
+
+#: These options default to a setting, which they read before the settings behind ``--`` apply.
+EARLY = {
+    "prefetch_multiplier": "worker_prefetch_multiplier=",
+    "schedule_filename": "beat_schedule_filename=",
+}
+
+
+def main() -> None:
+    """Run the command as ``celery.__main__`` does."""
+    from celery import maybe_patch_concurrency
+
+    maybe_patch_concurrency()  # before anything else is loaded
+    run = load_command()
+    # It reads REMAP_SIGTERM as it is imported, and the application may set that from a file.
+    importlib.import_module("billiard.common")
+    worker = sys.modules["celery.bin.worker"].worker
+    _ignore_variables(worker, SUPERVISED)
+    _defer_defaults(worker)
+    sys.exit(run())
+
+
+def load_command() -> Any:
+    """Load ``celery`` without the shell of ``celery amqp``, and without the commands of others."""
+    shell, entry_points = types.ModuleType("click_repl"), importlib.metadata.entry_points
+    vars(shell)["register_repl"] = lambda _: None
+    sys.modules["click_repl"] = shell
+    vars(importlib.metadata)["entry_points"] = lambda **wanted: (
+        () if wanted.get("group") == "celery.commands" else entry_points(**wanted)
+    )
+    try:
+        from celery.bin.celery import celery
+        from celery.bin.celery import main as run
+    finally:
+        importlib.metadata.entry_points = entry_points
+        del sys.modules["click_repl"]
+    _ignore_variables(celery, [name for flag, (name, _) in OVERRIDES.items() if flag in os.environ])
+    _keep_overrides()
+    _prefer_command_line()
+    return run
+
+
+def prepare_variables() -> None:
+    """Activate the interpreter's environment, and change what Celery must not read."""
+    beside_python = str(Path(sys.executable).parent)
+    path = os.environ.get("PATH") or os.defpath
+    if path.partition(os.pathsep)[0] != beside_python:
+        os.environ["PATH"] = beside_python + os.pathsep + path
+    if sys.prefix == sys.base_prefix:
+        os.environ.pop("VIRTUAL_ENV", None)  # that of the branch
+    else:
+        os.environ["VIRTUAL_ENV"] = sys.prefix
+    if Path(sys.prefix, "conda-meta").is_dir():
+        os.environ["CONDA_PREFIX"] = sys.prefix
+    # With it the TERM of a graceful restart would drop the running tasks.
+    os.environ.pop("REMAP_SIGTERM", None)
+    if "CYME_SETS_BROKER" in os.environ:
+        for name in {"CELERY_BROKER_READ_URL", "CELERY_BROKER_WRITE_URL"}.intersection(os.environ):
+            os.environ[name] = os.environ["CELERY_BROKER_URL"]
+
+
+def _ignore_variables(command: Any, names: Collection[str]) -> None:
+    """Keep some options of a command from being read from the environment."""
+    for option in command.params:
+        if option.name in names:
+            option.envvar, option.allow_from_autoenv = None, False
+
+
+def _defer_defaults(command: Any) -> None:
+    """Leave an option without a default if its setting is on the command line."""
+    for option in command.params:
+        if option.name in EARLY and any(word.startswith(EARLY[option.name]) for word in sys.argv):
+            option.callback = None
+
+
+def _prefer_command_line() -> None:
+    """Have the settings behind ``--`` win over those in a namespace, such as Django's ``CELERY_``.
+
+    Before version 5.7, Celery looks for a setting in the namespace first.
+    """
+    from celery.app.base import Celery
+
+    original = Celery.config_from_cmdline
+
+    def config_from_cmdline(app: Any, argv: list[str], namespace: str = "celery") -> None:
+        original(app, argv, namespace)
+        for name in app.loader.cmdline_config_parser(argv, namespace):
+            app.conf.get(name)  # which loads the settings, and with them their prefix
+            if app.conf.prefix and name in app.conf.changes:
+                app.conf.changes[app.conf._to_keys(name)[0]] = app.conf.changes[name]  # noqa: SLF001 - as Celery spells it
+
+    Celery.config_from_cmdline = config_from_cmdline
+
+
+def _keep_overrides() -> None:
+    """Set the branch's variables again once the application's modules are imported.
+
+    The application may have replaced them from a file, as ``load_dotenv(override=True)`` does.
+    """
+    from celery.loaders.base import BaseLoader
+
+    names = [name for flag, (_, name) in OVERRIDES.items() if flag in os.environ]
+    values, original = {name: os.environ[name] for name in names}, BaseLoader.init_worker
+
+    def init_worker(loader: Any) -> None:
+        original(loader)
+        os.environ.update(values)
+
+    BaseLoader.init_worker = init_worker
