@@ -123,6 +123,7 @@ def test_three_applications_on_one_broker_have_each_run_once(room, url, duration
         runs = Runs(url, APPLICATIONS)
         for name, (host, settings) in APPLICATIONS.items():
             add_schedule(branches[0], room, url, name, host, settings)
+            branches[1].get(f"/{name}/application")  # it sends only what it has loaded
         began = time.time()
         for number, fault in enumerate((killed, paused, restarted, None), 1):
             time.sleep(max(0.0, began + duration_s * number / 4 - time.time()))
