@@ -60,6 +60,7 @@ class EventParameters(msgspec.Struct, kw_only=True):
     branch: FewNames | None = None
     kind: Kinds | None = None
     since: Since | None = None
+    until: Since | None = None
     limit: Annotated[int, whole(0, EVENTS_MAX)] | None = None
     follow: Flag = True
     tasks: Flag = False
@@ -88,11 +89,13 @@ class EventsResource(Resource):
             for name in ("app", "instance", "branch", "kind")
         )
         since = moment_meant(given.get("since"), self._service.events.now())
+        until = moment_meant(given.get("until"), self._service.events.now())
         wanted = EventFilter(
-            apps=apps, instances=instances, branches=branches, kinds=kinds, since=since
+            apps=apps, instances=instances, branches=branches, kinds=kinds, since=since, until=until
         )
         accepts = req.env.get("HTTP_ACCEPT", "")
-        if not given["follow"] or (falcon.MEDIA_JSON in accepts and MEDIA_TYPE not in accepts):
+        is_list = not given["follow"] or until is not None
+        if is_list or (falcon.MEDIA_JSON in accepts and MEDIA_TYPE not in accepts):
             limit = LISTED if given.get("limit") is None else given["limit"]
             past = self._service.feed.history(wanted, limit, timeout_s=HISTORY_TIMEOUT_S).events
             return [reply(EventReply, each) for each in in_turns(past)]

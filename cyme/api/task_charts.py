@@ -8,10 +8,11 @@ from typing import Annotated
 
 from msgspec import Meta, Struct
 
-from cyme.api.inputs import Texts
+from cyme.api.inputs import Since, Texts, moment_meant
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
 from cyme.errors import InvalidRequest
+from cyme.monitoring.periods import KEPT_S, minutes_of
 from cyme.monitoring.task_charts import STEPS_MIN, ChartFilter
 
 _HOURS = f"one of {', '.join(map(str, STEPS_MIN))}"
@@ -71,7 +72,57 @@ class ChartReply(Struct, frozen=True, kw_only=True):
     restarts: Sequence[RestartReply]
 
 
+class PeriodParameters(Struct, kw_only=True):
+    """A period of at most four days. Without ``until`` it ends now."""
+
+    since: Since
+    until: Since | None = None
+
+
+class QueuePeakReply(Struct, frozen=True, kw_only=True):
+    """The most messages that waited in a queue, and when."""
+
+    app: str
+    name: str
+    depth: int
+    at: datetime
+
+
+class PeriodReply(Struct, frozen=True, kw_only=True):
+    """The figures of a period, in whole minutes. The branches in ``missing`` did not answer."""
+
+    since: datetime
+    until: datetime
+    step_s: int
+    points: Sequence[ChartPointReply]
+    names: Sequence[NameFiguresReply]
+    queues: Sequence[QueuePeakReply]
+    missing: Sequence[str]
+
+
 class TaskChartsResource(Resource):
+    @operation(
+        "Show how tasks and queues did in a period", "GET /cluster/period", takes=PeriodParameters
+    )
+    def show_period(self, req: ApiRequest) -> PeriodReply:
+        now = self._service.events.now()
+        since, until = (moment_meant(req.given.get(each), now) for each in ("since", "until"))
+        since, until = since or 0.0, now if until is None else min(now, until)
+        if not 0 < until - since <= KEPT_S:
+            raise InvalidRequest.of(
+                "since", "must be in the past, and up to four days before until"
+            )
+        minutes = minutes_of(since, until)
+        figures, missing = self._service.task_reports.period(minutes)
+        return reply(
+            PeriodReply,
+            figures,
+            since=minutes.first * 60,
+            until=minutes.end * 60,
+            step_s=minutes.step * 60,
+            missing=missing,
+        )
+
     @operation(
         "Show how tasks did over the last hours",
         "GET /cluster/tasks/series",

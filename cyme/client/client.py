@@ -149,6 +149,10 @@ class Client(Apps):
         """Have instances move until all branches are about equally full; return which do."""
         return moves(self._calls, "POST", "/cluster/rebalance/", dry_run=dry_run)
 
+    def period(self, since: float | datetime, until: float | datetime | None = None) -> Info:
+        """Return the figures of tasks and queues in a period; a number is seconds ago."""
+        return self._calls.info("GET", "/cluster/period/", query={"since": since, "until": until})
+
     def vitals(self) -> Info:
         """Return how instances, queues, tasks and branches do, and what should alarm."""
         return self._calls.info("GET", "/cluster/vitals/")

@@ -24,6 +24,7 @@ from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.diagnosis.seen import usual_runtimes
 from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
@@ -43,6 +44,7 @@ from cyme.monitoring.workflows import Relatives, relatives_of
 
 #: All that may know have so long to tell, in seconds.
 ASK_S: Final = 2.0
+PERIOD_S: Final = 10.0
 
 #: Tasks that something is done with together at most. So many are found at a time, for which all
 #: branches have so long, and then others run for a moment, in seconds.
@@ -263,6 +265,16 @@ class TaskReports(UseCases):
     @remote(writes=False)
     def task_names_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
         return self._telemetry.history.names(wanted, timeout_s=timeout_s)
+
+    def period(self, minutes: Minutes) -> tuple[PeriodFigures, list[BranchId]]:
+        """Return the figures of a period, and the branches whose part is missing."""
+        everyone = self._members.ids()
+        parts = self._owners.gather(everyone, self.period_here, timeout_s=PERIOD_S, minutes=minutes)
+        return together(parts.values()), [each for each in everyone if each not in parts]
+
+    @remote(writes=False)
+    def period_here(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
+        return self._telemetry.history.period(minutes, timeout_s=timeout_s)
 
     def restarts(self, hours: int, apps: tuple[str, ...] | None) -> tuple[Event, ...]:
         """Return when workers were started anew within the last hours, as far as is remembered."""

@@ -127,13 +127,15 @@ class EventFilter:
     branches: tuple[str, ...] = ()
     kinds: tuple[str, ...] = ()
     since: float | None = None
+    until: float | None = None
 
     def wants(self, event: Event) -> bool:
         if self.apps and event.app not in self.apps:
             return False
         if self.instances and event.instance not in self.instances:
             return False
-        if self.since is not None and event.at < self.since:
+        is_late = self.until is not None and event.at >= self.until
+        if is_late or (self.since is not None and event.at < self.since):
             return False
         named = (event.branch, event.data.get("branch"))
         if self.branches and not any(each in self.branches for each in named):

@@ -55,7 +55,10 @@ def ask_all(
 
     others = others_present(members, here)
     for_all(others, ask, at_once_max=ASKED_AT_ONCE_MAX, timeout_s=timeout_s)
-    events = in_order([event for page in pages.values() for event in page.events])
+    # A branch of version 0.1.0 ignores ``until``.
+    events = in_order(
+        [each for page in pages.values() for each in page.events if wanted.wants(each)]
+    )
     return History(
         tuple(events[-limit:] if limit else ()),
         {branch: page.cursor for branch, page in pages.items()},

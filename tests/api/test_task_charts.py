@@ -37,3 +37,10 @@ def test_other_hours_are_refused(branch):
     reply = branch.client.simulate_get("/cluster/tasks/names/?hours=2")
     assert reply.status_code == 400
     assert reply.json["errors"] == [{"parameter": "hours", "detail": "must be one of 1, 6, 24"}]
+
+
+@pytest.mark.parametrize(
+    "query", ["", "since=400000", "since=60&until=120", "since=2999-01-01T00:00:00Z"]
+)
+def test_a_period_that_is_empty_or_too_long_is_refused(branch, query):
+    assert branch.client.simulate_get(f"/cluster/period/?{query}").status_code == 400

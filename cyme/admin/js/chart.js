@@ -3,7 +3,7 @@
    const chart = seriesChart({
      label: "Tasks a second",                       read out
      series: [{ name: "Succeeded", tone: "ok" }, { name: "Failed", tone: "bad" }],
-     unit: "/s", height: 180,
+     unit: "/s", height: 180, isPast: false,        isPast: the last point is not now
    });
    chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
    chart.mark([{ at: unix_s, label, text, tone }])   draws a line at each moment, such as a release
@@ -13,7 +13,7 @@
    Pointing at a chart, or walking it with the arrow keys, tells the values of a moment. */
 
 import { fill, h, refill, svg, write } from "./dom.js";
-import { clock, count, figure } from "./format.js";
+import { clock, count, figure, shortly } from "./format.js";
 
 const WIDTH = 720;
 const BOTTOM = 22;
@@ -21,7 +21,7 @@ const TOP = 8;
 /** The label of a mark needs this part of the width. */
 const LABEL_PART = 0.12;
 
-export function seriesChart({ label, series, unit = "", height = 180 }) {
+export function seriesChart({ label, series, unit = "", height = 180, isPast = false }) {
   const drawing = svg("svg", {
     viewBox: `0 0 ${WIDTH} ${height}`,
     class: "chart-drawing",
@@ -151,9 +151,13 @@ export function seriesChart({ label, series, unit = "", height = 180 }) {
       points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
     fill(
       feet,
-      marks.map((each, index) => h("span", {}, index === marks.length - 1 ? "now" : clock(each).slice(0, 5))),
+      marks.map((each, index) =>
+        h("span", {}, isPast ? shortly(each) : index === marks.length - 1 ? "now" : clock(each).slice(0, 5)),
+      ),
     );
-    const totals = series.map((each, nth) => `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} now`);
+    const totals = series.map(
+      (each, nth) => `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} ${isPast ? "at the end" : "now"}`,
+    );
     plot.setAttribute(
       "aria-label",
       `${label}: ${totals.join(", ")}. Arrow keys walk through the last ${points.length} points.`,
@@ -169,6 +173,7 @@ export function shareBar({ label }) {
 }
 
 function share(label, parts) {
+  const total = parts.reduce((sum, part) => sum + part.value, 0);
   const told = parts.map((part) => `${part.text ?? part.value} ${part.name}`).join(", ");
   const shown = parts.filter((part) => part.value > 0);
   return [
@@ -181,7 +186,11 @@ function share(label, parts) {
         dataset: { empty: String(!shown.length) },
       },
       shown.map((part) =>
-        h("span", { class: "share-part", dataset: { tone: part.tone }, style: { "flex-grow": part.value } }),
+        h("span", {
+          class: "share-part",
+          dataset: { tone: part.tone },
+          style: { "flex-grow": (100 * part.value) / total },
+        }),
       ),
     ),
     h(

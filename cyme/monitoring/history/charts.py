@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import json
 import sqlite3
+import sys
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import asdict, replace
 from pathlib import Path
 from typing import Any, Final
 
 from cyme.monitoring.history.search import reading
-from cyme.monitoring.positions import ID_BITS, first_position
+from cyme.monitoring.periods import ROWS_MAX, Minutes, PeriodFigures, QueuePeak
+from cyme.monitoring.positions import ID_BITS
 from cyme.monitoring.task_charts import (
     STEPS_MIN,
     ChartFilter,
@@ -22,24 +24,20 @@ from cyme.monitoring.task_charts import (
 
 MINUTE_S: Final = 60
 
-#: What became of tasks in each minute since a position: the rows of the table ``minutes``.
+#: The tasks that ended, by minute: rows for the table ``minutes``. ``{which}`` chooses the tasks.
 MINUTES: Final = f"""
-SELECT minute, app, queue, name, count(*) AS ended, sum(state = 'FAILURE') AS failed,
-    sum(coalesce(retries, 0)) AS retried, count(run_us) AS runs,
-    coalesce(sum(run_us), 0) / 1000 AS run_ms, coalesce(max(run_us), 0) / 1000 AS run_ms_max,
-    count(wait) AS waits, coalesce(sum(wait), 0) AS wait_ms, coalesce(max(wait), 0) AS wait_ms_max
+SELECT minute, app, queue, name, count(*), sum(state = 'FAILURE'), sum(coalesce(retries, 0)),
+    count(run_us), coalesce(sum(run_us), 0) / 1000, coalesce(max(run_us), 0) / 1000,
+    count(wait), coalesce(sum(wait), 0), coalesce(max(wait), 0)
 FROM (
     SELECT (position >> {ID_BITS}) / {MINUTE_S * 1000} AS minute, app, queue, name, state, retries,
         run_us, max(0, coalesce(sent, received) - started) AS wait
-    FROM tasks JOIN labels ON labels.id = tasks.labels
-    WHERE position >= :since AND state IN ('SUCCESS', 'FAILURE')
+    FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
+    WHERE {{which}} AND state IN ('SUCCESS', 'FAILURE')
 ) GROUP BY minute, app, queue, name
 """
 
-#: So many of the latest minutes may not be in their table yet.
-_UNCOUNTED: Final = 2
-
-_ALL_MINUTES: Final = f"(SELECT * FROM minutes WHERE minute < :uncounted UNION ALL {MINUTES})"
+_WITHIN: Final = "minute >= :first AND minute < :end"
 
 #: Columns are the fields of ``ChartPoint`` and ``NameFigures``, and times are in seconds.
 _FIGURES: Final = """
@@ -50,23 +48,30 @@ _FIGURES: Final = """
 
 _TASKS: Final = f"""
 SELECT (minute - minute % :step) * 60 AS at, {_FIGURES}
-FROM {_ALL_MINUTES} WHERE minute >= :first AND {{where}} GROUP BY 1
+FROM minutes WHERE {_WITHIN} AND {{where}} GROUP BY 1
 """
 
 _NAMES: Final = f"""
 SELECT app, name, {_FIGURES}
-FROM {_ALL_MINUTES} WHERE minute >= :first AND {{where}} GROUP BY app, name
+FROM minutes WHERE {_WITHIN} AND {{where}} GROUP BY app, name
 """
 
 #: A queue that several apps know stands there once for each.
-_DEPTHS: Final = """
+_DEPTHS: Final = f"""
 SELECT (minute - minute % :step) * 60 AS at, max(depth) AS depth, max(oldest) AS oldest_s FROM (
     SELECT minute, sum(depth) AS depth, max(oldest) AS oldest FROM (
         SELECT minute, max(depth) AS depth, max(oldest_s) AS oldest
-        FROM depths WHERE minute >= :first AND (queue = '' OR {where})
+        FROM depths WHERE {_WITHIN} AND (queue = '' OR {{where}})
         GROUP BY minute, broker, queue
     ) GROUP BY minute
 ) GROUP BY 1
+"""
+
+#: SQLite takes the other columns from the row that has the maximum.
+_PEAKS: Final = f"""
+SELECT app, queue AS name, max(depth) AS depth, minute * 60 AS at
+FROM depths WHERE {_WITHIN} AND queue != '' AND {{where}} GROUP BY app, queue
+ORDER BY 3 DESC LIMIT {ROWS_MAX}
 """
 
 
@@ -77,34 +82,54 @@ def chart(path: Path, wanted: ChartFilter, now: float, timeout_s: float) -> tupl
         sqlite3.Error: It cannot be read, or not in time.
     """
     with reading(path, timeout_s) as db:
-        # Which tasks are wanted leaves the queues' depths as they are.
-        points = [
-            ChartPoint(**row)
-            for query, its in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))
-            for row in _rows(db, query, its, now)
-        ]
-    return added_up(points)
+        return _points(db, wanted, _last_hours(wanted, now))
 
 
 def names(path: Path, wanted: ChartFilter, now: float, timeout_s: float) -> tuple[NameFigures, ...]:
     """Return the same for each name of tasks; raises as ``chart``."""
     with reading(path, timeout_s) as db:
-        return by_name(NameFigures(**row) for row in _rows(db, _NAMES, wanted, now))
+        return _names(db, wanted, _last_hours(wanted, now))
+
+
+def period(path: Path, minutes: Minutes, timeout_s: float) -> PeriodFigures:
+    """Return the figures of all tasks and queues in a period; raises as ``chart``."""
+    everything = ChartFilter()
+    with reading(path, timeout_s) as db:
+        return PeriodFigures(
+            points=_points(db, everything, minutes),
+            names=_names(db, everything, minutes)[:ROWS_MAX],
+            queues=tuple(QueuePeak(**row) for row in _rows(db, _PEAKS, everything, minutes)),
+        )
+
+
+def _last_hours(wanted: ChartFilter, now: float) -> Minutes:
+    step, minute = STEPS_MIN[wanted.hours], int(now // MINUTE_S)
+    # The clock of a worker may be ahead.
+    return Minutes(minute - minute % step - wanted.hours * 60, sys.maxsize, step)
+
+
+def _points(
+    db: sqlite3.Connection, wanted: ChartFilter, minutes: Minutes
+) -> tuple[ChartPoint, ...]:
+    # Which tasks are wanted leaves the queues' depths as they are.
+    return added_up(
+        ChartPoint(**row)
+        for query, its in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))
+        for row in _rows(db, query, its, minutes)
+    )
+
+
+def _names(
+    db: sqlite3.Connection, wanted: ChartFilter, minutes: Minutes
+) -> tuple[NameFigures, ...]:
+    return by_name(NameFigures(**row) for row in _rows(db, _NAMES, wanted, minutes))
 
 
 def _rows(
-    db: sqlite3.Connection, query: str, wanted: ChartFilter, now: float
+    db: sqlite3.Connection, query: str, wanted: ChartFilter, minutes: Minutes
 ) -> Iterator[dict[str, Any]]:
-    step = STEPS_MIN[wanted.hours]
-    minute = int(now // MINUTE_S)
     given = {"app": wanted.apps, "queue": wanted.queues, "name": wanted.names}
-    uncounted = minute - _UNCOUNTED + 1
-    values: dict[str, object] = {
-        "step": step,
-        "first": minute - minute % step - wanted.hours * 60,
-        "uncounted": uncounted,
-        "since": first_position(uncounted * MINUTE_S),
-    }
+    values: dict[str, object] = asdict(minutes)
     values |= {name: json.dumps(each) for name, each in given.items() if each is not None}
     fits = [f"{name} IN (SELECT value FROM json_each(:{name}))" for name in given if name in values]
     found = db.execute(query.format(where=" AND ".join(fits) or "true"), values)

@@ -25,6 +25,7 @@ from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
 from cyme.monitoring.history import charts, search
 from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.periods import Minutes, PeriodFigures
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures
 from cyme.monitoring.task_filter import TaskCount, TaskFilter
@@ -212,6 +213,9 @@ class TaskHistory:
     def names(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
         now = self._clock.wall()
         return self._read(charts.names, wanted, now, timeout_s=timeout_s, otherwise=())
+
+    def period(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
+        return self._read(charts.period, minutes, timeout_s=timeout_s, otherwise=PeriodFigures())
 
     def _read(
         self, read: Callable[..., T], *arguments: object, timeout_s: float, otherwise: T

@@ -3,6 +3,7 @@
 Laws:
 
 * a task has one row: what is known of it later takes the place of what was known before;
+* each end of a task is added once to the figures of its minute, so a retry does not change them;
 * what was kept for long enough goes in small steps, so that nothing waits for it;
 * whatever goes wrong costs what was to be written and nothing else.
 """
@@ -10,6 +11,7 @@ Laws:
 from __future__ import annotations
 
 import errno
+import json
 import shutil
 import sqlite3
 from collections.abc import Iterable, Sequence
@@ -17,6 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
+from cyme.monitoring import periods
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.charts import MINUTE_S, MINUTES
 from cyme.monitoring.history.schema import (
@@ -33,10 +36,7 @@ from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
 DAY_S: Final = 86_400
 
-#: Figures of minutes are kept for so long, in seconds: a day, and what charts cut off.
-MINUTES_KEPT_S: Final = 90_000
-
-#: So many of the latest minutes are counted each time, as events may come late.
+#: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
 MINUTES_OPEN: Final = 4
 
 #: Old tasks that are removed at a time, at least; twice as many as were written, if that is more.
@@ -71,6 +71,28 @@ INSERT INTO texts VALUES (?, ?, ?)
 ON CONFLICT DO UPDATE SET day = excluded.day WHERE day < excluded.day
 """
 
+_AT_POSITIONS: Final = "position IN (SELECT value FROM json_each(?))"
+
+_COUNTED: Final = f"""
+SELECT position FROM tasks CROSS JOIN labels ON labels.id = tasks.labels
+WHERE {_AT_POSITIONS} AND state IN ('SUCCESS', 'FAILURE')
+"""
+
+_SUMS: Final = ("ended", "failed", "retried", "runs", "run_ms", "waits", "wait_ms")
+_MAXIMA: Final = ("run_ms_max", "wait_ms_max")
+
+_COUNT: Final = f"""
+INSERT INTO minutes {MINUTES.format(which=_AT_POSITIONS)} ON CONFLICT DO UPDATE SET
+{", ".join(f"{each} = {each} + excluded.{each}" for each in _SUMS)},
+{", ".join(f"{each} = max({each}, excluded.{each})" for each in _MAXIMA)}
+"""
+
+_CATCH_UP: Final = f"""
+INSERT INTO minutes {MINUTES.format(which="position >= ?")} ON CONFLICT DO UPDATE SET
+{", ".join(f"{each} = excluded.{each}" for each in (*_SUMS, *_MAXIMA))}
+WHERE excluded.ended > ended
+"""
+
 _KNOWN: Final = f"""
 SELECT {COLUMNS}, {DETAILS} FROM tasks JOIN labels ON labels.id = tasks.labels WHERE uuid = ?
 """
@@ -93,7 +115,7 @@ class HistoryWriter:
 
         Args:
             now: Seconds since 1970, UTC.
-            queues: How the queues do, once a minute; the tasks of each minute are counted then.
+            queues: How the queues do, once a minute.
 
         Raises:
             sqlite3.Error: Nothing was written. A file that is damaged is set aside by then.
@@ -104,13 +126,16 @@ class HistoryWriter:
             raise OSError(errno.ENOSPC, why, str(self.path))
         if self._db is not None and not self.path.exists():
             self.close()  # somebody has removed it, perhaps to make room
+        is_first = self._db is None
         db = self._db = self._db or schema.connect(self.path)
         try:
             with db:
                 db.execute("BEGIN IMMEDIATE")
+                if is_first:
+                    _catch_up(db)
                 self._write_tasks(db, tasks)
                 if queues is not None:
-                    self._write_minutes(db, now, queues)
+                    self._write_depths(db, now, queues)
                 self._remove_old(db, now, max(PRUNED_MIN, 2 * len(tasks)))
             self._give_back(db)
         except sqlite3.Error as exc:
@@ -138,19 +163,17 @@ class HistoryWriter:
             if text
         }
         db.executemany(_INSERT_TEXT, texts)
+        positions = {position_of(task.at, task.uuid) for task in whole}
+        positions -= {each for (each,) in db.execute(_COUNTED, (json.dumps([*positions]),))}
         db.executemany(_INSERT, [_row(task, ids[_labels(task)]) for task in whole])
+        db.execute(_COUNT, (json.dumps([*positions]),))
 
     # --- figures --------------------------------------------------------------------------------
 
-    def _write_minutes(
+    def _write_depths(
         self, db: sqlite3.Connection, now: float, queues: Iterable[QueueVitals]
     ) -> None:
         minute = int(now // MINUTE_S)
-        # What ended just before the branch was restarted was not counted then.
-        counted = "SELECT min(?, max(minute) + 1) FROM depths"
-        (latest,) = db.execute(counted, (minute,)).fetchone()
-        since = first_position(((latest or minute) - MINUTES_OPEN + 1) * MINUTE_S)
-        db.execute(f"INSERT OR REPLACE INTO minutes {MINUTES}", {"since": since})
         # An empty queue needs no row; that all were looked at has one of its own.
         rows: list[tuple[object, ...]] = [(minute, "", "", "", 0, 0)]
         rows += [
@@ -177,7 +200,7 @@ class HistoryWriter:
 
     def _sweep(self, db: sqlite3.Connection, now: float) -> None:
         """Remove what no task has any more."""
-        minute = int((now - MINUTES_KEPT_S) // MINUTE_S)
+        minute = int((now - periods.KEPT_S) // MINUTE_S)
         db.execute("DELETE FROM minutes WHERE minute < ?", (minute,))
         db.execute("DELETE FROM depths WHERE minute < ?", (minute,))
         (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
@@ -191,6 +214,14 @@ class HistoryWriter:
         """Make the file smaller that has more than it may have, by what is free in it."""
         if _sizes(db)[0] > self._bytes_max:
             db.execute(f"PRAGMA incremental_vacuum({PAGES_FREED})").fetchall()
+
+
+def _catch_up(db: sqlite3.Connection) -> None:
+    """Count the last tasks of a file again, in case an earlier version wrote it."""
+    (latest,) = db.execute("SELECT max(position) FROM tasks").fetchone()
+    if latest is not None:
+        first = int(moment_at(latest) // MINUTE_S) - MINUTES_OPEN
+        db.execute(_CATCH_UP, (first_position(first * MINUTE_S),))
 
 
 def _sizes(db: sqlite3.Connection) -> tuple[int, int]:

@@ -7,6 +7,7 @@ import pytest
 from cyme.monitoring.history import charts, schema, search
 from cyme.monitoring.history import writer as writing
 from cyme.monitoring.history.writer import DAY_S
+from cyme.monitoring.periods import minutes_of
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_charts import ChartFilter
 from cyme.monitoring.task_filter import TaskFilter
@@ -97,6 +98,32 @@ def test_what_ended_just_before_a_pause_is_counted_after_it(tmp_path):
     writer(tmp_path).write([], NOW + 3600, ())
     points = charts.chart(tmp_path / "tasks.sqlite", ChartFilter(hours=6), NOW + 3600, 5.0)
     assert sum(point.ended for point in points) == 60
+
+
+def ended_and_failed(path, first, end):
+    figures = charts.period(path / "tasks.sqlite", minutes_of(NOW + first, NOW + end), 5.0)
+    return sum(each.ended for each in figures.points), sum(each.failed for each in figures.points)
+
+
+def test_figures_of_the_past_stay_when_tasks_run_again_and_the_branch_restarts(tmp_path):
+    failed = [task(number, state="FAILURE") for number in range(10)]
+    history = writer(tmp_path)
+    history.write([*failed, task(10)], NOW + 11, ())
+    history.write(failed[:5], NOW + 12)  # a late event adds to what is known of them
+    assert ended_and_failed(tmp_path, 0, 15) == (11, 10)
+    again = [task(number, at=NOW + 120 + number) for number in range(9)]
+    history.write([*again, task(9, at=NOW + 129, state="FAILURE")], NOW + 130, ())
+    writer(tmp_path).write([], NOW + 140, ())
+    assert ended_and_failed(tmp_path, 0, 15) == (11, 10)
+    assert ended_and_failed(tmp_path, 120, 135) == (10, 1)
+
+
+def test_tasks_that_an_earlier_version_had_not_counted_yet_are_counted(tmp_path):
+    writer(tmp_path).write([task(number) for number in range(100)], NOW + 100)
+    with sqlite3.connect(tmp_path / "tasks.sqlite") as db:
+        db.execute("DELETE FROM minutes WHERE minute = (SELECT max(minute) FROM minutes)")
+    writer(tmp_path).write([], NOW + 3600)
+    assert ended_and_failed(tmp_path, 0, 100) == (100, 0)
 
 
 def test_the_file_stays_within_its_bytes_and_keeps_the_newest(tmp_path):

@@ -5,10 +5,12 @@ import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../event-row.js";
 import { bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { firstSteps } from "../first-steps.js";
-import { link, meter, notice, panel, screenHead } from "../parts.js";
+import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
 import { releaseMarks } from "../release-list.js";
+import { periodOf, periodSelect, periodText } from "../periods.js";
 import { createTable } from "../table.js";
 import { verdictPanel } from "../verdict.js";
+import { waiting } from "../waiting.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
@@ -39,9 +41,11 @@ export async function mount(root, context) {
   const { live, signal } = context;
   const lead = h("p", { class: "lead" });
   const place = h("div", { class: "stack" });
-  const head = screenHead({ title: "Overview" });
+  const head = screenHead({ title: "Overview", actions: [periodSelect(context)] });
   head.querySelector(".screen-title").append(lead);
   root.append(head, place);
+  const period = periodOf(context.query);
+  if (period) return showPast(context, period, lead, place);
   await live.ready;
   if (signal.aborted) return undefined;
   const verdict = verdictPanel(context);
@@ -78,6 +82,15 @@ export async function mount(root, context) {
     verdict.destroy();
     deepest.table.destroy();
   };
+}
+
+async function showPast(context, period, lead, place) {
+  write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
+  fill(place, waiting());
+  const { pastOverview } = await import("./overview-past.js");
+  const again = () => showPast(context, period, lead, place);
+  fill(place, await pastOverview(context, period).catch((error) => failed(error, again)));
+  return undefined;
 }
 
 function summary({ live, session }) {

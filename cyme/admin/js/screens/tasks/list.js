@@ -8,6 +8,7 @@ import { fill, h, icon, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
+import { periodOf, periodQuery, periodText } from "../../periods.js";
 import { releaseMarks } from "../../release-list.js";
 import { sendTask } from "../../task-actions.js";
 import { retryMany } from "../../task-retries.js";
@@ -47,7 +48,7 @@ const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
-const periodOf = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
+const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
 
 export async function mount(root, context) {
   fill(root, screenHead({ title: "Tasks" }), waiting());
@@ -63,6 +64,7 @@ class TaskList {
     this.context = context;
     this.filters = Object.fromEntries(FILTERS.map((name) => [name, context.query.get(name) ?? ""]));
     this.chosenHours = context.query.get("hours") ?? "";
+    this.past = periodOf(context.query);
     this.rows = [];
     this.opensMatch = Boolean(context.takeQuery("open"));
     this.isPaused = false;
@@ -87,7 +89,7 @@ class TaskList {
   }
 
   get isFiltered() {
-    return Object.values(this.filters).some(Boolean);
+    return Boolean(this.past) || Object.values(this.filters).some(Boolean);
   }
 
   close() {
@@ -193,7 +195,7 @@ class TaskList {
     // With a filter the list comes first. It is the figures that move, so a focus in the list stays.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
-    refill(this.selects, [apps, queues, this.filters, this.hours], () => [
+    refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
       select({
         label: "State",
         value: this.filters.state,
@@ -204,7 +206,12 @@ class TaskList {
       choice("queue", "Queue", "All queues", queues),
       this.filters.name ? choice("name", "Task", "All tasks", []) : null,
       this.filters.instance ? choice("instance", "Instance", "All instances", []) : null,
-      select({ label: "Time", value: this.hours, options: HOURS, run: (hours) => this.#setHours(hours) }),
+      select({
+        label: "Time",
+        value: this.past ? "past" : this.hours,
+        options: this.past ? [["past", periodText(this.past)], ...HOURS] : HOURS,
+        run: (hours) => this.#setHours(hours),
+      }),
     ]);
   }
 
@@ -234,7 +241,8 @@ class TaskList {
 
   #setHours(hours) {
     this.chosenHours = hours;
-    this.context.setQuery({ hours });
+    this.past = null;
+    this.context.setQuery({ hours, since: "", until: "", time: "" });
     this.#lookAnew();
   }
 
@@ -252,14 +260,15 @@ class TaskList {
     else void this.#look();
   }
 
-  #since() {
+  #times() {
+    if (this.past) return periodQuery(this.past);
     // An id names one task, however old that is.
-    if (this.hours === "all" || TASK_ID.test(this.filters.q)) return "";
-    return new Date(Date.now() - Number(this.hours) * 3_600_000).toISOString();
+    if (this.hours === "all" || TASK_ID.test(this.filters.q)) return {};
+    return { since: new Date(Date.now() - Number(this.hours) * 3_600_000).toISOString() };
   }
 
   #period() {
-    return periodOf(this.hours).toLowerCase();
+    return this.past ? `time from ${periodText(this.past)}` : hoursText(this.hours).toLowerCase();
   }
 
   #toggle() {
@@ -278,7 +287,7 @@ class TaskList {
     try {
       const { api, go, href } = this.context;
       /** @type {Record<string, string>} */
-      const query = { ...this.filters, since: this.#since() };
+      const query = { ...this.filters, ...this.#times() };
       const { failure, ...others } = query;
       // Other filters ask for the list, which must stay above the fold.
       if (this.isFiltered && query.state !== "FAILURE") this.failures.hide();
@@ -325,8 +334,8 @@ class TaskList {
     const { app, queue, name } = this.filters;
     const hours = this.hours === "all" ? "24" : this.hours;
     const query = { app, queue, name, hours };
-    write(this.chartPeriod, periodOf(hours));
-    write(this.namesPeriod, periodOf(hours));
+    write(this.chartPeriod, hoursText(hours));
+    write(this.namesPeriod, hoursText(hours));
     void this.names.show(query);
     try {
       const { points } = await this.context.api.get("/cluster/tasks/series/", { query, signal: this.context.signal });
@@ -338,7 +347,7 @@ class TaskList {
   }
 
   async #retry(failure = this.filters.failure) {
-    await retryMany(this.context, { ...this.filters, failure, arguments: true, since: this.#since() }, this.#period());
+    await retryMany(this.context, { ...this.filters, failure, arguments: true, ...this.#times() }, this.#period());
     this.#lookAnew();
   }
 

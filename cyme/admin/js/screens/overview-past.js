@@ -1,0 +1,143 @@
+/* Overview for a past period: tasks, failures, depths, restarts, releases and late runs.
+
+   await pastOverview(context, { since, until })   -> nodes */
+
+import { seriesChart } from "../chart.js";
+import { h } from "../dom.js";
+import { eventRow } from "../event-row.js";
+import { count, millis, percent, plural, shortly } from "../format.js";
+import { link, notice, panel } from "../parts.js";
+import { periodQuery } from "../periods.js";
+import { releaseMarks } from "../release-list.js";
+
+const ROWS_SHOWN = 8;
+const EVENTS_MAX = 1_000;
+const EVENTS_SHOWN = 100;
+
+const KINDS = [
+  ...["instance.restarting", "instance.failed"],
+  ...["alert.*", "release.*", "broker.*", "schedule.skipped", "tasks.retry-asked", "queue.purged"],
+  ...["instance.disabled", "instance.claimed", "branch.failed", "branch.returned", "branch.drained"],
+];
+const LATE_ALERTS = ["schedule-late", "schedule-not-sent"];
+
+export async function pastOverview(context, period) {
+  const { api, href, signal } = context;
+  const query = periodQuery(period);
+  const [figures, events, releases] = await Promise.all([
+    api.get("/cluster/period/", { query, signal }),
+    api.get("/events/", { query: { ...query, kind: KINDS.join(), limit: EVENTS_MAX }, signal }),
+    releaseMarks(context, { since: query.since }),
+  ]);
+  const marks = releases.filter(({ at }) => at * 1000 >= period.since && at * 1000 < period.until);
+  const tasks = (filters) => href("tasks", { ...filters, ...query });
+  return [
+    gaps(figures, events),
+    tiles(figures, events, marks, tasks),
+    chart(figures, marks, "Throughput", "tasks a minute", [
+      { name: "Failed", tone: "bad", value: (point) => (point.failed * 60) / figures.step_s },
+      { name: "Succeeded", tone: "accent", value: (point) => ((point.ended - point.failed) * 60) / figures.step_s },
+    ]),
+    chart(figures, marks, "Depth", "messages in all queues, measured once a minute", [
+      { name: "Waiting", tone: "accent", value: (point) => point.depth },
+    ]),
+    h(
+      "div",
+      { class: "columns" },
+      h("div", { class: "stack" }, failures(figures.names, tasks), queues(figures.queues, href)),
+      happenings(events, href),
+    ),
+  ];
+}
+
+/** A period that nobody watched must not pass for a calm one. */
+function gaps({ missing, points, since, until, step_s: step }, events) {
+  const watched = points.filter((point) => point.depth !== null).length;
+  const steps = (millis(until) - millis(since)) / 1000 / step;
+  const words = [
+    missing.length > 0 && `The figures of ${missing.join(", ")} are missing, because no answer came.`,
+    steps - watched > 2 && `Cyme has records of ${percent(watched / steps)} of this time.`,
+    events.length >= EVENTS_MAX && `Only the last ${count(EVENTS_MAX)} events are counted.`,
+  ].filter(Boolean);
+  return words.length > 0 && notice({ kind: "warn", title: "The figures are incomplete", body: words.join(" ") });
+}
+
+function tiles({ points, queues: [deepest] }, events, releases, tasks) {
+  const sum = (member) => points.reduce((all, point) => all + point[member], 0);
+  const restarts = events.filter((event) => event.kind === "instance.restarting");
+  const crashes = events.filter((event) => ["instance.failed", "instance.disabled"].includes(event.kind)).length;
+  const isLate = ({ kind, data }) =>
+    kind === "schedule.skipped" || (kind === "alert.firing" && LATE_ALERTS.includes(data.alert));
+  const tile = (name, value, note, address = null, isBad = false) =>
+    h(
+      "li",
+      {},
+      h(
+        address ? "a" : "div",
+        { class: "tile", href: address },
+        h("span", { class: "tile-name" }, name),
+        h("span", { class: `tile-value ${isBad ? "bad" : ""}` }, count(value)),
+        h("span", { class: "tile-note" }, note),
+      ),
+    );
+  const failed = sum("failed");
+  return h(
+    "ul",
+    { class: "tiles", aria: { label: "Figures" } },
+    tile("Tasks done", sum("ended") - failed, plural(releases.length, "release"), tasks({})),
+    tile("Failures", failed, percent(failed / (sum("ended") || 1)), tasks({ state: "FAILURE" }), failed > 0),
+    tile(
+      "Deepest queue",
+      deepest?.depth ?? 0,
+      deepest ? `${deepest.name}, ${shortly(deepest.at)}` : "no message waited",
+    ),
+    tile("Restarts", restarts.length, plural(crashes, "failure of a worker", "failures of workers"), null, crashes > 0),
+    tile("Late schedules", events.filter(isLate).length, "times late, skipped or not sent"),
+  );
+}
+
+function chart({ points, since, until, step_s: step }, marks, title, note, series) {
+  const known = new Map(points.map((point) => [millis(point.at) / 1000, point]));
+  const rows = [];
+  for (let at = Math.floor(millis(since) / 1000 / step) * step; at < millis(until) / 1000; at += step) {
+    rows.push([at, ...series.map(({ value }) => (known.has(at) ? value(known.get(at)) : null))]);
+  }
+  const drawn = seriesChart({ label: `${title}, ${note}`, height: 150, series, isPast: true });
+  drawn.update(rows);
+  drawn.mark(marks);
+  return panel({ title, note }, drawn.node);
+}
+
+function rowsPanel(title, rows, nothing) {
+  const row = ([name, figure]) => h("li", {}, name, h("span", { class: "row-end" }, figure));
+  const list = h("ul", { class: "row-list" }, rows.slice(0, ROWS_SHOWN).map(row));
+  return panel({ title }, rows.length ? list : h("p", { class: "quiet" }, nothing));
+}
+
+function failures(names, tasks) {
+  const rows = names
+    .filter((row) => row.failed)
+    .map(({ app, name, failed, ended }) => [
+      link(name || "unknown", tasks({ state: "FAILURE", app, name }), { class: "strong wrap-anywhere" }),
+      `${count(failed)} of ${count(ended)}`,
+    ]);
+  return rowsPanel("Tasks that failed", rows, "No task failed.");
+}
+
+function queues(peaks, href) {
+  const rows = peaks.map(({ app, name, depth, at }) => [
+    link(name, href("queues", app, name), { class: "strong wrap-anywhere" }),
+    `${count(depth)} at ${shortly(at)}`,
+  ]);
+  return rowsPanel("Deepest queues", rows, "No message waited.");
+}
+
+function happenings(events, href) {
+  const rows = events
+    .toReversed()
+    .slice(0, EVENTS_SHOWN)
+    .map((event) => h("li", {}, eventRow(event, href)));
+  const note = events.length > EVENTS_SHOWN ? `the last ${EVENTS_SHOWN} of ${count(events.length)}` : "";
+  const nothing = h("li", { class: "table-none" }, "No alert, restart or release.");
+  return panel({ title: "What happened", note, flush: true }, h("ol", { class: "feed" }, rows.length ? rows : nothing));
+}
