@@ -349,7 +349,7 @@ class CancelRun:
         return (
             request.uuid is None
             and wanted == by_queue
-            and all(wanted.apps is None or (its and its <= set(wanted.apps)) for its in apps)
+            and all(its and its <= set(wanted.apps or its) for its in apps)
             and self._unread.total() < min(wanted.limit, cancelled_tasks.COUNT_MAX) // 2
             # Some of the messages may be those of tasks that are cancelled already.
             and not self._controller.cancelled.has_since(self._parts.clock.wall() - RECENT_S)

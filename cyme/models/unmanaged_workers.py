@@ -83,8 +83,7 @@ class UnmanagedWorker:
         errors = [name for name in by_count if name not in REFUSALS]
         sentences = (
             refusals
-            and f"It discarded {_counted(self.discarded, 'message')} ({_named(refusals)}) "
-            "and kept none.",
+            and f"It discarded {_counted(self.discarded, 'message')} ({_named(refusals)}).",
             self.missing_tasks
             and f"It consumes from {_named(self.shared_queues)} and discards the tasks that it "
             f"has not registered: {_named(self.missing_tasks)}.",

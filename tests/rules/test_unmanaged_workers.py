@@ -19,7 +19,7 @@ def test_discarded_messages_come_first_and_are_not_counted_as_failed_runs():
         missing_tasks=tuple("abcdefg"),
     )
     assert old.problems == (
-        "It discarded 401 messages (NotRegistered, DecodeError) and kept none.",
+        "It discarded 401 messages (NotRegistered, DecodeError).",
         (
             "It consumes from orders and discards the tasks that it has not registered: "
             "a, b, c, d, e and 2 more."

@@ -16,6 +16,7 @@ import time
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -40,7 +41,7 @@ CONNECT_S: Final = 5.0
 ANSWER_S: Final = 10.0
 
 #: This many messages are read at a time, and other greenlets run between such parts.
-WINDOW: Final = 1_000
+WINDOW: Final = 2_000
 PAGE: Final = 100
 PAUSE_S: Final = 0.001
 
@@ -50,6 +51,9 @@ SILENCE_S: Final = 0.5
 #: Celery keeps a task with an ETA for a quorum queue in these queues; it moves towards the last.
 DELAY_LEVELS: Final = 28
 DELAY_QUEUES: Final = tuple(f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS)))
+
+#: A queue has this long to take its messages back, in seconds.
+RETURN_S: Final = 10.0
 
 #: Messages are replaced by copies for at most this long, in seconds, and up to this much memory.
 REPLACE_S: Final = 15.0
@@ -77,7 +81,7 @@ class KombuBrowser:
                 connect(connection)
                 reader = _reader(connection, sorted(queues), may_take, deadline)
             yield _Pass(reader, broker)
-            with answering(broker, REPLACE_S + ANSWER_S):
+            with answering(broker, REPLACE_S + RETURN_S + ANSWER_S):
                 reader.give_back()
         finally:
             leave(connection, LEAVE_S)
@@ -114,6 +118,16 @@ class _Pass:
             gevent.sleep(PAUSE_S)
 
 
+@dataclass(slots=True)
+class _Taken:
+    """The messages that a channel has taken from a queue; a window ends with a delivery tag."""
+
+    queue: str
+    channel: Any
+    count: int = 0
+    window_ends: list[int] = field(default_factory=list)
+
+
 class _AmqpReader:
     """Takes messages without acknowledging them, so that no worker gets one meanwhile."""
 
@@ -124,7 +138,7 @@ class _AmqpReader:
         self._deadline = deadline
         # A broker closes a channel on which it refuses something, and returns its messages.
         self._asking = connection.channel()
-        self._taking: list[Any] = []
+        self._taken: list[_Taken] = []
         self._worn: list[tuple[Any, str]] = []
         self._worn_bytes = 0
 
@@ -138,10 +152,26 @@ class _AmqpReader:
     def give_back(self) -> None:
         if self._worn:
             self._replace_worn()
-        for channel in self._taking:
-            # Unlike the end of a channel, this counts as no failed delivery since RabbitMQ 4.3.
-            channel.send_method(spec.Basic.Nack, "Lbb", (0, True, True))
-            channel.close()
+        for taken in self._taken:
+            # RabbitMQ would return the messages of several windows in any order. Unlike the end of
+            # a channel, a nack counts as no failed delivery since RabbitMQ 4.3.
+            for tag in taken.window_ends:
+                taken.channel.send_method(spec.Basic.Nack, "Lbb", (tag, True, True))
+            taken.channel.close()
+            self._await_return(taken.queue, taken.count)
+
+    def _await_return(self, queue: str, expected: int) -> None:
+        """Wait while a queue takes its messages back; until then its depth is too low."""
+        deadline = time.monotonic() + RETURN_S
+        highest, grew_at = -1, 0.0
+        while (now := time.monotonic()) < deadline:
+            depth = self._depth(queue) or 0
+            if depth > highest:
+                highest, grew_at = depth, now
+            # Workers take some meanwhile.
+            if depth > expected - WINDOW // 2 or now - grew_at > 2 * SILENCE_S:
+                return
+            gevent.sleep(SILENCE_S / 5)
 
     def _replace_worn(self) -> None:
         """Publish copies, and acknowledge each original once the broker has confirmed its copy."""
@@ -168,38 +198,36 @@ class _AmqpReader:
                 if time.monotonic() > deadline:
                     return
 
-    def _note_if_worn(self, message: Any, queue: str) -> None:
+    def _note_if_worn(self, message: Any, queue: str) -> bool:
         # The copy of a delayed message would wait anew.
-        if is_worn(message) and queue not in DELAY_QUEUES and self._worn_bytes < WORN_BYTES_MAX:
-            self._worn_bytes += len(message.body) + _MESSAGE_BYTES
-            self._worn.append((message.channel.message_to_python(message), queue))
+        if not is_worn(message) or queue in DELAY_QUEUES or self._worn_bytes >= WORN_BYTES_MAX:
+            return False
+        self._worn_bytes += len(message.body) + _MESSAGE_BYTES
+        self._worn.append((message.channel.message_to_python(message), queue))
+        return True
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:
-        depth = self._depth(queue) or 0
-        if not depth:
-            return
-        # Messages of a higher priority that come meanwhile are delivered before the last ones.
-        budget, channel = depth + WINDOW, None
-        while depth and budget > 0 and time.monotonic() < self._deadline:
-            channel = channel or self._new_channel()
-            count = 0
+        depth = at_first = self._depth(queue) or 0
+        if depth and time.monotonic() < self._deadline:
+            taken = _Taken(queue, self._connection.channel())
+            taken.channel.auto_decode = False
+            self._taken.append(taken)
+        while depth and time.monotonic() < self._deadline:
+            before, last_tag = taken.count, 0
             with suppress(ChannelError):  # an exclusive consumer has the queue
-                for message in self._window(channel, queue, min(depth, WINDOW)):
-                    count += 1
-                    self._note_if_worn(message, queue)
+                for message in self._window(taken.channel, queue, min(depth, WINDOW)):
+                    taken.count += 1
+                    if not self._note_if_worn(message, queue):
+                        last_tag = message.delivery_tag
                     yield self._task(message, queue)
-            budget -= count
+            taken.window_ends += [last_tag] if last_tag else []
             depth = self._depth(queue) or 0
-            if not count:
+            if taken.count == before:
                 break  # a single active consumer gets them all
-        if depth and budget > 0:
+            if before >= at_first and depth < PAGE:
+                return  # these were sent since the pass began
+        if depth:
             self.unread[queue] = depth
-
-    def _new_channel(self) -> Any:
-        channel = self._connection.channel()
-        channel.auto_decode = False
-        self._taking.append(channel)
-        return channel
 
     def _window(self, channel: Any, queue: str, size: int) -> Iterator[Any]:
         came: deque[Any] = deque()

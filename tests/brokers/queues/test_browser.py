@@ -89,4 +89,8 @@ def test_tasks_that_wait_for_their_eta_in_celerys_delay_queues_are_found(rabbitm
                 routing_key=delays.calculate_routing_key(3600, queue),
                 headers={"id": f"to-{queue}", "task": "mail"},
             )
-    assert [each.uuid for each in line.read()[0]] == [f"to-{line.queue.name}"]
+        try:
+            assert [each.uuid for each in line.read()[0]] == [f"to-{line.queue.name}"]
+        finally:
+            for queue in browser.DELAY_QUEUES:
+                connection.default_channel.queue_delete(queue)

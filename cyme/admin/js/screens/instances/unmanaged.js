@@ -19,7 +19,12 @@ export function unmanagedWorkers({ api }) {
     if (workers) {
       node.hidden = !workers.length;
       const note = "They use a broker of this cluster, and no branch started them.";
-      fill(node, workers.length ? panel({ title: "Workers that Cyme does not manage", note }, workers.map(row)) : []);
+      fill(
+        node,
+        workers.length
+          ? panel({ title: "Workers that Cyme does not manage", note }, h("div", { class: "stack" }, workers.map(row)))
+          : [],
+      );
     }
     timer = setTimeout(look, POLL_MS);
   };
