@@ -98,6 +98,19 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
         # The command turns an error in the application's code into one of its own.
         option = getattr(exc, "param", None)
         if exc.__context__ is not None and (option is None or option.name == "app"):
-            raise exc.__context__ from None
+            raise _hidden_error(name, exc.__context__) from None
         raise UsageError(f"{exc.format_message()} (see the options and CELERY_ variables)") from exc
     return Loaded(outer.obj.app, dict(inner.params))
+
+
+def _hidden_error(name: str, error: BaseException) -> BaseException:
+    """Return the ImportError in ``name/celery.py``, which Celery reports as a missing attribute."""
+    from celery.utils.imports import import_from_cwd
+
+    module = f"{name}.celery"
+    if isinstance(error, AttributeError) and hasattr(sys.modules.get(name), "__path__"):
+        try:
+            import_from_cwd(module)
+        except ImportError as hidden:
+            return error if hidden.name == module else hidden
+    return error

@@ -146,6 +146,12 @@ class KnownApplications:
         """Return whether earlier code is in use, because the present code has not loaded."""
         return self._code.fallback(_user(instance, app)) is not None
 
+    def is_stand_in(self, told: WorkerSpec) -> bool:
+        """Return whether the answers for a spec are those of earlier code."""
+        source = self._source(told)
+        good = None if source is None else self._code.answering_for(source)
+        return good is not None and self._source(good.spec) != source
+
     def is_here(self, told: WorkerSpec) -> bool:
         source = self._source(told)
         return source is not None and self.known(source) is not None

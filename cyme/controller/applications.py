@@ -88,7 +88,10 @@ class Applications(UseCases):
         """Return what this branch knows of the application of an app, or of one instance."""
         record = self._records.app(app)
         its = self._records.instance(instance) if instance is not None else None
-        said = self._records.said(told_spec(its, record))
+        told, learning = told_spec(its, record), self._parts.learning
+        if learning is not None and learning.is_stand_in(told):
+            return None  # the caller, an earlier release, would conclude that the new code loads
+        said = self._records.said(told)
         # When its files changed is of no use on another machine.
         return replace(said, files=()) if said is not None else None
 
@@ -116,14 +119,15 @@ class Applications(UseCases):
         learning = self._parts.learning
         if learning is None or app.spec.celery_app is None:
             return
-        may_be_old = self._records.said(app.spec) is not None and not is_to_be_current
-        if may_be_old and not self._is_behind(app):
+        is_known = self._records.said(app.spec) is not None
+        if is_known and not is_to_be_current and not self._is_behind(app):
             return
         is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
+        is_known = self._records.said(app.spec) is not None
+        may_be_old = is_known and not is_to_be_current
         if self._is_behind(app):
             is_to_load = self._has_place(app.spec) or not is_heard
         else:
-            is_known = self._records.said(app.spec) is not None
             is_to_load = not is_heard and (not is_known or learning.is_here(app.spec))
         if is_to_load and not may_be_old:
             self.load_here(app.spec, timeout_s)

@@ -290,6 +290,18 @@ def test_what_keeps_it_from_loading_is_the_reason(project, code, reason):
     assert "hello" in output.read_text()
 
 
+@pytest.mark.parametrize(
+    ("module", "reason"),
+    [("celery.py", "No module named 'stripe'"), ("other.py", "has no attribute 'celery'")],
+)
+def test_an_import_error_that_celery_hides_is_the_reason(project, module, reason):
+    (project / "store").mkdir()
+    (project / "store" / "__init__.py").touch()
+    (project / "store" / module).write_text("import stripe\n")
+    with pytest.raises(WorkerStartFailed, match=reason):
+        applications(project).load(source(project, celery_app="store"))
+
+
 def test_what_keeps_the_settings_of_django_from_loading_is_the_reason(project):
     """Celery would name a setting of its own."""
     (project / "project_settings.py").write_text('import os\nURL = os.environ["SHOP_BROKER"]\n')
