@@ -3,7 +3,6 @@
 
    addEverything({ session, actions, help })  -> a function that removes it all again */
 
-import { doTo } from "./action-dialogs.js";
 import { api } from "./api.js";
 import { nextTheme } from "./appearance.js";
 import { confirm } from "./dialog.js";
@@ -133,7 +132,10 @@ function instanceActions(session) {
         hint: `${row.app} · ${row.state}`,
         rank: 1,
         // A few letters and Enter must end no worker by mistake.
-        run: () => doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false }),
+        run: async () => {
+          const { doTo } = await import("./action-dialogs.js");
+          await doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false });
+        },
       })),
   );
 }

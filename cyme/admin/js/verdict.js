@@ -2,7 +2,6 @@
 
    const verdict = verdictPanel(context);   verdict.node   verdict.update()   verdict.destroy() */
 
-import { findingList } from "./diagnosis.js";
 import { h, refill } from "./dom.js";
 import { notice, panel } from "./parts.js";
 
@@ -31,13 +30,15 @@ export function verdictPanel(context) {
   const ask = async () => {
     dueAt = Infinity;
     try {
-      if (!document.hidden) show(await api.get("/cluster/why/", { signal }));
+      if (!document.hidden) await show(await api.get("/cluster/why/", { signal }));
     } catch (error) {
-      if (error.name !== "AbortError") show({ findings: [], is_whole: false, unknown: [error.message] });
+      if (error.name !== "AbortError") await show({ findings: [], is_whole: false, unknown: [error.message] });
     }
     askIn(document.hidden ? SOON_MS : PERIOD_MS);
   };
-  const show = ({ findings: found, is_whole: isWhole, unknown }) => {
+  const show = async ({ findings: found, is_whole: isWhole, unknown }) => {
+    // Findings bring the dialogs of all remedies along, which a calm Overview does without.
+    const { findingList = () => null } = found.length ? await import("./diagnosis.js") : {};
     attention.hidden = found.length === 0;
     summary.hidden = found.length > 0 && isWhole;
     refill(findings, found, () => findingList(found, context, () => askIn(SOON_MS)));
