@@ -5,7 +5,7 @@ import stat
 import pytest
 
 from cyme.errors import Conflict, Forbidden, NotFound
-from cyme.models.alert_targets import TARGETS_MAX
+from cyme.models.alert_targets import TARGETS_MAX, AlertTarget
 from cyme.monitoring.deliveries import outbox
 from cyme.monitoring.deliveries.targets import AlertTargets
 from tests.alert_targets import alert_target
@@ -49,11 +49,13 @@ def test_a_change_reaches_all_branches_also_one_that_was_cut_off(three):
 def test_targets_are_kept_in_a_private_file_and_a_damaged_one_is_survived(house, tmp_path):
     path = tmp_path / "targets.json"
 
-    def started():
+    def started(*early):
         targets = AlertTargets(
             path, urls=["http://fixed.test"], members=house.members, cluster="c",
             here=house.records.branch_id, clock=house.clock,
         )  # fmt: skip
+        if early:
+            targets.merge(early)
         targets.start()
         names = [each.name for each in targets.statuses()]
         return targets, names
@@ -62,8 +64,8 @@ def test_targets_are_kept_in_a_private_file_and_a_damaged_one_is_survived(house,
     first.put("ops", "http://chat.test/x", "auto")
     with pytest.raises(Conflict, match="--alert-url"):
         first.delete("alert-url-1")
-    second, names = started()
-    assert (names, stat.S_IMODE(path.stat().st_mode)) == (["ops", "alert-url-1"], 0o600)
+    second, names = started(AlertTarget(name="early", url="http://early.test"))
+    assert (names, stat.S_IMODE(path.stat().st_mode)) == (["early", "ops", "alert-url-1"], 0o600)
     path.write_text("[{")
     third, names = started()
     assert names == ["alert-url-1"]

@@ -92,12 +92,17 @@ class AlertTargets(PeriodicTask):
         self._routes: dict[str, _Route] = {}
         self._sent: dict[tuple[BranchId, int], tuple[AlertTarget, ...]] = {}
         self._writing = RLock()
+        self._is_loaded = False
 
     def start(self) -> None:
         super().start()
+        self._load()
+
+    def _load(self) -> None:
         with self._writing:
-            self._shared = merged(self._shared, in_thread(self._read))
-            self._route()
+            if not self._is_loaded:
+                self._shared, self._is_loaded = in_thread(self._read), True
+                self._route()
 
     def stop(self, timeout_s: float) -> None:
         """Stop; alerts that wait have ``timeout_s`` seconds to arrive."""
@@ -185,6 +190,7 @@ class AlertTargets(PeriodicTask):
     def merge(self, targets: Iterable[AlertTarget]) -> tuple[AlertTarget, ...]:
         """Merge changes into the shared targets, and return all of them."""
         with self._writing:
+            self._load()  # another branch may call before the start
             after = merged(self._shared, targets)
             if after != self._shared:
                 in_thread(lambda: self._write(after))
