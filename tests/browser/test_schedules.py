@@ -11,9 +11,11 @@ WEBHOOK = "cyme.tasks.webhook"
 ROWS = "tbody:not(.pad) tr"
 
 
-BEATEN = """from celery import Celery
+BEATEN = """from celery import Celery, signals
 app = Celery("beaten")
 app.conf.beat_schedule = {"Send bills": {"task": "bill", "schedule": 3600.0}}
+@signals.before_task_publish.connect
+def stamp(**_): pass
 """
 
 
@@ -153,11 +155,13 @@ def test_what_beat_sent_is_taken_over_and_changed_where_it_stands(workshop, open
     press(page, "Take over from beat")
     shown = dialog(page, "Take over from beat")
     expect(shown.get_by_text("It is called Send-bills here.")).to_be_visible(timeout=WORKER_MS)
+    expect(shown).to_contain_text("The application sends each run: stamp receives")
     press(shown, "Take over")
     row = page.get_by_role("row", name=re.compile("Send-bills"))
     expect(row).to_contain_text("every hour", timeout=WORKER_MS)
     row.get_by_role("link", name="Send-bills").click()
     expect(page.get_by_text("It follows the beat_schedule of its application")).to_be_visible()
+    expect(page.get_by_text("sending: stamp receives before_task_publish")).to_be_visible()
     press(page, "Edit")
     form = dialog(page, "Change Send-bills")
     expect(form.get_by_label("Task")).to_have_count(0)

@@ -11,7 +11,10 @@ from cyme.brokers.tasks.resident import ResidentApplication
 from cyme.errors import STILL_LOADING, BrokerUnavailable
 from cyme.models.prepared_tasks import RunRequest, has_body, plan_of, prepared_task_of
 from cyme.models.tasks import TaskRequest
-from tests.brokers.tasks.test_application_beat import beat, entries_of
+from tests.brokers.tasks import test_application_beat
+from tests.brokers.tasks.test_application_beat import DJANGO, ROWS, beat, entries_of
+
+django = test_application_beat.django
 
 #: Each hook appends its name to the file ``acts``, and so does each message that is published.
 SHOP = """
@@ -218,3 +221,17 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
         resident.loaded(source, 1, 0.1)
     assert resident.loaded(source, 1, 60).is_loaded
     assert acts() == ["loaded"]
+
+
+def test_a_row_of_django_is_sent_through_the_hooks_with_its_own_options(load, django, acts):
+    day = json.dumps([{"__type__": "date", "__value__": "2027-01-02"}])
+    row = {"name": "row", "task": "once", "args": day, "queue": "rows", "headers": '{"a": 1}'}
+    django(f"{ROWS}Row.objects.create(interval=five, expire_seconds=60, **{row})")
+    shop = load(DJANGO + SHOP)
+    entry = entries_of(beat(shop))["row"]
+    assert acts() == []
+    assert shop.send_run(run_of(entry), timeout_s=60).id == "run"
+    lock, message = acts()
+    assert (lock, message["queue"], message["a"]) == ("lock", "rows", 1)
+    assert message["argsrepr"] == "[datetime.date(2027, 1, 2)]"
+    assert (message["periodic_task_name"], bool(message["expires"])) == ("row", True)
