@@ -19,6 +19,7 @@ from cyme.application.launch import (
 )
 from cyme.brokers.keys import broker_key
 from cyme.models.application import Application, Declaration, application_of
+from cyme.models.load_failures import LoadFailure
 from cyme.models.records import PLAIN, Broker, BrokerOptions, WorkerSpec
 from cyme.monitoring.leader import brokers_in_use
 from cyme.monitoring.queue_plan import queues_by_broker
@@ -283,3 +284,31 @@ def test_a_result_backend_by_name_is_for_the_application_alone():
     env = launched(SHOP, result_backend="django-db").env
     assert env["CELERY_RESULT_BACKEND"] == "django-db"
     assert env["CYME_RESULT_BACKEND"] == SHOP.broker_url
+
+
+def test_the_parameter_result_backend_takes_part_in_loading():
+    source = source_of(WorkerSpec(celery_app="a", result_backend="django-db"), "/p")
+    assert dict(source.env)["CELERY_RESULT_BACKEND"] == "django-db"
+
+
+def test_a_worker_without_any_broker_gets_no_variable_for_one():
+    instance = records.instance()
+    spec = effective_spec(instance, records.app(broker=None), None)
+    assert "CELERY_BROKER_URL" not in launch_of(instance, spec, (), DEFAULTS).env
+
+
+@pytest.mark.parametrize(
+    ("has_fallback", "consequence"),
+    [(True, "stay on the last code that loaded"), (False, "no worker can start")],
+)
+def test_a_load_failure_names_its_consequence(has_fallback, consequence):
+    failure = LoadFailure(
+        app="shop",
+        branch="b1",
+        instances=("w1",),
+        celery_app="shop",
+        since=0.0,
+        error="SyntaxError",
+        has_fallback=has_fallback,
+    )
+    assert failure.summary.endswith(f"{consequence}: SyntaxError")

@@ -95,3 +95,9 @@ def test_doubts_name_what_would_surprise():
     assert "broker_transport_options.x" in left_out
     (no_urls,) = of(Application(has_own_tasks=False))
     assert "queued URLs" in no_urls
+
+
+def test_a_variable_that_makes_every_worker_run_beat_is_a_doubt():
+    application = Application(option_variables=("beat",))
+    (doubt,) = doubts(records.app(celery_app="shop"), application, DEFAULT)
+    assert "CELERY_WORKER_BEAT" in doubt
