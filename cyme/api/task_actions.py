@@ -11,7 +11,7 @@ from msgspec import Meta, Struct
 from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, Text, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
-from cyme.api.tasks import SeenTaskParameters, TaskListParameters, wanted_tasks
+from cyme.api.tasks import SeenTaskParameters, TaskFilterParameters, wanted_tasks
 from cyme.controller.task_cancelling import CANCEL_S
 from cyme.controller.task_limits import LIMITS, TaskType
 from cyme.controller.task_reports import SELECTED_MAX
@@ -35,7 +35,7 @@ class SendParameters(Struct, kw_only=True):
     priority: Annotated[int, whole(0, 255)] | None = None
 
 
-class RetryParameters(TaskListParameters, kw_only=True):
+class RetryParameters(SeenTaskParameters, kw_only=True):
     """Which failed tasks run again, and how many a second."""
 
     limit: Count = SELECTED_MAX
@@ -51,7 +51,7 @@ class CancelParameters(Struct, kw_only=True):
     terminate: Flag = False
 
 
-class CancelAllParameters(SeenTaskParameters, kw_only=True):
+class CancelAllParameters(TaskFilterParameters, kw_only=True):
     """Which tasks are cancelled."""
 
     limit: Count = SELECTED_MAX

@@ -12,7 +12,7 @@ import msgspec
 from cyme.api.inputs import whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.api.tasks import SeenTaskParameters, wanted_tasks
+from cyme.api.tasks import TaskFilterParameters, wanted_tasks
 from cyme.controller.task_reports import SELECTED_MAX
 from cyme.models.access import Role
 from cyme.models.tasks import TaskState
@@ -22,7 +22,7 @@ from cyme.monitoring.failure_groups import grouped
 GROUPS_MAX = 200
 
 
-class FailureParameters(SeenTaskParameters, kw_only=True):
+class FailureParameters(TaskFilterParameters, kw_only=True):
     """Which failed tasks are grouped; ``limit`` is how many of the newest."""
 
     limit: Annotated[int, whole(1, SELECTED_MAX)] = SELECTED_MAX

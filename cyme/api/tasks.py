@@ -37,7 +37,7 @@ class WaitParameters(msgspec.Struct, kw_only=True):
     ] = 60.0
 
 
-class SeenTaskParameters(msgspec.Struct, kw_only=True):
+class TaskFilterParameters(msgspec.Struct, kw_only=True):
     """Which tasks; a task must be as every one of these says.
 
     ``since`` and ``until`` are about the latest that was heard of it. With ``arguments``, ``q`` of
@@ -63,7 +63,7 @@ class SeenTaskParameters(msgspec.Struct, kw_only=True):
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
 
-class TaskListParameters(SeenTaskParameters, kw_only=True):
+class SeenTaskParameters(TaskFilterParameters, kw_only=True):
     """The same, and a ``failure`` as ``GET /cluster/failures/`` lists them."""
 
     failure: Text | None = None
@@ -177,7 +177,7 @@ class TasksResource(Resource):
         return _result(task, outcome)
 
     @operation(
-        "List the tasks that were seen lately", "GET /cluster/tasks", takes=TaskListParameters
+        "List the tasks that were seen lately", "GET /cluster/tasks", takes=SeenTaskParameters
     )
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers told of, the newest first; ``Link`` has the next page."""
@@ -189,7 +189,7 @@ class TasksResource(Resource):
         return [reply(SeenTaskReply, each) for each in page.tasks]
 
     @operation(
-        "Count the tasks that were seen", "GET /cluster/tasks/count", takes=SeenTaskParameters
+        "Count the tasks that were seen", "GET /cluster/tasks/count", takes=TaskFilterParameters
     )
     def count_seen(self, req: ApiRequest) -> TaskCountReply:
         return reply(
