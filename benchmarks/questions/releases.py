@@ -80,8 +80,9 @@ def releases(run: Run) -> None:
     ).update(max_concurrency=1000)
     for name, branch in (("w1", "one"), ("w2", "two")):
         app.instances.add(name, branch=branch, wait_s=60)
-    worker = ("-m", "celery", "-A", "benchmarks.naps", "worker", "-Pgevent", "-c2000", "-Qplain")
-    plain = run.start(*worker, "-nplain@0", "--without-mingle", "--without-gossip")
+    worker = ("-m", "celery", "-A", "benchmarks.naps", "worker", "--queues=plain")
+    options = ("--pool=gevent", "--concurrency=2000", "--without-mingle", "--without-gossip")
+    plain = run.start(*worker, *options, "--hostname=plain@0")
 
     def send(number: int) -> None:
         seconds = math.exp(random.uniform(math.log(0.1), math.log(longest_s)))
@@ -97,11 +98,11 @@ def releases(run: Run) -> None:
                 raise BenchmarkFailed(exc.detail) from exc
             run.add("a release, s", time.monotonic() - began)
             plain.send_signal(signal.SIGTERM)
-            plain = run.start(*worker, f"-nplain@{number}", "--without-mingle", "--without-gossip")
+            plain = run.start(*worker, *options, f"--hostname=plain@{number}")
     ended = run.directory / "ended"
     with suppress(BenchmarkFailed):  # a task that has not ended by then was lost or cut
         run.wait_until(lambda: len({*ended.read_text().split()}) == 2 * len(sent), "all end", 1.0)
-    run.add("releases", rounds)
+    run.add("releases", len(run.figures["a release, s"]))
     run.add("tasks", len(sent))
     for queue, side in (("naps", "Cyme"), ("plain", "plain Celery")):
         times = Counter(each for each in ended.read_text().split() if each.startswith(queue))
