@@ -124,6 +124,7 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
             "app": "foo",
             "reason": told.json["reason"],
             "since": told.json["since"],
+            "holds": True,
         }
     ]
     words = b2.ask("GET", "/foo/instances/w2/log/").body.decode()
