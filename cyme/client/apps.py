@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Self, Unpack
 
+from cyme.client.arguments import UrlOptions
 from cyme.client.info import Info
 from cyme.client.instances import Instances
 from cyme.client.messages import path_of
@@ -64,7 +65,7 @@ class App(RunsWorkers):
         """
         return self._calls.info("GET", path_of(self.name, "application"))
 
-    def queue_url(self, queue: str, url: str, **options: Any) -> Task:
+    def queue_url(self, queue: str, url: str, **options: Unpack[UrlOptions]) -> Task:
         """Queue a URL for a worker to request, as ``cyme.client.tasks.queue_url`` does."""
         return queue_url(self._calls, self.name, queue, url, **options)
 

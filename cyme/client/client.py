@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from cyme.client.addresses import DEFAULT_URL, address_of
 from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
+from cyme.client.arguments import EventFilters, StreamFilters, TaskFilters
 from cyme.client.branches import Branch, Move, Tokens, moves
 from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of, object_of
 from cyme.client.events import Event, Row
@@ -186,7 +187,7 @@ class Client(Apps):
         """Return all that is known of a task by its events."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid))
 
-    def failures(self, **filters: Any) -> Info:
+    def failures(self, **filters: Unpack[TaskFilters]) -> Info:
         """Return the failed tasks as ``groups``, by exception and place in the code.
 
         The filters are those of ``tasks``. A group's ``id`` is the ``failure`` by which ``tasks``
@@ -204,7 +205,7 @@ class Client(Apps):
         return [Info(each) for each in reply.get("retries", ())]
 
     def retry_tasks(
-        self, *, rate: float | None = None, dry_run: bool = False, **filters: Any
+        self, *, rate: float | None = None, dry_run: bool = False, **filters: Unpack[TaskFilters]
     ) -> list[Info]:
         """Run failed tasks again, or count them; return how it goes for each broker.
 
@@ -232,7 +233,7 @@ class Client(Apps):
         return self._calls.info("POST", path, query=query, is_idempotent=True, timeout_s=timeout_s)
 
     def cancel_matching(
-        self, *, terminate: bool = False, dry_run: bool = False, **filters: Any
+        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
     ) -> Info:
         """Cancel the tasks that match the filters of ``tasks`` and are not over, or count them.
 
@@ -244,7 +245,7 @@ class Client(Apps):
         return self._calls.info("POST", "/cluster/tasks/cancel/", query=query, timeout_s=timeout_s)
 
     def cancel_tasks(
-        self, *, terminate: bool = False, dry_run: bool = False, **filters: Any
+        self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
     ) -> int:
         """Do the same as ``cancel_matching``, and return only the count."""
         return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
@@ -278,7 +279,7 @@ class Client(Apps):
         timeout_s: float | None = None,
         heartbeat_s: float = HEARTBEAT_S,
         reconnects: int = RECONNECTS_MAX,
-        **filters: Any,
+        **filters: Unpack[StreamFilters],
     ) -> EventStream[Event]:
         """Return events as they happen, across breaks of connections and ends of branches.
 
@@ -305,7 +306,7 @@ class Client(Apps):
         timeout_s: float | None = None,
         heartbeat_s: float = HEARTBEAT_S,
         reconnects: int = RECONNECTS_MAX,
-        **filters: Any,
+        **filters: Unpack[StreamFilters],
     ) -> EventStream[Event | Row]:
         """Return events and the rows that changed, for a screen; see ``stream``."""
         return EventStream(
@@ -318,7 +319,11 @@ class Client(Apps):
         )
 
     def events(
-        self, *, since: float | datetime | str | None = None, limit: int = 100, **filters: Any
+        self,
+        *,
+        since: float | datetime | str | None = None,
+        limit: int = 100,
+        **filters: Unpack[EventFilters],
     ) -> list[Event]:
         """Return what happened lately, the oldest first; see ``stream`` for the filters."""
         query = {"since": since, "limit": limit, "follow": False, **filters}

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self, TypedDict, Unpack
 
+from cyme.client.arguments import UrlOptions
 from cyme.client.calls import Calls
 from cyme.client.errors import NotFound
 from cyme.client.info import Info
@@ -16,6 +17,15 @@ from cyme.client.tasks import Task, queue_url
 
 if TYPE_CHECKING:
     from cyme.client.instances import Instance
+
+
+class QueueChanges(TypedDict, total=False):
+    """All parameters of a queue."""
+
+    exchange: str | None
+    exchange_type: str | None
+    routing_key: str | None
+    options: Mapping[str, Any] | None
 
 
 class Queue(Model):
@@ -64,7 +74,11 @@ class Queue(Model):
         """Have workers consume from it again."""
         self._calls.ask("POST", path_of(*self._path, "resume"))
 
-    def send(self, url: str, **options: Any) -> Task:
+    def update(self, *, if_match: str | None = None, **changes: Unpack[QueueChanges]) -> Self:  # type: ignore[override]
+        """Change parameters, and return the queue. None resets a parameter."""
+        return super().update(if_match=if_match, **changes)
+
+    def send(self, url: str, **options: Unpack[UrlOptions]) -> Task:
         """Queue a URL for a worker to request; see ``App.queue_url``."""
         return queue_url(self._calls, self.app, self.name, url, **options)
 

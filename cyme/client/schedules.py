@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import Any, Self, TypedDict, Unpack
 
 from cyme.client.info import Info
 from cyme.client.messages import path_of
@@ -52,6 +52,30 @@ def _past_runs(value: Sequence[Mapping[str, Any]]) -> tuple[PastRun, ...]:
     )
 
 
+class ScheduleOptions(TypedDict, total=False):
+    """The parameters of a schedule that ``add`` takes by name only."""
+
+    queue: str | None
+    priority: int | None
+    expires: float | None
+    solar: str | None
+    at: str | None
+    timezone: str | None
+    missed: str | None
+    overlap: str | None
+    is_enabled: bool | None
+
+
+class ScheduleChanges(ScheduleOptions, total=False):
+    """All parameters of a schedule."""
+
+    task: str | None
+    args: Sequence[Any] | None
+    kwargs: Mapping[str, Any] | None
+    cron: str | None
+    every: float | None
+
+
 class Schedule(Model):
     """A task that is sent again and again; ``cron``, ``every``, ``solar`` or ``at`` says when."""
 
@@ -79,6 +103,10 @@ class Schedule(Model):
     @property
     def app(self) -> str:
         return self._path[0]
+
+    def update(self, *, if_match: str | None = None, **changes: Unpack[ScheduleChanges]) -> Self:  # type: ignore[override]
+        """Change parameters, and return the schedule. None resets a parameter."""
+        return super().update(if_match=if_match, **changes)
 
     def run(self) -> Task:
         """Send its task once more, now, and return it; its own runs stay as they are."""
@@ -111,7 +139,7 @@ class Schedules(Section[Schedule]):
         every: float | None = None,
         must_be_new: bool = False,
         if_match: str | None = None,
-        **options: Any,
+        **options: Unpack[ScheduleOptions],
     ) -> Schedule:
         """Have a task sent again and again, or change how, and return the schedule.
 

@@ -7,7 +7,9 @@ from typing import get_args, get_type_hints
 
 import pytest
 
-from cyme.client import App, Apps, Instance, Instances
+from cyme.api.tasks import SeenTaskParameters
+from cyme.client import App, Apps, Instance, Instances, Queue, Schedule, Schedules
+from cyme.client.arguments import TaskFilters
 from cyme.errors import InvalidRequest
 from cyme.models.fields import Kind
 from cyme.models.parameters import check_changes
@@ -34,6 +36,13 @@ def test_the_client_has_typed_arguments_for_all_parameters(record, model, sectio
     assert arguments_of(model.update) - {"self", "if_match"} == declared
     assert arguments_of(section.add) >= declared
     assert [name for name in PARAMETERS[record] if not hasattr(model, name)] == []
+
+
+def test_the_client_has_typed_arguments_for_queues_schedules_and_filters():
+    assert arguments_of(Queue.update) - {"self", "if_match"} == PARAMETERS["queue"].keys()
+    assert arguments_of(Schedule.update) - {"self", "if_match"} == PARAMETERS["schedule"].keys()
+    assert arguments_of(Schedules.add) >= PARAMETERS["schedule"].keys()
+    assert get_type_hints(TaskFilters).keys() == set(SeenTaskParameters.__struct_fields__)
 
 
 @pytest.mark.parametrize("parameter", NUMBERS, ids=lambda each: each.name)

@@ -23,7 +23,10 @@ MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - {ROOT / "cyme/models/worker_
 #: Flags of other programs, and those of cyme-branch that are no settings.
 FOREIGN_FLAGS = {
     *("--init", "--time"),  # of docker
-    "--beat",
+    *("--check", "--fix"),  # of the tools that check the page
+    "--program",  # of cyme/tasks/bin/celery
+    "--short",  # of git
+    "--beat", "--loader", "--max-tasks-per-child", "--time-limit",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",
     "--executable", "--fast", "--faults", "--heartbeat-interval", "--help", "--hostname",
     "--if-empty", "--if-unused", "--include", "--json", "--keep", "--limit", "--no-deps", "--once",
