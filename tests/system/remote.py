@@ -8,8 +8,9 @@ ANSWER_TIMEOUT_S = 2.0
 
 
 def broker_url(branch, app):
-    """Return the URL of an app's broker, as its representation tells it to an operator."""
-    broker = branch.member(f"/{app}/", "broker")
+    """Return the URL of an app's broker, with the password that a caller with a token sees."""
+    headers = {"Authorization": f"Bearer {branch.admin_token}"}
+    broker = branch.ask("GET", f"/{app}/", headers=headers).member("broker")
     assert isinstance(broker, dict)
     return str(broker["url"]).replace("********", quote(str(broker["password"]), safe=""))
 
