@@ -36,8 +36,11 @@ _SECRET_IN_QUERY = re.compile(r"(?i)([?&#][^?&=#]*(?:pass|secret|token|key|sig)[
 #: The same in a connection string, which stands where other URLs have a host (Azure's storage).
 _SECRET_IN_PLACE = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig)[^;=]*)=([^;]*)")
 
-#: A password in a URL that stands anywhere in a text: quoted, in JSON, behind an option.
-_PASSWORD_IN_TEXT = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*://[^\s:/@'\"]*):[^\s'\"]*@")
+#: A password in a URL that stands anywhere in a text: quoted, in JSON, behind an option. One
+#: that Celery has masked stays as it is.
+_PASSWORD_IN_TEXT = re.compile(
+    r"([A-Za-z][A-Za-z0-9+.-]*://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"]))[^\s'\"]*@"
+)
 _SECRET_IN_TEXT = re.compile(r"(?i)([?&][^\s&=]*(?:pass|secret|token|key|sig)[^\s&=]*)=[^\s&\"']*")
 
 

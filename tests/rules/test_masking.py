@@ -1,4 +1,7 @@
+import pytest
+
 from cyme.masking import harmless_options, masked_text, secrets_of
+from cyme.models.access import Caller, Clearance, Role
 
 ENV = {
     "API_KEY": "sk-0123456789",
@@ -21,6 +24,24 @@ def test_masks_secrets_and_leaves_other_text():
     assert masked_text(text, secrets_of(ENV)) == (
         "eu-central-1 refused ******** (********) at redis://:********@h/0 after 1234 ms"
     )
+
+
+def test_leaves_the_masks_of_celery_and_masks_a_password_that_begins_like_one():
+    assert masked_text("amqp://guest:**@h:5672// up", []) == "amqp://guest:**@h:5672// up"
+    assert masked_text("amqp://u:**@hush@h// up", []) == "amqp://u:********@h// up"
+
+
+@pytest.mark.parametrize(
+    ("caller", "clearance"),
+    [
+        (Caller(Role.VIEWER, "vera"), Clearance.NONE),
+        (Caller(Role.OPERATOR, "local", has_token=False), Clearance.WELL_KNOWN),
+        (Caller(Role.OPERATOR, "local"), Clearance.ALL),
+        (Caller(Role.ADMIN, "anna"), Clearance.ALL),
+    ],
+)
+def test_secrets_need_the_token_of_an_operator(caller, clearance):
+    assert caller.clearance is clearance
 
 
 def test_masks_all_of_a_secret_that_contains_another():

@@ -5,6 +5,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cyme.models.fields import Kind
 from cyme.models.records import (
     DEFAULT_SPEC,
     EPOCH_STAMP,
@@ -13,6 +14,7 @@ from cyme.models.records import (
     Instance,
     WorkerSpec,
     merged,
+    parameters_of_kind,
 )
 from tests.rules import records
 
@@ -167,3 +169,8 @@ def test_records_of_different_kinds_never_meet():
 def test_the_node_of_an_instance_has_its_name_and_that_of_its_owner():
     record = replace(records.instance("w1"), owner="b2")
     assert record.node == "w1@b2"
+
+
+def test_parameters_are_found_by_their_kind_in_all_records():
+    assert parameters_of_kind(Kind.DURATION) >= {"stop_timeout", "every", "expires"}
+    assert "pool" not in parameters_of_kind(Kind.DURATION)
