@@ -96,10 +96,13 @@ class CancelRun:
     def run(self, timeout_s: float) -> Cancelled:
         request = self._request
         search = self._new_search()
-        self._find_workers({each.worker for each in search.unseen()})
         with ExitStack() as passes:
+            # Tasks run until they are cancelled, so the wait for the ping costs no extra time.
+            finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
+            passes.callback(finding.kill)
             if request.includes_queues:
                 self._read_queues(search, passes, timeout_s)
+            finding.get()
             self._ask_workers(search)
             matches, doubtful = self._chosen(search)
             if not request.dry_run:

@@ -145,6 +145,13 @@ class TaskCancelling(UseCases):
         if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
             parts.append(self._keep([request.lasting_id], caller))
         done = combined(parts)
+        if request.uuid is not None and done.unread and not (done.count or done.running):
+            # To look for one id would mark every message of those queues as redelivered.
+            warning = (
+                "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "
+                "tasks of its group, when they receive them."
+            )
+            done = combined([done, Cancelled(count=1), remark(warning)])
         if request.uuid is not None or done.count or done.running:
             what = counted(done.count, "task") if request.uuid is None else f"task {request.uuid}"
             self._writes.record("tasks.cancelled", caller, f"{what} cancelled")

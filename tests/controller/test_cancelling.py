@@ -177,3 +177,11 @@ def test_an_application_that_is_not_loaded_is_waited_for_or_named(town):
     assert done.warnings == (
         "The application of broken does not load, so its queues are not known.",
     )
+
+
+def test_rabbitmq_is_not_searched_for_one_id(town):
+    browser = town["b2"].browser
+    browser.must_take, browser.tasks = True, list(mails("a", "b"))
+    done = town["b1"].operator.task_cancelling.cancel("a")
+    assert (done.count, browser.taken, cancelled(town)) == (1, 0, {"a"})
+    assert "were not searched" in done.warnings[0]
