@@ -8,7 +8,7 @@ harmless; ``cyme.models.releases`` says why.
 from __future__ import annotations
 
 import logging
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -273,36 +273,42 @@ class ReleaseDriver(UseCases):
         return attention.compared[2]
 
     def _compare(self, release: Release, fleet: Fleet, attention: _Attention) -> Comparison:
-        began = release.created_at
         if attention.earlier[0] != release.name:
+            began = release.created_at
             wanted = TaskFilter(since=began - EARLIER_S, until=began, limit=LIMIT_MAX)
-            attention.earlier = release.name, self._runs(release, self._seen(release, wanted))
-        # An instance's earlier worker has the same name, and finishes its tasks meanwhile.
+            runs = self._runs(release, self._seen(release, wanted))
+            attention.earlier = release.name, [each for each in runs if each.has_ended]
+        # An instance's earlier worker has the same name, and may run any earlier release.
         starts: dict[str, float | None] = {release.first: release.updated_at}
         starts |= {w.instance: w.started_at for r in fleet.reports.values() for w in r.workers}
-        names = [each.name for each in fleet.instances]
-        judged = {each.name for each in fleet.instances if releases.affects(release, each.spec)}
-        new = tuple(
-            name for name in names if name in judged and releases.is_admitted(release, name)
-        )
-        old = tuple(name for name in names if name not in new)
+        new = {
+            each.name
+            for each in fleet.instances
+            if releases.affects(release, each.spec) and releases.is_admitted(release, each.name)
+        }
+        # A first worker whose branch died still runs the release.
+        old = {each.name for each in fleet.instances}.difference(new, release.tried)
         of_new = [
             task
-            for task in self._lately(release, new, since=began)
+            for task in self._lately(release, new)
             if (start := starts.get(task.instance or "")) and (task.started_at or 0.0) >= start
+        ]
+        of_old = [
+            task
+            for task in self._lately(release, old)
+            if (task.started_at or 0.0) >= (starts.get(task.instance or "") or 0.0)
         ]
         return compare(
             self._runs(release, of_new),
-            self._runs(release, self._lately(release, old, since=began)),
+            self._runs(release, of_old),
             attention.earlier[1],
             is_strict=release.kind is ReleaseKind.DEPLOY,
         )
 
-    def _lately(
-        self, release: Release, instances: tuple[str, ...], *, since: float
-    ) -> list[TaskSighting]:
+    def _lately(self, release: Release, instances: Iterable[str]) -> list[TaskSighting]:
         """Return the latest tasks of some instances, and those that have run for long."""
-        latest = TaskFilter(instances=instances, since=since, limit=COMPARED_MAX)
+        since = release.created_at
+        latest = TaskFilter(instances=tuple(sorted(instances)), since=since, limit=COMPARED_MAX)
         until = self._clock.wall() - HUNG_S
         long = replace(latest, since=since - EARLIER_S, until=until, states=(TaskState.STARTED,))
         found = [*self._seen(release, long), *self._seen(release, latest)]
