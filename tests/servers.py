@@ -103,8 +103,10 @@ def redis_database():
         try:
             claimed = client.set("cyme-test", os.getpid(), nx=True, ex=REDIS_CLAIM_S)
             if claimed and client.dbsize() == 1:
-                yield url
-                client.flushdb()
+                try:
+                    yield url
+                finally:
+                    client.flushdb()
                 return
             if claimed:
                 client.delete("cyme-test")

@@ -1,6 +1,7 @@
 """The fixtures give each test a room of its own on a real server."""
 
 import socket
+from contextlib import suppress
 from urllib.parse import urlsplit, urlunsplit
 
 import kombu
@@ -24,6 +25,14 @@ def test_a_redis_database_is_claimed_once(redis_url):
         assert second != redis_url
         redis.Redis.from_url(second).set("a", "b")
     assert redis.Redis.from_url(second).dbsize() == 0
+
+
+@pytest.mark.redis
+def test_a_redis_database_is_emptied_after_a_failure():
+    with suppress(ValueError), servers.redis_database() as url:
+        redis.Redis.from_url(url).set("left-by-a-failure", "b")
+        raise ValueError
+    assert not redis.Redis.from_url(url).exists("left-by-a-failure")
 
 
 @pytest.mark.postgres
