@@ -28,7 +28,8 @@ ANY_QUEUE = "<queue>"
 ASKED = (
     "accept_content", "broker_connection_max_retries", "broker_connection_retry_on_startup",
     "broker_heartbeat", "broker_read_url", "broker_transport_options", "broker_use_ssl",
-    "broker_write_url", "control_exchange", "event_exchange", "task_acks_late",
+    "broker_write_url", "control_exchange", "event_exchange", "redis_password",
+    "redis_backend_credential_provider", "task_acks_late",
     "task_create_missing_queues", "task_serializer", "timezone", "worker_concurrency",
     "worker_direct", "worker_enable_remote_control", "worker_pool", "worker_prefetch_multiplier",
     "worker_proc_alive_timeout", "worker_send_task_events",

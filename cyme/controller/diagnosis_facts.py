@@ -27,7 +27,8 @@ from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role
-from cyme.models.inspection import HeldTask, Inspection
+from cyme.models.application import Application
+from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
@@ -42,13 +43,16 @@ from cyme.monitoring.diagnosis.facts import (
 from cyme.monitoring.diagnosis.seen import (
     WorkerSeen,
     awaits_result,
+    late_starts_in,
     longest_runtimes,
     losses_in,
     parents,
     per_minute,
+    refused_in,
     stranded,
     timeouts_in,
     troubled,
+    unreceived,
     workers_seen,
 )
 from cyme.monitoring.diagnosis.words import listed
@@ -86,6 +90,9 @@ LOG_LINES_MAX: Final = 400
 HISTORY_S: Final = 0.8
 
 _FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
+
+#: With one of these settings an application logs in to a Redis whose URL has no password.
+_BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_provider"})
 
 #: Stacks are read in this name; only whether a task waits for a result is taken from them.
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
@@ -182,6 +189,11 @@ class DiagnosisFacts(UseCases):
             workers=tuple(workers),
             tasks=tuple(troubled(tasks, now)),
             stranded=tuple(stranded(inspection.unacknowledged, tasks, now)),
+            unreceived=tuple(
+                each
+                for each in unreceived(tasks, now, ledger.missed_at)
+                if asked.is_about_all or each.queue in (asked.queues or ())
+            ),
             sizes=Counter(each.app for each in self._records.instances()),
             usual_s=self._controller.task_reports.usual_s(
                 tasks, {task.name for each in workers for task in each.active}
@@ -252,16 +264,23 @@ class DiagnosisFacts(UseCases):
     @remote(writes=False)
     def backend_fault_here(self, instance: str) -> str:
         """Return why the result backend of an instance cannot be used; empty if no fault shows."""
-        url = self._backend_of(self._find.owned(instance))
+        record = self._find.owned(instance)
+        url = self._backend_of(record)
         if url is None or self._parts.inspections is None:
             return ""
-        return self._parts.inspections.backend_fault(url, timeout_s=BACKEND_S)
+        fault = self._parts.inspections.backend_fault(url, timeout_s=BACKEND_S)
+        application = self._application_of(record)
+        has_login = application is not None and not _BACKEND_LOGINS.isdisjoint(application.said)
+        return "" if fault == NEEDS_PASSWORD and has_login else fault
+
+    def _application_of(self, instance: Instance) -> Application | None:
+        app = self._records.app(instance.app)
+        return self._records.said(wanted_spec(self._records, instance, app))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)
         if spec.celery_app is not None:
-            app = self._records.app(instance.app)
-            application = self._records.said(wanted_spec(self._records, instance, app))
+            application = self._application_of(instance)
             return spec.result_backend or (application.result_backend if application else None)
         return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
 
@@ -311,6 +330,7 @@ class DiagnosisFacts(UseCases):
             is_heard=instance.node in heard,
             seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
+            done_lately=sum(map(len, events.done.values())),
             slots=self._find.effective(instance).max_concurrency,
         )
 
@@ -387,6 +407,8 @@ class DiagnosisFacts(UseCases):
             failure=failures[-1].reason if failures else "",
             timeouts=timeouts_in(log),
             losses=losses_in(log),
+            late_starts=late_starts_in(log),
+            refused=refused_in(log),
         )
 
 
@@ -402,7 +424,9 @@ def _doubtful(
     return frozenset(
         each.instance
         for each in workers
-        if each.instance in had_trouble or (each.runs and not each.queues.isdisjoint(filled))
+        if each.instance in had_trouble
+        or (each.runs and not each.queues.isdisjoint(filled))
+        or (each.reserved and not each.active)
     )
 
 

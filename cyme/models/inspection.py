@@ -21,6 +21,9 @@ class Holding(StrEnum):
 #: Begins the error of a queue whose node of a RabbitMQ cluster is down.
 UNREACHABLE = "it exists, but the broker cannot reach it"
 
+#: The fault of a result backend that is none if the application has a password in its settings.
+NEEDS_PASSWORD = "it asks for a password, and the URL has none"  # noqa: S105 - a sentence
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldTask:
@@ -86,6 +89,7 @@ class StrayQueue:
         place: The virtual host, database or prefix in words; empty for the broker itself.
         task: The name of its next task, where the broker shows it.
         has_workers: Whether other workers seem to consume there.
+        is_priority: Whether the place is a list for a priority that the workers do not have.
     """
 
     name: str
@@ -93,6 +97,7 @@ class StrayQueue:
     place: str = ""
     task: str = ""
     has_workers: bool = False
+    is_priority: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

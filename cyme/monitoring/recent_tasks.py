@@ -121,8 +121,14 @@ class SeenTask:
             return self.kind is event.kind
         if event.kind in _OVER and event.kind is not self.kind:
             return False
+        if event.kind is TaskEventKind.FAILED and self._was_timed_out_on(event.node):
+            return True  # Celery reports a hard time limit twice
         known: object = getattr(self, _MOMENTS[event.kind])
         return known == event.at
+
+    def _was_timed_out_on(self, node: str) -> bool:
+        is_same_try = self.worker == node and not self.waits_again
+        return is_same_try and self.exception.startswith("TimeLimitExceeded(")
 
     def take(self, event: TaskEvent) -> None:
         for field in _TEXTS:
@@ -137,7 +143,7 @@ class SeenTask:
         if kind is TaskEventKind.SENT:
             self.sent_at = event.at
             if not self.worker:
-                self.at = event.at
+                self.at, self.has_eta = event.at, event.has_eta
             return
         latest = (
             not self.worker

@@ -128,6 +128,9 @@ class _Worker:
         self.pid, self.tells = pid, None
 
 
+#: A retry keeps a broker busy for so long, in seconds.
+_RETRIED_S: Final = 60.0
+
 #: The fields of a ``TaskCount`` before the count.
 _RowKey = tuple[str, str, str, TaskEventKind, str]
 
@@ -308,9 +311,10 @@ class TaskLedger:
         )
 
     def is_busy(self, now: float) -> bool:
-        """Tell whether a worker runs a task, or a task ended within the last minute."""
+        """Tell whether a worker runs a task, or a task ended or was retried in the last minute."""
         running = (each.active and each.online for each in self._workers.values())
-        return any(running) or self._series.totals(now).rate > 0
+        retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
+        return any(running) or self._series.totals(now).rate > 0 or any(retried)
 
     def counts(self) -> list[TaskCount]:
         return [TaskCount(*key, count) for key, count in self._rows.items()]

@@ -7,7 +7,8 @@ import pytest
 from cyme.controller.diagnosis import queues
 from cyme.controller.diagnosis.watch import IDLE_PERIOD_S, DiagnosisWatch
 from cyme.errors import NotFound
-from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.application import Application, Declaration
+from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind
@@ -196,6 +197,34 @@ def test_the_branch_of_a_worker_checks_its_result_backend(town):
         found = house.service.diagnoses.why("orders")
         assert cause(found) is Cause.RESULT_BACKEND_DOWN
         assert "hush" not in repr(found)
+
+
+@pytest.mark.parametrize(
+    ("settings", "found"), [((), Cause.RESULT_BACKEND_DOWN), (("redis_password",), None)]
+)
+def test_a_result_backend_may_have_its_password_in_the_settings(town, settings, found):
+    runs(town)
+    town["b2"].inspections.backend_faults[RESULTS] = NEEDS_PASSWORD
+    for house in town:
+        house.records.said = lambda _spec: Application(said=settings)
+    assert cause(town["b1"].service.diagnoses.why("orders")) is found
+
+
+def test_a_queue_is_full_at_the_limit_that_it_is_declared_with(town):
+    runs(town, HeldTask(uuid=TASK, name="mail", began_at=town["b1"].clock.wall()))
+    limited = Declaration(
+        name="orders",
+        exchange="orders",
+        exchange_type="direct",
+        routing_key="orders",
+        options='{"queue_arguments": {"x-max-length": 20, "x-overflow": "reject-publish"}}',
+    )
+    town["b1"].admin.apps.put("shop", {"broker": Broker("amqp://mq//")})
+    town.gossip()
+    for house in town:
+        house.records.said = lambda _spec: Application(queues=(limited,))
+        house.watching.depths = {"orders": 20}
+    assert "orders is full: RabbitMQ rejects" in town["b1"].service.diagnoses.why("orders").summary
 
 
 def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):

@@ -162,3 +162,9 @@ def test_a_broker_is_busy_while_a_task_runs_and_for_a_minute_after():
     assert broker.ledger.is_busy(broker.now + 100.0)
     broker.tell("succeeded", "a")
     assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]
+
+
+def test_a_broker_is_busy_while_tasks_are_only_retried():
+    broker = Broker()
+    broker.tell("retried", "t", exception="OSError()", retries=5)
+    assert [broker.ledger.is_busy(broker.now + later) for later in (20.0, 100.0)] == [True, False]

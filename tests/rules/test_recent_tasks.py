@@ -143,3 +143,10 @@ def test_a_failed_task_that_was_sent_again_waits_until_a_worker_tells_of_it():
 
 def test_the_group_of_a_task_is_known_from_its_start():
     assert seen(RECEIVED, told("started", 2.0, group="g"), SUCCEEDED).sighting().group == "g"
+
+
+def test_a_hard_time_limit_counts_once_for_each_try():
+    recents = RecentTasks()
+    failures = [told("failed", at, exception="TimeLimitExceeded(2)") for at in (3.0, 3.1, 9.0)]
+    events = (STARTED, *failures[:2], told("started", 7.0), failures[2])
+    assert [recents.take(each) is not None for each in events] == [True, True, False, True, True]

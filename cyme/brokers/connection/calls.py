@@ -35,7 +35,15 @@ _ENDED = frozenset({errno.ECONNRESET, errno.EPIPE, errno.EINVAL, errno.ENOTCONN}
 CONNECT_FACTOR = 2.0
 
 #: How RabbitMQ and Redis say that a user or a password is wrong, or missing.
-_LOGIN_REFUSED = re.compile("Login was refused|WRONGPASS|NOAUTH|invalid username|invalid password")
+_LOGIN_REFUSED = re.compile(
+    "Login was refused|WRONGPASS|NOAUTH|Authentication required|invalid username|invalid password"
+)
+
+#: How a Redis that runs refuses to be written to.
+_WRITE_REFUSED = re.compile("not allowed when used memory|MISCONF|read only replica")
+
+#: redis-py puts the command that failed, with its arguments, before the server's reason.
+_PIPELINE = re.compile(r"^Command # \d+ \(.*\) of pipeline caused error: ", re.DOTALL)
 
 #: How Redis and Valkey refuse a command, a key or a channel to a user; inside a script, too.
 _COMMAND_DENIED = re.compile(r"no permissions to run the '([\w|]+)' command")
@@ -162,7 +170,7 @@ def answering(
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
     """Return the error for what is away; ``what`` it is begins a sentence."""
     told = reason_of(reason, url).rstrip(".")
-    if missing_permission(reason):
+    if missing_permission(reason) or _WRITE_REFUSED.search(told):
         return BrokerUnavailable(f"{what} {Broker(url).masked_url} refuses: {told}.", reason=told)
     return BrokerUnavailable(
         f"{what} {Broker(url).masked_url} cannot be reached: {told}. "
@@ -177,7 +185,7 @@ def reason_of(failure: object, url: str) -> str:
     Args:
         failure: A sentence, or an exception.
     """
-    told = str(failure) or type(failure).__name__
+    told = _PIPELINE.sub("", str(failure)) or type(failure).__name__
     if _errno_of(failure) in _ENDED:
         told = "it ended the connection"
     elif missing := missing_permission(failure):

@@ -5,11 +5,12 @@ from __future__ import annotations
 import socket
 from contextlib import suppress
 from typing import Any, Final
-from urllib.parse import urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 import redis
 
 from cyme.brokers.connection.calls import RunningTimeout
+from cyme.models.inspection import NEEDS_PASSWORD
 
 #: The usual ports of the backends that are servers, by the scheme without its driver.
 _PORTS: Final = {
@@ -39,7 +40,7 @@ def backend_fault(url: str, timeout_s: float) -> str:
     try:
         with timeout:
             socket.create_connection((host, port)).close()
-            return _fault_of_redis(url.partition("?")[0]) if scheme == "redis" else ""
+            return _fault_of_redis(url) if scheme == "redis" else ""
     except OSError as exc:
         return exc.strerror or type(exc).__name__
     except RunningTimeout as exc:
@@ -49,14 +50,15 @@ def backend_fault(url: str, timeout_s: float) -> str:
 
 
 def _fault_of_redis(url: str) -> str:
-    client: Any = redis.Redis.from_url(url, retry=None)
+    client: Any = redis.Redis.from_url(url.partition("?")[0], retry=None)
     try:
         client.ping()
         with suppress(redis.ResponseError):  # this user may not ask
             return _fault_in(client.info())
     except redis.AuthenticationError:
-        # Without a password in the URL, the application may have one in its settings.
-        return "it refuses the login" if urlsplit(url).password else ""
+        if {"password", "credential_provider"} & parse_qs(urlsplit(url).query).keys():
+            return ""  # this check does not use that login
+        return "it refuses the login" if urlsplit(url).password else NEEDS_PASSWORD
     except redis.RedisError as exc:
         return str(exc).rstrip(".")
     finally:

@@ -7,8 +7,10 @@ prefix of keys. Looking changes nothing and takes no message.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Collection, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final
 
 import redis
@@ -28,6 +30,9 @@ _LISTS_MAX: Final = 100
 _BYTES_MAX: Final = 256 * 1024
 
 _DEFAULT_HOST: Final = "/"
+
+#: A list of a priority, with kombu's own separator or with that of Celery's documentation.
+_PRIORITY: Final = re.compile(r"(?P<queue>.+)(?P<sep>\x06\x16|:)(?P<step>\d)")
 
 
 def strays(
@@ -80,6 +85,11 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
     # Each worker binds a queue to the exchange of remote control.
     binding = f"_kombu.binding.{broker.options.control_exchange}.pidbox"
     for key in _lists(client):
+        if (queue := _of_other_priority(channel, key, search)) is not None:
+            found = _read(client, key, queue, f"the priority list {key!r}", has_workers=False)
+            if found.task:
+                yield replace(found, is_priority=True)
+            continue
         name = key.partition(channel.sep)[0]  # the rest is a priority
         if name.startswith(prefix) and name.removeprefix(prefix) in search.known:
             continue
@@ -94,6 +104,17 @@ def _on_redis(channel: Any, broker: Broker, search: StraySearch) -> Iterator[Str
                 yield found
     if search.queues:
         yield from _in_databases(channel, client, search.queues, f"{prefix}{binding}")
+
+
+def _of_other_priority(channel: Any, key: str, search: StraySearch) -> str | None:
+    """Return the queue of a list that a sender with other ``priority_steps`` or ``sep`` fills."""
+    prefix = channel.global_keyprefix or ""
+    name = key.removeprefix(prefix)
+    found = _PRIORITY.fullmatch(name) if key.startswith(prefix) else None
+    if found is None or name in search.known or found["queue"] not in search.known:
+        return None
+    is_read = found["sep"] == channel.sep and int(found["step"]) in channel.priority_steps
+    return None if is_read else found["queue"]
 
 
 def _in_databases(

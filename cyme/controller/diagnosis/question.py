@@ -31,6 +31,11 @@ class Asked:
     consumed_at: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     is_thorough: bool = True
 
+    @property
+    def is_about_all(self) -> bool:
+        """Whether the question includes every queue on the broker."""
+        return self.queues is None or self.queues >= self.there.queues.keys()
+
     def consumed_by(self, instance: str) -> frozenset[str]:
         """Return the queues of an instance, its direct queue included."""
         return self.there.consumers.get(instance, frozenset()) | {direct_queue(instance)}

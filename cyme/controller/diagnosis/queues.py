@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections import OrderedDict
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import cache
 from typing import TYPE_CHECKING, Final
@@ -17,7 +18,7 @@ from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
-from cyme.models.records import Broker
+from cyme.models.records import App, Broker
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.diagnosis.consuming import DEFAULT_QUEUE, slips
 from cyme.monitoring.diagnosis.facts import QueueFacts
@@ -147,13 +148,12 @@ class QueueFactFinder(UseCases):
         known_tasks: Collection[str],
     ) -> list[QueueFacts]:
         """Return the queues with the strays on the broker itself that concern the question."""
-        is_about_all = asked.queues is None or asked.queues >= asked.there.queues.keys()
         alike = {name for each in queues if not each.depth for name in slips(each.name)}
         names = {each.name for each in queues}
         depths: dict[str, int] = {}
         for each in strays:
             is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
-            is_wanted = each.name in alike or (is_about_all and is_ours)
+            is_wanted = each.name in alike or (asked.is_about_all and is_ours)
             if is_wanted and not (each.place or each.has_workers or each.name in names):
                 depths[each.name] = depths.get(each.name, 0) + each.depth
                 self._remember(asked, each.name)
@@ -180,6 +180,8 @@ class QueueFactFinder(UseCases):
 
     def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
         app = self._records.app(row.app)
+        arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
+        length_max = arguments.get("x-max-length")
         return QueueFacts(
             name=row.name,
             app=row.app,
@@ -193,7 +195,17 @@ class QueueFactFinder(UseCases):
             is_paused=app is not None and row.name in app.paused_queues,
             age_s=row.age_s or 0.0,
             is_growing=row.is_growing,
+            length_max=length_max if isinstance(length_max, int) else None,
+            rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
         )
+
+    def _arguments(self, app: App, name: str) -> Mapping[str, object]:
+        """Return the arguments that Cyme or the application declares a queue with."""
+        queue = self._records.queue(app.name, name)
+        if queue is None or queue.is_plain:
+            queue = self._find.own_queue(app, name)
+        arguments = json.loads(queue.options or "{}").get("queue_arguments") if queue else None
+        return arguments if isinstance(arguments, dict) else {}
 
     def _look(self, asked: Asked, name: str) -> QueueVitals:
         app = next(iter(asked.there.queues.get(name, ())), "")

@@ -40,10 +40,14 @@ _SHORT_OF: Final = (
     ),
 )
 
+_REPLICA: Final = "read only replica"
 
 _SAME_BROKER: Final = (
-    "Give who sends the tasks and the workers the same broker URL, with its virtual host or "
+    "Give the sender and the workers the same broker URL, with its virtual host or "
     "database, and the same global_keyprefix."
+)
+_SAME_PRIORITIES: Final = (
+    "Give the sender and the workers the same priority_steps and sep in broker_transport_options."
 )
 
 
@@ -62,12 +66,40 @@ def broker_trouble(facts: Facts) -> Finding | None:
                 command=command,
                 advice=advice,
             )
+    if _REPLICA in facts.failure:
+        return Finding(
+            cause=Cause.BROKER_AWAY,
+            broker=facts.broker,
+            reason=f"The broker {facts.broker} is a read-only replica, and takes no messages.",
+            evidence=evidence,
+            command="redis-cli info replication",
+            advice="Name the primary in the broker URL, or use a sentinel:// URL, which follows "
+            "a failover.",
+        )
+    is_refused = "refuses the login" in facts.failure
+    mend = "Correct the password in its URL" if is_refused else "Start it, or correct its URL"
+    lasts = f"it has failed for {duration(facts.failure_s)}" if since else "it was tried just now"
     return Finding(
         cause=Cause.BROKER_AWAY,
         broker=facts.broker,
         reason=f"The broker {facts.broker} cannot be used: {facts.failure}.",
-        evidence=(Evidence(f"it does not answer{since or ' now'}"),),
-        advice="Start it, or correct its URL or password. Workers reconnect by themselves.",
+        evidence=(Evidence(lasts),),
+        advice=f"{mend}. Workers reconnect by themselves.",
+    )
+
+
+def key_taken(case: Case) -> Verdict:
+    """Another program keeps a value in Redis under the name of the queue."""
+    if "WRONGTYPE" not in case.queue.error:
+        return None
+    return Finding(
+        cause=Cause.BROKER_AWAY,
+        broker=case.facts.broker,
+        reason=f"The key of the queue {case.queue.name} in Redis is not a list: another program "
+        "uses that name.",
+        evidence=(Evidence(case.queue.error),),
+        advice="Rename or delete the key, and give that program a database of its own. Until then "
+        "no task can be sent to the queue, and its workers fail.",
     )
 
 
@@ -100,6 +132,7 @@ def sent_elsewhere(case: Case) -> Verdict:
     strays = [each for each in case.facts.strays if _is_meant_for(case, each)]
     if not strays:
         return None
+    is_priority = all(each.is_priority for each in strays)
     return Finding(
         cause=Cause.SENT_ELSEWHERE,
         reason=f"Tasks wait in {listed([each.place for each in strays])}, where the workers of "
@@ -112,7 +145,7 @@ def sent_elsewhere(case: Case) -> Verdict:
             Evidence(f"the workers consume from {case.facts.broker}"),
         ),
         remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
-        advice=_SAME_BROKER,
+        advice=_SAME_PRIORITIES if is_priority else _SAME_BROKER,
         is_certain=False,
     )
 

@@ -38,6 +38,9 @@ _DOWN: Final = {
 #: An instance in one of these states will consume in a moment.
 _COMING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
+#: The broker may still count the worker of an instance in one of these states as a consumer.
+_MAY_CONSUME: Final = frozenset(_DOWN) - {InstanceState.STOPPED, InstanceState.DISABLED}
+
 #: How instances are that should run and do not, of which somebody asks who asks about their queues.
 FAILING: Final = frozenset(
     {
@@ -141,6 +144,8 @@ def _consumers(case: Case) -> str:
         return f"{does(case.unmanaged, 'consume')} from {queue.name}, unmanaged by Cyme"
     if queue.consumers:
         count = counted(queue.consumers, "consumer")
+        if silent := [each for each in case.workers if each.state in _MAY_CONSUME]:
+            return f"{queue.name} has {count}, perhaps {listed(names(silent))}"
         return f"{queue.name} has {count}, which Cyme does not manage"
     return ""
 
@@ -177,6 +182,16 @@ def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: boo
 def _left_out(case: Case) -> Finding:
     """Return the finding that workers run without the consumer that they are to have."""
     worker = case.running[0]
+    if refusal := worker.refused.get(case.queue.name):
+        return Finding(
+            cause=Cause.NO_CONSUMER,
+            reason=f"RabbitMQ refuses the queue {case.queue.name} to {worker.instance}: {refusal}.",
+            evidence=case.evidence(f"{worker.instance} runs without that queue"),
+            remedy=worker.remedy(Action.LOGS),
+            advice="Correct the permissions of the user (rabbitmqctl set_permissions), or the "
+            "declaration of the queue. Cyme keeps trying to add it.",
+            instances=names(case.running),
+        )
     consumed = worker.answer.queues if worker.answer else ()
     return Finding(
         cause=Cause.NO_CONSUMER,

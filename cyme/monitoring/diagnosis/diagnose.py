@@ -18,6 +18,7 @@ from cyme.models.inspection import HeldTask, Holding
 from cyme.monitoring.diagnosis.brokers import (
     backend_down,
     broker_trouble,
+    key_taken,
     queue_unreachable,
     sent_elsewhere,
 )
@@ -36,6 +37,7 @@ from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.failure_rates import tasks_failing
 from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding, together
 from cyme.monitoring.diagnosis.holding import consumer_stalled, prefetch_full, runs_text, tasks_held
+from cyme.monitoring.diagnosis.losses import other_consumer, queue_full, unrouted
 from cyme.monitoring.diagnosis.not_run import not_run, why_not_sent
 from cyme.monitoring.diagnosis.redelivery import (
     consumer_timeout,
@@ -43,7 +45,13 @@ from cyme.monitoring.diagnosis.redelivery import (
     tasks_stranded,
     visibility_timeout,
 )
-from cyme.monitoring.diagnosis.slots import hangs, slots_busy, slots_unused, task_hangs
+from cyme.monitoring.diagnosis.slots import (
+    hangs,
+    pool_stalled,
+    slots_busy,
+    slots_unused,
+    task_hangs,
+)
 from cyme.monitoring.diagnosis.unmanaged import unmanaged_worker
 from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.vitals import TaskSighting
@@ -51,6 +59,7 @@ from cyme.monitoring.vitals import TaskSighting
 RULES: Final[tuple[Rule, ...]] = (
     lambda _case: "the broker answers and takes messages",  # or nothing else would be asked
     queue_unreachable,
+    key_taken,
     not_running,
     no_consumer,
     consumer_timeout,
@@ -59,9 +68,12 @@ RULES: Final[tuple[Rule, ...]] = (
     tasks_stranded,
     prefetch_full,
     consumer_stalled,
+    pool_stalled,
     slots_unused,
     tasks_held,
+    queue_full,
     slots_busy,
+    other_consumer,
     sent_elsewhere,
 )
 
@@ -113,6 +125,7 @@ def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]
 
 def _of_names(facts: Facts) -> Iterator[Finding]:
     yield from not_run(facts)
+    yield from filter(None, [unrouted(facts)])
     yield from (doubled(facts, each) for each in facts.doubled)
     for each in facts.failing:
         if found := tasks_failing(each, facts.now):

@@ -29,6 +29,8 @@ class QueueFacts:
         age_s: How long ago the broker reported these figures, in seconds.
         is_growing: Whether more messages have come than gone for a while.
         consumed_at: Where else workers consume from a queue of that name: ``w1 on URL``.
+        length_max: The ``x-max-length`` that it is declared with.
+        rejects: Whether it rejects new messages at that length, and does not drop the oldest.
     """
 
     name: str
@@ -46,6 +48,8 @@ class QueueFacts:
     age_s: float = 0.0
     is_growing: bool = False
     consumed_at: tuple[str, ...] = ()
+    length_max: int | None = None
+    rejects: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -64,9 +68,12 @@ class WorkerFacts:
         is_heard: Whether its events come.
         seen: The tasks that it holds as its events tell.
         took_s: How long ago it took a task last, in seconds; None if no event tells.
+        done_lately: How many tasks it ended within the last minute.
         slots: How many tasks it was started to run at a time.
         timeouts: How often RabbitMQ ended a delivery to it lately, as its log tells.
         losses: How often a process of its pool was killed lately, as its log tells.
+        late_starts: How many processes of its pool did not start in time, according to its log.
+        refused: Why the broker refused queues to it, by their names, according to its log.
     """
 
     instance: str
@@ -83,11 +90,14 @@ class WorkerFacts:
     is_heard: bool = True
     seen: tuple[HeldTask, ...] = ()
     took_s: float | None = None
+    done_lately: int = 0
     slots: int | None = None
     failures: int = 0
     failure: str = ""
     timeouts: int = 0
     losses: int = 0
+    late_starts: int = 0
+    refused: Mapping[str, str] = field(default_factory=dict)
 
     def remedy(self, action: Action, task: str = "") -> Remedy:
         """Return an action on this instance, or on one of its tasks."""
@@ -170,6 +180,20 @@ class UnrunTask:
     is_revoked: bool = False
     succeeded_since: int = 0
     is_usual: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnreceivedTask:
+    """A task that was sent ``sent_s`` seconds ago, and that no worker has reported since.
+
+    Attributes:
+        queue: Empty where the sender named only an exchange.
+    """
+
+    uuid: str
+    name: str
+    queue: str = ""
+    sent_s: float = 0.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -274,6 +298,7 @@ class Facts:
     parents: frozenset[str] = frozenset()
     awaiting: frozenset[str] = frozenset()
     not_run: tuple[UnrunTask, ...] = ()
+    unreceived: tuple[UnreceivedTask, ...] = ()
     failing: tuple[FailingName, ...] = ()
     backends: tuple[BackendFault, ...] = ()
     strays: tuple[StrayQueue, ...] = ()

@@ -11,7 +11,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from math import log
+from shlex import quote
 from typing import Final
 
 from cyme.monitoring.diagnosis.facts import FailingName, Tally
@@ -65,7 +67,13 @@ def tasks_failing(failing: FailingName, now: float) -> Finding | None:
         return _finding(failing, whole, "lately", failing.earlier, now)
     if its.retries >= FAILURES_MIN and now - its.succeeded_at >= RETRYING_S:
         reason = f"{failing.name} is retried again and again, and no task of it succeeds."
-        return _about(failing, reason, f"{its.retries} retries since the last success", now)
+        return replace(
+            _about(failing, reason, f"{its.retries} retries since the last success", now),
+            remedy=None,  # no task has failed yet, so the list of failed tasks is empty
+            command=f"cyme describe task {quote(failing.uuid)}",
+            advice="The tasks go on by themselves once the cause is corrected. retry_backoff and "
+            "max_retries limit the load meanwhile.",
+        )
     return None
 
 

@@ -36,6 +36,7 @@ class Cause(StrEnum):
     SLOTS_UNUSED = "slots-unused"
     TASKS_HELD = "tasks-held"
     TASK_HANGS = "task-hangs"
+    QUEUE_FULL = "queue-full"
     SLOTS_BUSY = "slots-busy"
     UNMANAGED_WORKER = "unmanaged-worker"
     QUEUE_SHARED = "queue-shared"

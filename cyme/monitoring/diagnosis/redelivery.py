@@ -109,17 +109,20 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
     waits = task.holding is Holding.SCHEDULED
     does = f"waits {duration(held_s)} more for its ETA" if waits else f"runs for {duration(held_s)}"
     times = f"it was delivered {deliveries} times"
+    limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
+    reason = f"Redis delivers {task.name} again while {worker.instance} still has it: {limit}."
+    if waits and deliveries == 1:
+        reason = f"{task.name} {does}, and Redis will deliver it again before that: {limit}."
     return Finding(
         cause=Cause.VISIBILITY_TIMEOUT,
-        reason=f"Redis delivers {task.name} again while {worker.instance} still has it: its "
-        f"visibility_timeout is {duration(_limit_s(worker))}.",
+        reason=reason,
         evidence=(
             Evidence(f"{task.name} {does} ({task.uuid})"),
             *([Evidence(times)] if deliveries > 1 else []),
         ),
         remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
         advice="Set broker_transport_options = {'visibility_timeout': SECONDS} of the application, "
-        "and of who sends the tasks, to more than the longest task runs and the longest countdown.",
+        "and of the sender, to more than the longest task runs and the longest countdown.",
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )

@@ -12,7 +12,7 @@ from typing import Final
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding
 from cyme.models.stacks import Thread
 from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class
-from cyme.monitoring.diagnosis.facts import TroubledTask, UnrunTask
+from cyme.monitoring.diagnosis.facts import TroubledTask, UnreceivedTask, UnrunTask
 from cyme.monitoring.outcomes import STEP_S, Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 
@@ -29,6 +29,17 @@ _TIMEOUT: Final = re.compile(r"delivery acknowledgement on channel \d+ timed out
 
 #: Celery's pool found one of its processes killed.
 _KILLED: Final = re.compile(r"Process '[^']*' pid:\d+ exited with 'signal")
+
+#: A process of the pool did not start within ``worker_proc_alive_timeout``.
+_LATE_START: Final = "Timed out waiting for UP message"
+
+#: A worker goes on without a queue; the traceback after that line ends with RabbitMQ's reason.
+_LEFT_OUT: Final = re.compile(r"the queue (.+) cannot be declared and is left out")
+_REFUSAL: Final = re.compile(r"\(\d{3}\) ([A-Z_]+ - .*)")
+
+#: A task is missed once no worker has reported it for so long, and for so long, in seconds.
+UNRECEIVED_FROM_S: Final = 30.0
+UNRECEIVED_UNTIL_S: Final = 600.0
 
 _HELD: Final = {
     TaskEventKind.STARTED: Holding.ACTIVE,
@@ -125,6 +136,23 @@ def stranded(
     ]
 
 
+def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[UnreceivedTask]:
+    """Return the tasks that were sent a while ago, and that no worker has reported.
+
+    Args:
+        missed_at: When events may have been missed last; earlier tasks may have been received.
+    """
+    since = max(missed_at, now - UNRECEIVED_UNTIL_S)
+    return [
+        UnreceivedTask(uuid=task.uuid, name=task.name, queue=task.queue, sent_s=now - task.at)
+        for task in tasks
+        # RabbitMQ keeps a delayed task of a quorum queue elsewhere until it is due.
+        if task.kind is TaskEventKind.SENT
+        and not task.has_eta
+        and since < task.at <= now - UNRECEIVED_FROM_S
+    ]
+
+
 def usual_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
     """Return how long tasks usually run, in seconds: the median of the latest, by name."""
     runtimes: defaultdict[str, list[float]] = defaultdict(list)
@@ -191,3 +219,18 @@ def timeouts_in(text: str) -> int:
 
 def losses_in(text: str) -> int:
     return len(_KILLED.findall(text))
+
+
+def late_starts_in(text: str) -> int:
+    return text.count(_LATE_START)
+
+
+def refused_in(text: str) -> dict[str, str]:
+    """Return why RabbitMQ refused queues to a worker, by their names."""
+    refused, queue = {}, ""
+    for line in text.splitlines():
+        if left_out := _LEFT_OUT.search(line):
+            queue = left_out[1]
+        elif queue and (refusal := _REFUSAL.search(line)):
+            refused[queue], queue = refusal[1], ""
+    return refused

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from math import ceil
+from shlex import quote
 from typing import Final
 
 from cyme.models.inspection import HeldTask, WorkerAnswer
@@ -89,6 +90,12 @@ def _all_busy(case: Case) -> Finding | None:
     if case.queue.is_growing and not is_held_up:
         reason += " More tasks come than go."
     hanging = next((task for _, task in running if hangs(facts, task)), None)
+    advice = "" if hanging is None else "It runs much longer than usual: see where it hangs."
+    if is_held_up and (oldest := running[0][1]).name not in facts.usual_s and not advice:
+        advice = (
+            f"No run of {oldest.name} is known to have ended. If it hangs, "
+            f"'cyme stack {quote(oldest.uuid)}' shows where."
+        )
     return Finding(
         cause=Cause.SLOTS_BUSY,
         reason=reason,
@@ -96,7 +103,7 @@ def _all_busy(case: Case) -> Finding | None:
         remedy=Remedy(Action.STACK, task=hanging.uuid)
         if hanging
         else case.one_more(case.consuming[0]),
-        advice="" if hanging is None else "It runs much longer than usual: see where it hangs.",
+        advice=advice,
         instances=names(case.consuming),
         tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
     )
@@ -140,6 +147,33 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
         instances=names(case.consuming),
         tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
         is_certain=is_certain,
+    )
+
+
+def pool_stalled(case: Case) -> Verdict:
+    """A worker has taken tasks, and its pool begins none."""
+    for worker in case.consuming:
+        is_idle = not worker.active and all(each.began_at is None for each in worker.seen)
+        has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
+        if worker.answer and worker.reserved and is_idle and has_waited and not worker.done_lately:
+            return _pool_stalled(case, worker)
+    return None
+
+
+def _pool_stalled(case: Case, worker: WorkerFacts) -> Finding:
+    seen = [f"{worker.instance} runs no task, and took the last {duration(worker.took_s or 0)} ago"]
+    why, action, advice = "its pool takes none", Action.RESTART, ""
+    if worker.late_starts:
+        seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
+        why, action = "the processes of its pool are killed before they have started", Action.LOGS
+        advice = "Raise worker_proc_alive_timeout, or do less in worker_process_init."
+    return Finding(
+        cause=Cause.SLOTS_UNUSED,
+        reason=f"{worker.instance} does not begin the tasks that it has taken: {why}.",
+        evidence=case.evidence(*seen),
+        remedy=worker.remedy(action),
+        advice=advice,
+        instances=(worker.instance,),
     )
 
 

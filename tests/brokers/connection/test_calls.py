@@ -133,6 +133,20 @@ def test_a_connection_that_was_ended_is_told_in_words(number):
     assert reason_of(KeyError(), BROKER.url) == "KeyError"
 
 
+@pytest.mark.parametrize(
+    "refusal",
+    [
+        "command not allowed when used memory > 'maxmemory'",
+        "You can't write to a read only replica",
+    ],
+)
+def test_a_redis_that_refuses_writes_is_not_called_unreachable(refusal):
+    failure = RuntimeError(f"Command # 1 (LPUSH q {{...) of pipeline caused error: {refusal}")
+    assert (
+        unavailable("redis://r/0", failure).detail == f"The broker redis://r/0 refuses: {refusal}."
+    )
+
+
 # --- time ---------------------------------------------------------------------------------------
 
 

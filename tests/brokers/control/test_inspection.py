@@ -9,11 +9,11 @@ from celery import Celery
 
 from cyme.brokers.control.answers import answer_of
 from cyme.brokers.control.inspection import CeleryInspections
-from cyme.models.inspection import Holding, StraySearch, WorkerAnswer
+from cyme.models.inspection import NEEDS_PASSWORD, Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from tests.launches import launch, unique
-from tests.own_servers import free_port
+from tests.own_servers import free_port, redis_server
 from tests.waiting import eventually
 
 #: No id of a task and no moment looks like it.
@@ -112,6 +112,32 @@ def test_tasks_are_found_in_other_databases_behind_other_prefixes_and_names(redi
     assert strays(other, name, queues=(name,)) == [
         (f"database {own} of the same server", 2, "mail")
     ]
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize(
+    ("suffix", "is_stray"), [(":3", True), ("\x06\x165", True), ("\x06\x163", False)]
+)
+def test_tasks_are_found_in_priority_lists_that_workers_do_not_read(redis_url, suffix, is_stray):
+    queue = unique("q")
+    client = kombu.Connection(redis_url).default_channel.client
+    client.lpush(queue + suffix, '{"headers": {"task": "mail"}, "properties": {}}')
+    found = strays(redis_url, queue, known=frozenset({queue}), queues=(queue,))
+    client.delete(queue + suffix)
+    assert found == [(f"the priority list {queue + suffix!r}", 1, "mail")] * is_stray
+
+
+def test_a_result_backend_that_asks_for_a_password_is_reported(tmp_path):
+    port = free_port()
+
+    def fault(url):
+        return CeleryInspections("test").backend_fault(url, timeout_s=5.0)
+
+    with redis_server(tmp_path, "--requirepass", "new", port=port):
+        eventually(lambda: fault(f"redis://:new@127.0.0.1:{port}/0") == "")
+        assert fault(f"redis://127.0.0.1:{port}/0") == NEEDS_PASSWORD
+        assert fault(f"redis://:old@127.0.0.1:{port}/0") == "it refuses the login"
+        assert fault(f"redis://127.0.0.1:{port}/0?password=new") == ""
 
 
 @pytest.mark.rabbitmq
