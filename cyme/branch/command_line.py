@@ -23,7 +23,7 @@ DRIVERS = ("psycopg", "psycopg2", "pymysql", "MySQLdb")
 _INTERRUPTED = 130  # what a shell reports of a program that Ctrl-C ended
 
 _HELP = """\
-Run a branch: keep the Celery workers of this machine as its HTTP API says.
+Run a branch: supervise the Celery workers of this machine and serve the HTTP API.
 
 Start one on every machine. Then add your Celery application and start a worker:
 
@@ -50,8 +50,9 @@ Every option can also be set by a variable, CYME_ and its long name in capitals 
 (CYME_SUP_INTERVAL=5), or in the settings file by its long name (sup-interval = 5). A flag wins
 over the variable, the variable over the file. A list is separated by commas in a variable.
 
-Signals: TERM and INT stop the branch; its workers run on and the next start takes them over. A
-second one ends it at once. HUP opens the log file anew; without a log file it is as TERM.
+Signals: TERM and INT stop the branch; its workers keep running, and the next start adopts them. A
+second signal ends the branch at once. HUP reopens the log file; without a log file it acts like
+TERM.
 """
 
 

@@ -38,10 +38,10 @@ def _settings(given: dict[str, Any]) -> Settings:
 
 @click.group(context_settings=_HELP)
 def token() -> None:
-    """Make, list or revoke the tokens that clients of a branch's HTTP API show.
+    """Create, list or revoke the tokens for a branch's HTTP API.
 
     A viewer may read, an operator may also create and change what runs, an administrator may
-    also choose the code that workers run. A running branch takes a change up at once.
+    also choose the code that workers run. A running branch applies a change at once.
     """
 
 
@@ -53,11 +53,11 @@ def token() -> None:
     type=click.Choice(_ROLES),
     default=Role.OPERATOR.label,
     show_default=True,
-    help="What its bearer may do.",
+    help="The role of the token.",
 )
 @_of_directory
 def create(name: str, role: str, **given: Any) -> None:
-    """Make a token called NAME and print it, which is the only time that it is shown.
+    """Create a token called NAME and print it. The token is shown only this once.
 
     Clients send it as 'Authorization: Bearer TOKEN'.
     """
@@ -85,7 +85,7 @@ def list_(**given: Any) -> None:
 @click.argument("name")
 @_of_directory
 def revoke(name: str, **given: Any) -> None:
-    """Make the token called NAME invalid from now on."""
+    """Revoke the token called NAME."""
     _tokens(given).revoke(name)
     click.echo(f"The token {name!r} is revoked.")
 
@@ -105,17 +105,17 @@ def _tokens(given: dict[str, Any]) -> TokenFile:
 
 @click.group(context_settings=_HELP)
 def broker() -> None:
-    """Look at the embedded broker of this user and cluster, or stop it.
+    """Show or stop the embedded broker of this user and cluster.
 
-    It is shared by the branches of one user and cluster on this machine, and outlives them, as
-    workers do.
+    The branches of one user and cluster on this machine share the broker. Like workers, it keeps
+    running when they stop.
     """
 
 
 @broker.command()
 @_of_cluster
 def status(**given: Any) -> int:
-    """Say whether it runs, and where; the exit code is 3 if it does not."""
+    """Show whether the broker runs, and where. The exit code is 3 if it does not run."""
     report = _embedded(given).status()
     place = f"Its directory is {report.directory}."
     match report.state:
@@ -137,9 +137,9 @@ def status(**given: Any) -> int:
 @broker.command()
 @_of_cluster
 def stop(**given: Any) -> int:
-    """Stop it; messages that wait, its address and its password are kept for its next start.
+    """Stop the broker. It keeps its messages, address and password for the next start.
 
-    Branches that use it start it again, so stop those first.
+    Branches that use the broker start it again, so stop them first.
     """
     if _embedded(given).stop(_STOP_TIMEOUT_S):
         click.echo("The embedded broker is stopped.")
@@ -161,10 +161,11 @@ def _embedded(given: dict[str, Any]) -> EmbeddedBroker:
 @click.command(context_settings=_HELP)
 @click.argument("file", type=click.Path(path_type=Path))
 def secret(file: Path) -> None:
-    """Make a secret for a cluster of several machines and write it into FILE.
+    """Create a secret for a cluster of several machines and write it to FILE.
 
-    Copy the file to every machine, keep it readable for its owner alone, and name it to each
-    branch with --cluster-secret. Whoever has it can run code on every machine of the cluster.
+    Copy the file to every machine, make sure that only its owner can read it, and pass it to each
+    branch with --cluster-secret. Anyone who has the secret can run code on every machine of the
+    cluster.
     """
     make_secret(file)
     click.echo(f"{file} holds a new secret. Start each branch with --cluster-secret {file}")

@@ -57,8 +57,8 @@ def options(keys: Iterable[str] | None = None) -> Callable[[Any], Any]:
             CONFIG,
             callback=_no_flag,
             metavar="FILE",
-            help="The settings file; CYME_CONFIG names it too."
-            "  [default: cyme.toml in the current directory, if any]",
+            help="The settings file; you can also set CYME_CONFIG.  [default: cyme.toml in the "
+            "current directory, if any]",
         )(function)
 
     return decorate

@@ -20,24 +20,30 @@ class Exit(IntEnum):
         member.meaning = meaning
         return member
 
-    OK = 0, "it is done, or all is well"
+    OK = 0, "the command succeeded, or all is well"
     FAILED = (
         1,
         (
-            "it failed; the task failed; status: something is not well; why: something is stuck; "
-            "diff: it differs"
+            "the command or the task failed; status found a problem; why found something stuck; "
+            "diff found a difference"
         ),
     )
-    USAGE = 2, "the command line, a file or a parameter cannot be accepted; nothing was changed"
+    USAGE = 2, "the command line, a file or a parameter is invalid; nothing was changed"
     NOT_FOUND = 3, "there is no such app, instance, queue, branch, task, token or context"
-    NOT_ALLOWED = 4, "a token is needed, is not known, or may not do this"
-    CONFLICT = 5, "it contradicts what exists, or that has changed meanwhile"
-    UNREACHABLE = 6, "no branch, or not what stands behind it, can be reached"
-    TIMED_OUT = 7, "it was not done in time; it may still happen"
-    PARTLY = 8, "some of it was done and some was not; what was is told"
-    REFUSED = 9, "you were asked and said no, or nobody could be asked and --yes was not given"
+    NOT_ALLOWED = 4, "a token is missing or unknown, or its role does not allow this"
+    CONFLICT = (
+        5,
+        "the request conflicts with an existing object, or the object has changed meanwhile",
+    )
+    UNREACHABLE = 6, "no branch can be reached, or the branch cannot reach a service that it needs"
+    TIMED_OUT = 7, "the command timed out; the change may still happen"
+    PARTLY = 8, "the command succeeded only in part; the output shows which part"
+    REFUSED = (
+        9,
+        "you declined to confirm, or there was no terminal to ask on and --yes was not given",
+    )
     INTERRUPTED = 130, "Ctrl-C"
-    BROKEN_PIPE = 141, "whoever read the output stopped reading it"
+    BROKEN_PIPE = 141, "the program that read the output closed the pipe"
 
 
 _CLOSE = 0.5

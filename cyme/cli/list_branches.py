@@ -21,7 +21,7 @@ _USAGE = 2
 _ABOUT = """\
 Print the ids of the branches of a cluster as a JSON list.
 
-The cluster is found as the command cyme finds it: 'cyme context show' tells which, and why.
+This program finds the cluster as 'cyme' does. 'cyme context show' shows which one, and why.
 """
 
 
@@ -73,9 +73,9 @@ def _parser() -> argparse.ArgumentParser:
         "-b",
         "--broker",
         metavar="URL",
-        help="only the branches that own instances on this broker",
+        help="list only the branches that own instances on this broker",
     )
-    parser.add_argument("-l", "--limit", metavar="N", type=int, help="at most so many ids")
+    parser.add_argument("-l", "--limit", metavar="N", type=int, help="print at most this many ids")
     return parser
 
 

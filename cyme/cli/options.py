@@ -195,11 +195,15 @@ CONNECTION = (
 )
 LOCAL = (
     kept("-L, --local", "Work on a branch's directory without its HTTP server."),
-    kept("-D, --instance-dir DIR", "That directory.  [default: instances]", type=_DIRECTORY),
-    kept("-b, --broker URL", "The broker of an app that is created."),
-    kept("-F, --format", "Print what the API replies, as JSON.", type=_REPLY),
-    kept("-l, --loglevel LEVEL", "What to log of requests.  [default: WARNING]", type=_LEVEL),
-    kept("-f, --logfile FILE", "Where to log it.  [default: standard error]", type=_FILE),
+    kept(
+        "-D, --instance-dir DIR",
+        "The branch's directory, for --local.  [default: instances]",
+        type=_DIRECTORY,
+    ),
+    kept("-b, --broker URL", "The broker to use when an app is created."),
+    kept("-F, --format", "Print the API's reply as JSON.", type=_REPLY),
+    kept("-l, --loglevel LEVEL", "The log level for requests.  [default: WARNING]", type=_LEVEL),
+    kept("-f, --logfile FILE", "The log file.  [default: standard error]", type=_FILE),
 )
 OUTPUT = kept(
     "-o, --output FORMAT",
@@ -221,7 +225,7 @@ AT_A_TIME = kept(
 )
 STOP_TIMEOUT = kept(
     "--stop-timeout SECONDS",
-    "Drop the tasks that run longer.  [default: as it is set; without a limit they finish]",
+    "Drop tasks that take longer than this to finish.  [default: the configured limit, if any]",
 )
 
 
@@ -234,7 +238,7 @@ def wait_timeout(text: str, default: int = WAIT_S) -> Decorator:
 WAIT_TIMEOUT = wait_timeout("Give up after this many seconds.")
 #: For what sends a task.
 WAIT_FOR_RESULT = together(
-    kept("--wait", "Wait for its result and print it."),
+    kept("--wait", "Wait for the task's result and print it."),
     wait_timeout("Give up after this many seconds.", 60),
 )
 

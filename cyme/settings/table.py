@@ -24,7 +24,7 @@ class Settings:
 
     address: Address = setting(
         kinds.address,
-        "Where HTTP is served. Without ADDR it is 127.0.0.1; port 0 takes a free one.",
+        "The address of the HTTP API. ADDR defaults to 127.0.0.1; port 0 picks a free port.",
         default=Address(LOOPBACK, 8000),
         section=SettingsSection.BRANCH,
     )
@@ -33,12 +33,12 @@ class Settings:
         "The name of this branch, unique in its cluster.",
         key="id",
         short="i",
-        default_text="what the directory remembers, else the host's name and a suffix",
+        default_text="the name stored in the directory, else the host's name and a suffix",
     )
     instance_dir: Path = setting(
         kinds.path,
-        "The branch's directory: its database and tokens, the logs and pid files of its "
-        "workers. It is created readable for its owner alone.",
+        "The directory for the branch's database and tokens, and for the logs and pid files of "
+        "its workers. It is created so that only its owner can read it.",
         default=Path("instances"),
         short="D",
     )
@@ -51,61 +51,62 @@ class Settings:
     )
     state_dir: Path | None = setting(
         kinds.path,
-        "Where the branches of this user keep what they share: the embedded broker, and the "
-        "secret of a cluster on this machine.",
+        "The directory that the branches of this user share. It contains the embedded broker and "
+        "the secret of a cluster on this machine.",
         default_text="$XDG_STATE_HOME/cyme or ~/.local/state/cyme",
     )
     cluster: str = setting(
         kinds.name,
-        "The name of the cluster. Branches find each other if they have the same, and those "
-        "of one user on one machine share the embedded broker.",
+        "The name of the cluster. Branches with the same cluster name find each other. Those of "
+        "one user on one machine also share the embedded broker.",
         default="default",
         section=SettingsSection.CLUSTER,
     )
     join: tuple[Address, ...] = setting(
         kinds.peer,
-        "A branch on another machine; one that can be reached is enough to find them all. "
-        "May be repeated.",
+        "The address of a branch on another machine. One reachable branch is enough to find all "
+        "the others. May be repeated.",
         default_text="branches found on this network, and those known before",
         default=(),
     )
     bind: Address = setting(
         kinds.peer,
-        "Where other branches reach this one: an address of this machine, or 0.0.0.0. Two "
-        "ports are bound, PORT and the next one. Any address but loopback needs "
-        "--cluster-secret.",
+        "The address that this branch listens on for other branches: an address of this machine, "
+        "or 0.0.0.0. The branch binds two ports, PORT and the next one. Any address but loopback "
+        "needs --cluster-secret.",
         default=Address(LOOPBACK, 0),
         default_text=f"this machine alone; with an address but no port {CLUSTER_PORT}",
     )
     advertise: str | None = setting(
         kinds.host,
-        "The name or address that other branches are told to reach this one at.",
+        "The host name or address that other branches use to reach this branch.",
         default_text="the bound address, or this machine's where that is 0.0.0.0",
     )
     cluster_secret: Path | None = setting(
         kinds.path,
-        "The file with the cluster's secret, the same on every machine and readable for its "
-        "owner alone. cyme-branch secret FILE makes one. Whoever has it can run code on every "
-        "machine of the cluster.",
+        "The file with the cluster's secret. It must be the same on every machine, and only its "
+        "owner may read it. cyme-branch secret FILE creates one. Anyone who has the secret can "
+        "run code on every machine of the cluster.",
         default_text="for a cluster on this machine one is made in the state directory",
     )
     takeover_s: float | None = setting(
         kinds.seconds_or_off,
-        "How long after a branch has failed this one takes its instances over. A worker that "
-        "still answers is left alone.",
+        "How long this branch waits before it takes over the instances of a failed branch. A "
+        "worker that still answers is left alone.",
         default=30.0,
     )
     labels: tuple[tuple[str, str], ...] = setting(
         kinds.label,
-        "What this branch is or has. An instance with labels runs only on branches that have "
-        "all of them. May be repeated.",
+        "A label of this branch. An instance with labels runs only on branches that have all of "
+        "them. May be repeated.",
         key="label",
         default_text="none",
         default=(),
     )
     capacity: int = setting(
         kinds.count(0, 10_000),
-        "How many instances this branch runs at most. New ones go where they fit best.",
+        "The maximum number of instances on this branch. New instances go to the branch where "
+        "they fit best.",
         default=INSTANCES_MAX,
     )
     drain: bool = setting(
@@ -114,8 +115,8 @@ class Settings:
     broker: str | None = setting(
         kinds.broker,
         "The default broker of new apps, as in amqp://user:password@host:5672/vhost or "
-        "redis://host:6379/0. Better given by the variable than on the command line, which "
-        "every user of the machine can read.",
+        "redis://host:6379/0. Prefer the environment variable: every user of the machine can read "
+        "the command line.",
         short="b",
         default_text="an embedded one, which is not for production",
         section=SettingsSection.BROKER,
@@ -127,13 +128,13 @@ class Settings:
     )
     broker_idle_s: float | None = setting(
         kinds.seconds_or_off,
-        "Stop the embedded broker when it has been unused and empty for this many seconds. A "
-        "branch or a worker that runs uses it.",
+        "Stop the embedded broker when it has been unused and empty for this many seconds. It is "
+        "in use while a branch or a worker runs.",
         default=600.0,
     )
     wait_after_broker_revived_s: float = setting(
         kinds.seconds(0.0, DAY_S),
-        "How long workers have to come back after their broker was away before they are restarted.",
+        "How long workers have to reconnect after a broker outage before the branch restarts them.",
         default=35.0,
     )
     without_http: bool = setting(
@@ -143,32 +144,33 @@ class Settings:
         section=SettingsSection.HTTP,
     )
     tls_cert: Path | None = setting(
-        kinds.path, "The certificate chain (PEM); makes it HTTPS.", default_text="none"
+        kinds.path,
+        "The certificate chain (PEM). With it, the branch serves HTTPS.",
+        default_text="none",
     )
     tls_key: Path | None = setting(
         kinds.path, "The certificate's private key (PEM).", default_text="in the certificate's file"
     )
     require_token: bool = setting(
         kinds.switch,
-        "Ask for a token on a loopback address too, where anybody on this machine is an "
-        "operator otherwise.",
+        "Require a token on a loopback address too. Otherwise every user of this machine is an "
+        "operator.",
     )
     insecure: bool = setting(
         kinds.switch,
-        "Serve other addresses than loopback without TLS. Whoever sees the traffic can then "
-        "read every token and broker password, and use them. Tokens are asked for all the "
-        "same.",
+        "Serve addresses other than loopback without TLS. Anyone who sees the traffic can then "
+        "read and use every token and broker password. Tokens are still required.",
     )
     allowed_hosts: tuple[str, ...] = setting(
         kinds.host,
-        "A further host name that clients may use for this branch; may be repeated.",
+        "An additional host name that clients may use for this branch. May be repeated.",
         key="allowed-host",
         default_text="this machine's names and the address",
         default=(),
     )
     sup_interval_s: float = setting(
         kinds.seconds(0.1, DAY_S),
-        "How often the supervisor checks every worker, in seconds; changes are acted on at once.",
+        "How often the supervisor checks every worker, in seconds. Changes are applied at once.",
         default=10.0,
         section=SettingsSection.WORKERS,
     )
@@ -179,14 +181,13 @@ class Settings:
     )
     stop_timeout_s: float | None = setting(
         kinds.seconds(0.0, DAY_S),
-        "How long the tasks of a worker that stops may take to finish; what runs longer is "
-        "dropped. Apps and instances can have a limit of their own.",
+        "How long a stopping worker may take to finish its tasks. Tasks that run longer are "
+        "dropped. Apps and instances can set their own limit.",
         default_text="as long as they take",
     )
     kill_timeout_s: float = setting(
         kinds.seconds(0.0, DAY_S),
-        "How long a worker may take to drop its tasks, where they are not to finish, before it is "
-        "killed.",
+        "How long a worker that has to drop its tasks may take to exit before it is killed.",
         default=10.0,
     )
     unresponsive_after_s: float = setting(
@@ -201,42 +202,42 @@ class Settings:
     )
     restarts_max: int = setting(
         kinds.count(0, 1_000_000),
-        "Give up a worker after this many failures without a good minute between them. It stays"
-        " disabled until it is changed or restarted by hand.",
+        "Give up on a worker after this many failures, unless it ran well for a minute between "
+        "them. It stays disabled until you change or restart it.",
         default=9,
     )
     without_task_events: bool = setting(
         kinds.switch,
-        "Start workers without task events. This saves them a little time for each task, and "
-        "nobody sees how tasks go. Workers that run already are not restarted for it.",
+        "Start workers without task events. This saves a little time for each task, but Cyme "
+        "cannot monitor the tasks. Running workers are not restarted to apply this.",
     )
     autoreload: bool = setting(
         kinds.switch, "Restart workers when the code of their application changes. For development."
     )
     forget_failed_tasks: bool = setting(
         kinds.switch,
-        "Have workers keep nothing of tasks that fail, so that these cannot be run again. An "
-        "application can say otherwise with its setting cyme_keep_failed_tasks.",
+        "Do not keep the messages of failed tasks, so these tasks cannot be run again. An "
+        "application can override this with its setting cyme_keep_failed_tasks.",
     )
     webhook_allow: tuple[str, ...] = setting(
         kinds.webhook_target,
-        "What queued URLs may reach besides public addresses: a network (10.0.0.0/8), a host "
-        "name, or one of the words private, loopback, any; may be repeated.",
+        "A destination that queued URLs may reach besides public addresses: a network "
+        "(10.0.0.0/8), a host name, or one of the words private, loopback, any. May be repeated.",
         default_text="public addresses only",
         default=(),
     )
     stop_workers_at_exit: bool | None = setting(
         kinds.switch,
         "Stop all workers when the branch stops, and wait until they have finished their tasks. "
-        "Otherwise they run on, and the next start of the branch takes them over.",
+        "Otherwise they keep running, and the branch adopts them when it starts again.",
         default=None,
         default_text="only as the first process of a container",
     )
     alert_urls: tuple[str, ...] = setting(
         kinds.target,
-        "Where alerts are sent to by POST: an instance was given up or is silent, a branch "
-        "failed, a queue is too deep or nobody consumes from it, a broker or a database is lost. "
-        "May be repeated. Better given by the variable than on the command line.",
+        "A URL that receives alerts by POST. The branch sends an alert when an instance is given "
+        "up or is silent, a branch fails, a queue is too deep or has no consumer, or a broker or "
+        "a database is lost. May be repeated. Prefer the environment variable to the command line.",
         key="alert-url",
         default_text="nowhere",
         default=(),
@@ -244,14 +245,14 @@ class Settings:
     )
     alert_secret_file: Path | None = setting(
         kinds.path,
-        "The file with the secret that alerts are signed with, readable for its owner alone. "
-        "The variable CYME_ALERT_SECRET may hold the secret instead.",
+        "The file with the secret that signs alerts. Only its owner may read it. You can set the "
+        "variable CYME_ALERT_SECRET instead.",
         default_text="alerts are not signed",
     )
     alert_depths: tuple[tuple[str | None, int], ...] = setting(
         kinds.depth,
-        "How many messages may wait in a queue; 0 for any number. tasks=500 is for the queues "
-        "of one name. May be repeated.",
+        "Send an alert when more messages than this wait in a queue; 0 means no limit. tasks=500 "
+        "applies to the queues named tasks. May be repeated.",
         key="alert-queue-depth",
         default=((None, 10_000),),
         default_text="10000",
@@ -265,45 +266,47 @@ class Settings:
     )
     logfile: Path | None = setting(
         kinds.path,
-        "The log. It is opened anew when logrotate has moved it, and at SIGHUP.",
+        "The log file. The branch reopens it when logrotate has moved it, and on SIGHUP.",
         short="f",
         default_text="standard error; cyme-branch.log in the directory with --detach",
     )
     log_bytes_max: int = setting(
         kinds.size,
-        "The log of a worker, and the branch's own, is rotated once it is larger; 0 for never.",
+        "Rotate the logs of the workers and of the branch when they exceed this size; 0 means "
+        "never.",
         key="log-size",
         default=10 * 1024 * 1024,
         default_text="10M",
     )
     logs_kept: int = setting(
         kinds.count(1, 100),
-        "How many earlier files are kept of each log.",
+        "How many rotated files of each log are kept.",
         key="log-keep",
         default=5,
     )
     traces_url: str | None = setting(
         kinds.target,
-        "Where tasks are sent to as spans of OpenTelemetry, as in "
+        "The URL that receives tasks as OpenTelemetry spans, as in "
         "http://localhost:4318/v1/traces (OTLP over HTTP).",
         default_text="nowhere",
     )
     task_history_days: int = setting(
         kinds.count(0, 3650),
-        "For how many days a branch remembers what became of tasks, in a file of its directory; 0 "
-        "to remember the latest 10,000 only.",
+        "How many days of task history the branch keeps, in a file in its directory. With 0 it "
+        "keeps only the latest 10,000 tasks.",
         default=7,
     )
     task_history_bytes: int = setting(
         kinds.size,
-        "How large that file may become; the oldest tasks make room.",
+        "The maximum size of the task history file. The oldest tasks are removed first.",
         key="task-history-size",
         default=1024 * 1024 * 1024,
         default_text="1G",
     )
     detach: bool = setting(
         kinds.switch,
-        "Run in the background. The command returns when the branch is ready, or with its error.",
+        "Run in the background. The command returns when the branch is ready, or prints the error "
+        "if it fails to start.",
         section=SettingsSection.PROCESS,
     )
     pidfile: Path | None = setting(kinds.path, "A file for the process id.", default_text="none")
@@ -322,7 +325,8 @@ class Settings:
     )
     workdir: Path | None = setting(
         kinds.path,
-        "The directory to change to first; relative paths of other settings start there.",
+        "The directory to change to first. Relative paths in other settings are resolved from "
+        "there.",
         default_text="the current one",
     )
     numc: int = setting(

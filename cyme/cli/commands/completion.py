@@ -17,7 +17,7 @@ Print a script that completes commands, options, types and names in your shell.
   zsh    cyme completion zsh > ~/.zfunc/_cyme      with ~/.zfunc in fpath, before compinit
   fish   cyme completion fish > ~/.config/fish/completions/cyme.fish
 
-Names are asked of the branch at every Tab, which waits half a second for them at most.
+At every Tab the script asks the branch for names, and waits at most half a second.
 """
 
 

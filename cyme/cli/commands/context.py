@@ -32,14 +32,14 @@ _CONTEXTS = ResourceKind("contexts", "context", (), "name", (
 
 context = Group(
     name="context",
-    help="Choose among branches that have a name. They are kept in "
-    "$XDG_CONFIG_HOME/cyme/config.toml, which only you can read.",
+    help="Manage contexts. A context gives a name to the URLs of a cluster's branches. Contexts "
+    "are stored in $XDG_CONFIG_HOME/cyme/config.toml, which only you can read.",
     examples="""
     cyme context set prod https://cyme-a:8443 https://cyme-b:8443 --app shop
     cyme login --context prod                   asks for the token
     cyme context use prod
-    cyme context show                           what is talked to, and why
-    cyme --context staging get instances        another one, once
+    cyme context show                           which branch is used, and why
+    cyme --context staging get instances        use another context once
     """,
 )
 
@@ -71,16 +71,16 @@ def use(session: Session, name: str) -> None:
     session.say(f"From now on it is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
 
 
-@command("set", "Make a context, or change it.", group=context)
+@command("set", "Create or change a context.", group=context)
 @click.argument("name", type=CONTEXT)
 @click.argument("urls", nargs=-1, metavar="[URL]...")
 @option(
     "--ca FILE",
-    "Certificates to trust instead of the system's; empty for those.",
+    "Certificates to trust instead of the system's. An empty value restores the system's.",
     type=click.Path(dir_okay=False),
 )
-@option("--app APP", "The app unless another is named.", name="default_app")
-@option("--use", "Use it from now on.", name="is_current")
+@option("--app APP", "The default app of the context.", name="default_app")
+@option("--use", "Make it the current context.", name="is_current")
 def set_context(
     session: Session,
     name: str,
@@ -108,7 +108,7 @@ def set_context(
         session.warn(f"Its token was for other URLs and is gone; 'cyme login --context {name}'.")
 
 
-@command("delete", "Forget a context, its token included.", group=context)
+@command("delete", "Delete a context and its token.", group=context)
 @click.argument("name", type=CONTEXT)
 def delete(session: Session, name: str) -> None:
     write_config(read_config().without(name))
@@ -121,7 +121,7 @@ def none(session: Session) -> None:
     session.say("No context is used from now on.")
 
 
-@command("show", "Show what is talked to, and why.", group=context)
+@command("show", "Show which branch the command talks to, and why.", group=context)
 @OUTPUT
 def show(session: Session) -> None:
     chosen = session.chosen
@@ -145,8 +145,8 @@ def show(session: Session) -> None:
 
 @command(
     "login",
-    "Store a token for a branch, after testing it. You are asked for it without echo. It "
-    "is stored in a context, which is used from now on.",
+    "Test a token and store it for a branch. The command asks for the token without echoing it, "
+    "and stores it in a context, which becomes the current context.",
     """
     cyme login https://cyme-a:8443              asks for the token, as the context 'default'
     cyme login --context prod https://cyme-a:8443

@@ -21,9 +21,9 @@ _CREATED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES, kinds.CO
 
 @command(
     "create",
-    "Create an app, an instance, a queue, a schedule, or a consumer (INSTANCE QUEUE). "
-    "Parameters are those of the HTTP API, as NAME=VALUE; @FILE is a value from a file, @- from "
-    "standard input. An instance without a name gets one.",
+    "Create an app, an instance, a queue, a schedule, or a consumer (INSTANCE QUEUE). Parameters "
+    "are those of the HTTP API, as NAME=VALUE; @FILE reads a value from a file, @- from standard "
+    "input. If you give an instance no name, Cyme generates one.",
     """
     cyme create app shop broker=amqp://user@host// password=@secret.txt
     cyme create app shop celery_app=shop.tasks workdir=/srv/shop python=/srv/shop/venv/bin/python
@@ -44,7 +44,7 @@ _CREATED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES, kinds.CO
     type=QUEUE,
 )
 @on_branch("The branch to run the instance on; it stays there unless pinned=false is given.")
-@option("--exist-ok", "Update what exists already instead of failing.")
+@option("--exist-ok", "Update the object if it exists, instead of failing.")
 @kept("--wait", "Wait until the worker of an instance runs.")
 @WAIT_TIMEOUT
 def create(

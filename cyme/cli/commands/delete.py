@@ -25,9 +25,9 @@ _DELETED = (
 
 @command(
     "delete",
-    "Delete things. You are asked first on a terminal; a script that deletes several says "
-    "--yes. Workers finish their tasks first. A branch can be deleted once it has failed or "
-    "left; what it ran runs elsewhere.",
+    "Delete objects. On a terminal the command asks first; a script that deletes several objects "
+    "must pass --yes. Workers finish their tasks first. You can delete a branch once it has "
+    "failed or left; its instances then run on other branches.",
     """
     cyme delete instance w1 w2
     cyme delete instances -a shop --all --yes
@@ -42,12 +42,14 @@ _DELETED = (
 )
 @typed_words(_DELETED)
 @NOWAIT
-@option("--all", "Delete all of them, or all of the app given with -a.", name="everything")
+@option(
+    "--all", "Delete all objects of the type, or all in the app given with -a.", name="everything"
+)
 @selector("Delete those with this label.")
 @option(
     "--force",
-    "Delete it even if others depend on it or its branch is gone. For a branch: run what "
-    "is pinned to it elsewhere, too.",
+    "Delete the object even if others depend on it or its branch is gone. For a branch, also run "
+    "its pinned instances elsewhere.",
 )
 @YES
 @option("--missing-ok", "Do not fail if it does not exist.")

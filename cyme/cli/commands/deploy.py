@@ -24,7 +24,7 @@ _COMMON = together(
         "How many instances restart together after the first.",
         name="part",
     ),
-    option("--dry-run", "Only show what would change, and what going back restores."),
+    option("--dry-run", "Only show what would change, and what a rollback would restore."),
     NOWAIT,
     wait_timeout("Stop waiting when one step takes this many seconds.", 3600),
     OUTPUT,
@@ -35,8 +35,8 @@ _COMMON = together(
     "deploy",
     "Roll out new code or settings to the workers of an app. Every branch loads the code first. "
     "Then one worker runs it, and must stay up, pass the gate and fail no more tasks than the "
-    "others. Then the rest follow. If the release fails, the workers go back and the exit code is "
-    "1. The cluster carries the release on if this command ends.",
+    "others. Then the rest follow. If the release fails, the workers are rolled back and the exit "
+    "code is 1. The cluster continues the release if this command ends.",
     """
     cyme deploy shop workdir=/srv/shop-43
     cyme deploy shop workdir=/srv/shop-43 --gate shop.selftest --at-a-time 25%
@@ -46,7 +46,9 @@ _COMMON = together(
 )
 @click.argument("words", nargs=-1, metavar="APP [PARAMETER=VALUE]...", type=APP_NAME)
 @option("--gate TASK", "A task without arguments that must succeed on the first worker.")
-@option("--watch SECONDS", "Go on after this long if too few tasks came.  [default: 120]")
+@option(
+    "--watch SECONDS", "Continue after this long if too few tasks have arrived.  [default: 120]"
+)
 @option(
     "--start-timeout SECONDS",
     "Time for the code to load, a worker to answer and the gate to run.  [default: 35, or three "
@@ -72,8 +74,8 @@ def deploy(
 
 @command(
     "rollback",
-    "Take back the release that is under way. If there is none, undo the last release that is "
-    "done: a new release restores the settings and the directory that the workers had before it.",
+    "Roll back the release that is under way. If there is none, undo the last completed release: "
+    "a new release restores the settings and the directory that the workers had before it.",
     """
     cyme rollback shop
     cyme rollback shop --dry-run                what would be restored

@@ -84,10 +84,10 @@ _MEASURES: Mapping[str, Callable[[float], str]] = {
 
 @command(
     "describe",
-    "Show all that is known of things: app, instance, queue, schedule, branch, task or token.",
+    "Show the details of an app, instance, queue, schedule, branch, task or token.",
     """
     cyme describe instance w1                   parameters, state, figures, what happened
-    cyme describe app shop                      each setting, and who says so
+    cyme describe app shop                      each setting, and its source
     cyme describe queue orders -a shop          with depth and rates
     cyme describe schedule nightly -a shop      its next and its last runs
     cyme describe branch branch1

@@ -30,7 +30,7 @@ _LIMIT = 100
 @option("-w, --watch", "Keep showing new events until Ctrl-C.")
 @option(
     "-k, --kind KINDS",
-    "Show only these kinds, separated by commas; instance.* matches all that begin so.",
+    "Show only these kinds, separated by commas; instance.* matches all kinds with that prefix.",
 )
 @option(
     "-i, --instance NAMES",

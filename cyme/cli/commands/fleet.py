@@ -33,13 +33,14 @@ _WANTED = together(
     ),
     option(
         "--env-file FILE",
-        "Variables that the file refers to, as 'export' writes them; before the environment's.",
+        "A file of variables that the fleet file refers to, as 'export' writes it. They take "
+        "precedence over the environment.",
         type=click.Path(dir_okay=False),
     ),
     option(
         "--prune [within|all]",
-        "Delete queues, instances and schedules of the file's apps that it does not have; with "
-        "'all' whole apps too.",
+        "Delete the queues, instances and schedules of the file's apps that are not in the file. "
+        "With 'all', delete whole apps too.",
         is_flag=False,
         flag_value=str(Prune.WITHIN),
         type=click.Choice([str(Prune.WITHIN), str(Prune.ALL)]),
@@ -49,7 +50,7 @@ _WANTED = together(
 
 @command(
     "diff",
-    "Show what 'apply' would change. Returns 0 if nothing, 1 if something.",
+    "Show what 'apply' would change. The exit code is 0 if nothing would change, else 1.",
     """
     cyme diff -f fleet.toml
     cyme diff -f fleet.toml --prune all || echo 'somebody changed something'
@@ -65,11 +66,11 @@ def diff(session: Session, file: str, env_file: str | None, prune: str | None) -
 
 @command(
     "apply",
-    "Make the cluster as a file says, after showing what changes and whose workers restart. "
-    "Applied twice, the second time changes nothing. Where something fails it is told what was "
-    "done and what was not. With --rolling it waits for the release of each app, and restarts "
-    "instances with changed parameters of their own a few at a time. If a worker does not run with "
-    "a change, nothing more is done, and the app keeps its parameters.",
+    "Make the cluster match a fleet file. The command first shows the changes and which workers "
+    "restart. Applying the same file again changes nothing. If a change fails, the command "
+    "reports which changes were made and which were not. With --rolling it waits for the release "
+    "of each app, and restarts instances whose own parameters changed a few at a time. If a "
+    "worker fails to run with a change, the command stops and the app keeps its parameters.",
     """
     cyme apply -f fleet.toml                    shows what changes, and asks
     cyme apply -f fleet.toml --dry-run
@@ -83,8 +84,8 @@ def diff(session: Session, file: str, env_file: str | None, prune: str | None) -
 @YES
 @option("--rolling", "Wait until the workers run with each change.")
 @AT_A_TIME
-@kept("--wait", "Wait until what was created or changed runs.")
-@wait_timeout("Give up after this many seconds, for each turn too.")
+@kept("--wait", "Wait until the new and changed instances run.")
+@wait_timeout("Give up after this many seconds. The limit also applies to each rolling step.")
 @OUTPUT
 def apply(
     session: Session,
@@ -132,8 +133,8 @@ def apply(
 
 @command(
     "export",
-    "Write the current state as a fleet file. No secret stands in it: it refers to variables, "
-    "which --env-file writes into a file that only you can read.",
+    "Write the current state as a fleet file. The file contains no secrets: it refers to "
+    "variables, which --env-file writes to a file that only you can read.",
     """
     cyme export > fleet.toml
     cyme export shop --env-file shop.env -f shop.toml
@@ -141,7 +142,7 @@ def apply(
 )
 @click.argument("apps", nargs=-1, metavar="[APP]...")
 @option("-f, --file FILE", "Write it there.", type=click.Path(dir_okay=False))
-@option("--env-file FILE", "Write the variables there.", type=click.Path(dir_okay=False))
+@option("--env-file FILE", "Write the variables to this file.", type=click.Path(dir_okay=False))
 def export(session: Session, apps: Sequence[str], file: str | None, env_file: str | None) -> None:
     chosen = list(apps) or ([session.app] if session.app else None)
     exported = fleet.export(session.client, chosen)

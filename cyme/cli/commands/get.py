@@ -57,9 +57,9 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 
 @command(
     "get",
-    "List things of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
-    "failures, events, alerts, tokens, earlier-workers or unmanaged-workers, by singular, plural "
-    "or short name (a, i, q, s, c, b, t, e).",
+    "List the objects of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
+    "failures, events, alerts, tokens, earlier-workers or unmanaged-workers. Give the type as its "
+    "singular, plural or short name (a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -80,7 +80,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("-w, --watch", "Keep showing changes until Ctrl-C.")
 @selector("Show only those with this label.")
 @option("--state STATE", "Show only those in this state.", shell_complete=_states)
-@on_branch("Show only what is on this branch.")
+@on_branch("Show only those on this branch.")
 @option("--queue NAME", "Show tasks of this queue, or instances that consume from it.", type=QUEUE)
 @option("-q, --search TEXT", "Show tasks that contain this text.", name="text")
 @option("--name NAME", "Show tasks of this name.")

@@ -61,9 +61,9 @@ class Source(NamedTuple):
 
 @command(
     "logs",
-    "Show what the workers of instances log: of those named, of an app, of a branch, or of "
-    "all. Each line of several is marked with its instance; those that come later are followed "
-    "too.",
+    "Show the logs of the workers of the named instances, of an app, of a branch, or of the "
+    "cluster. With several instances, each line starts with the name of its instance. Instances "
+    "that are created later are followed too.",
     """
     cyme logs w1                                its last hundred lines
     cyme logs w1 -f                             and those to come, until Ctrl-C

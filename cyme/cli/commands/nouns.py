@@ -107,7 +107,7 @@ def _things(kind: ResourceKind, description: str, *members: str) -> Noun:
 
     @command("delete", f"Delete one of the {things}.", group=noun)
     @name
-    @option("--force", "Also where others depend on it, or its branch is gone.")
+    @option("--force", "Delete it even if others depend on it or its branch is gone.")
     @OUTPUT
     @NOWAIT
     def delete(session: Session, name: str, force: bool) -> None:
@@ -142,19 +142,21 @@ instances = _things(
 queues = _things(
     kinds.QUEUES, "List queues; or add, get, delete one. Their options are JSON.", *_OF_QUEUES
 )
-consumers = _noun(kinds.CONSUMERS, "List what an instance consumes from; or add, delete a queue.")
+consumers = _noun(
+    kinds.CONSUMERS, "List the queues that an instance consumes from; or add, delete one."
+)
 branches = _things(kinds.BRANCHES, "List the branches; or get one.")
 instances.add_command(autoscale)
 
 
-@command("stats", "Show what a worker says of itself.", group=instances)
+@command("stats", "Show the statistics that a worker reports.", group=instances)
 @click.argument("name", type=INSTANCE)
 @OUTPUT
 def _stats(session: Session, name: str) -> None:
     print_data(session, session.get(actions.app_of(session, name), "instances", name, "stats"))
 
 
-@command("list", "List what an instance consumes from.", group=consumers)
+@command("list", "List the queues that an instance consumes from.", group=consumers)
 @click.argument("instance", required=False, type=INSTANCE)
 @LISTED
 def _list_consumers(session: Session, instance: str | None = None) -> None:
@@ -172,5 +174,5 @@ def _consumer_action(name: str, description: str, *, consumes: bool) -> None:
         _print_ok(session, kinds.CONSUMERS, queue)
 
 
-_consumer_action("add", "Have an instance consume from a queue.", consumes=True)
-_consumer_action("delete", "Have an instance consume from a queue no more.", consumes=False)
+_consumer_action("add", "Make an instance consume from a queue.", consumes=True)
+_consumer_action("delete", "Stop an instance from consuming from a queue.", consumes=False)

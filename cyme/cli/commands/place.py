@@ -25,8 +25,8 @@ _MOVES = ResourceKind("moves", "instance", (), "instance", (
 
 @command(
     "move",
-    "Move an instance to another branch: its worker runs there before it stops here, unless "
-    "its restart order is stop-first.",
+    "Move an instance to another branch. The new worker starts before the old one stops, unless "
+    "the restart order is stop-first.",
     """
     cyme move w1 branch2
     cyme move w1                                wherever there is room
@@ -72,7 +72,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
     return code
 
 
-@command("undrain", "Have a drained branch take instances again.")
+@command("undrain", "Let a drained branch take instances again.")
 @click.argument("branch", type=BRANCH)
 def undrain(session: Session, branch: str) -> None:
     session.post("branches", branch, "undrain")

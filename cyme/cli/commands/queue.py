@@ -54,8 +54,8 @@ _JSON = "application/json"
 
 @command(
     "queue",
-    "Queue a URL for a worker of an app to request, and print the id of the task. The URL, "
-    "its query and the body reach the target as they are.",
+    "Queue a URL for a worker of an app to request, and print the id of the task. The URL, its "
+    "query and the body reach the target unchanged.",
     """
     cyme queue shop orders http://shop.example/import
     cyme queue shop orders http://shop.example/import -d user=george --wait
@@ -67,18 +67,19 @@ _JSON = "application/json"
 @click.argument("url")
 @option(
     "-X, --request VERB",
-    "The verb of the worker's request.  [default: GET, with -d POST]",
+    "The HTTP method of the worker's request.  [default: GET, with -d POST]",
     name="method",
 )
-@option("-d, --data TEXT", "The body; @FILE is that of a file, @- of standard input.")
+@option("-d, --data TEXT", "The request body. @FILE reads it from a file, @- from standard input.")
 @option(
-    "-t, --content-type TYPE", "What the body is.  [default: JSON where it looks so, else a form]"
+    "-t, --content-type TYPE",
+    "The media type of the body.  [default: JSON if it looks like JSON, else a form]",
 )
 @WHEN_IT_RUNS
 @option("--priority 0-9", "Its priority.", type=click.IntRange(0, 9))
 @option(
     "--retries N",
-    "How often to try again after a failed connection or an answer of 5xx.",
+    "How many times to retry after a failed connection or a 5xx answer.",
     type=click.IntRange(0, 100),
 )
 @option("--task-timeout SECONDS", "How long the worker's request may take.", name="task_timeout_s")
@@ -220,8 +221,9 @@ _SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)
 
 @command(
     "pause",
-    "Have no worker of an app consume from a queue, until 'cyme resume'; messages wait meanwhile. "
-    "A schedule that is paused has no runs, and those of the meantime are not made up for.",
+    "Pause a queue or a schedule until 'cyme resume'. No worker of the app consumes from a paused "
+    "queue, so its messages wait. A paused schedule does not run, and does not catch up on the "
+    "runs that it missed.",
     """
     cyme pause orders -a shop
     cyme pause schedule nightly -a shop
@@ -239,7 +241,7 @@ def pause(session: Session, words: Sequence[str]) -> None:
 
 @command(
     "resume",
-    "Have workers consume again from a queue that was paused, or a schedule run again.",
+    "Resume a paused queue or schedule.",
     """
     cyme resume orders -a shop
     cyme resume schedule nightly -a shop
@@ -257,14 +259,16 @@ def resume(session: Session, words: Sequence[str]) -> None:
 
 @command(
     "peek",
-    "Show the first tasks that wait in a queue; they stay as they are. RabbitMQ shows none.",
+    "Show the first tasks that wait in a queue, without changing them. RabbitMQ shows none.",
     """
     cyme peek orders -a shop
-    cyme peek orders -a shop -n 100 -o json     with their arguments, where the app has them shown
+    cyme peek orders -a shop -n 100 -o json     with their arguments, if the app shows arguments
     """,
 )
 @_words("[APP] QUEUE")
-@option("-n, --limit N", "So many tasks at most.  [default: 20]", type=click.IntRange(1, 100))
+@option(
+    "-n, --limit N", "Show at most this many tasks.  [default: 20]", type=click.IntRange(1, 100)
+)
 @LISTED
 def peek(session: Session, words: Sequence[str], limit: int | None) -> None:
     _, app, name = _named(session, words)

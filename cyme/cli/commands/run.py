@@ -34,9 +34,9 @@ if TYPE_CHECKING:
 _ANEW = "running anew with its earlier tasks done"
 _ON_INSTANCES = together(
     click.argument("names", nargs=-1, metavar="[INSTANCE]...", type=INSTANCE),
-    option("--all", "Take all instances of the app, or of the cluster.", name="everything"),
-    selector("Take instances with this label; if repeated, with all of them."),
-    on_branch("Take instances on this branch."),
+    option("--all", "Choose all instances of the app, or of the cluster.", name="everything"),
+    selector("Choose instances with this label. If repeated, instances must have all the labels."),
+    on_branch("Choose instances on this branch."),
     kept("--wait", "Wait until it is done."),
     WAIT_TIMEOUT,
 )
@@ -73,7 +73,7 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
 
 @_on_instances(
     "start",
-    "Start instances. One that was given up is tried again.",
+    "Start instances. An instance that was given up is tried again.",
     """
     cyme start w1 w2 --wait
     cyme start -a shop --all
@@ -86,11 +86,11 @@ def start(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 
 @_on_instances(
     "stop",
-    "Stop instances. Their workers finish the tasks that they run; they stay stopped until they "
-    "are started.",
+    "Stop instances. Their workers finish their running tasks first. The instances stay stopped "
+    "until you start them.",
     """
     cyme stop w1 --wait
-    cyme stop w1 --stop-timeout 0               drop what it runs
+    cyme stop w1 --stop-timeout 0               drop its running tasks
     cyme stop -l zone=a --yes
     """,
 )
@@ -103,10 +103,10 @@ def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 
 @_on_instances(
     "restart",
-    "Restart the workers of instances; the tasks that they run finish. Of several one at a time, "
-    "and the next when it runs again, so that the others go on with the "
-    "work; where one does not come back, the rest is not touched. Stopped ones stay so. "
-    "--wait waits for the tasks of the earlier workers too.",
+    "Restart the workers of instances. Running tasks finish. Several instances restart one after "
+    "the other, each when the previous one runs again, so that the others keep working. If one "
+    "does not come back, the rest are not restarted. Stopped instances stay stopped. --wait also "
+    "waits for the tasks of the earlier workers.",
     """
     cyme restart w1 --wait
     cyme restart -a shop --all --yes            one after the other
@@ -163,7 +163,7 @@ def _of_branch(
     name: str, description: str, action: Callable[[Session, Row], None], verb: str
 ) -> click.Command:
     @command(name, description)
-    @on_branch("That branch.  [default: the one that is asked]")
+    @on_branch("The branch.  [default: the one that the command talks to]")
     @YES
     def act(session: Session, branch: str | None) -> int:
         branch = branch or here(session)
@@ -184,7 +184,7 @@ restart_all = _of_branch(
 )
 shutdown_all = _of_branch(
     "shutdown-all",
-    "Stop all instances of a branch, as its machine is about to be switched off; 'start-all' "
+    "Stop all instances of a branch, for example before its machine is switched off. 'start-all' "
     "starts them again.",
     actions.stop,
     "Stop",

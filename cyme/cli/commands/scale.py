@@ -40,17 +40,17 @@ _IDLE_FIRST = ("disabled", "stopped", "backoff", "unknown", "unresponsive", "pen
 
 @command(
     "scale",
-    """Have so many instances of an app, or of a group of its instances.
+    """Set the number of instances of an app, or of a group of its instances.
 
-The group is all instances of the app; with --prefix those named PREFIX-N; with --selector those
-with the labels. New ones are called PREFIX-N with the lowest numbers that are free, and have the
-parameters and queues of the oldest of the group (or of --like). Where there are too many, those go
-first that do not run, then the youngest.""",
+By default the group is all instances of the app. --prefix chooses those named PREFIX-N, and
+--selector those with the given labels. New instances are named PREFIX-N with the lowest free
+numbers. They copy the parameters and queues of the oldest instance of the group, or of --like. To
+scale down, the command first deletes instances that do not run, then the youngest.""",
     """
     cyme scale shop 4                           shop-1, shop-2, shop-3, shop-4
-    cyme scale shop 2 --prefix shop-fast        those whose names begin so
+    cyme scale shop 2 --prefix shop-fast        those named shop-fast-N
     cyme scale shop 6 -l zone=a --wait          those with a label, which new ones get too
-    cyme scale shop 3 --like w1                 new ones are as w1 is
+    cyme scale shop 3 --like w1                 new ones are copies of w1
     """,
 )
 @click.argument("app_name", metavar="APP", type=APP_NAME)
@@ -138,7 +138,7 @@ def _own(model: Row | None) -> dict[str, Any]:
 
 @command(
     "autoscale",
-    "Show or set how many tasks an instance runs at a time, at most and at least.",
+    "Show or set the maximum and minimum number of tasks that an instance runs at a time.",
     """
     cyme autoscale w1                           the limits now, as MIN-MAX
     cyme autoscale w1 10 2                      at most 10, at least 2

@@ -18,14 +18,14 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 
 @command(
     "set",
-    "Change parameters of apps, instances, queues or schedules. An empty value resets one. "
-    "Some changes restart the worker. Such a change of an app is a release, which the cluster "
-    "rolls out and takes back if it fails. With --rolling the command waits for it, and the app is "
+    "Change parameters of apps, instances, queues or schedules. An empty value resets one. Some "
+    "changes restart the worker. Such a change of an app is a release, which the cluster rolls "
+    "out and rolls back if it fails. With --rolling the command waits for it, and the app is "
     "changed only when all workers run with it. 'cyme deploy' checks a release more thoroughly.",
     """
     cyme set instance w1 max_concurrency=4
     cyme set instance w1 labels.zone=b          one label; the others stay
-    cyme set instance w1 pool=                  back to what its app says
+    cyme set instance w1 pool=                  use the app's value again
     cyme set instance w1 pinned=false           it may move to other branches
     cyme set app shop env.DEBUG=1
     cyme set app shop workdir=/srv/shop-42 --rolling

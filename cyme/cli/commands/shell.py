@@ -15,16 +15,16 @@ from cyme.errors import CymeError
 
 @command(
     "shell",
-    "Start Python (IPython where it is installed) with the client at hand as 'client', the "
-    "app of -a as 'app', and the classes of cyme.client.",
+    "Start a Python shell, or IPython if it is installed. It provides the client as 'client', the "
+    "app given with -a as 'app', and the classes of cyme.client.",
     """
     cyme shell
     cyme -a shop shell                          with that app as 'app'
     echo 'print(client.all())' | cyme shell
     """,
 )
-@option("-c, --command CODE", "Run this and end.", name="code")
-@option("--plain", "Python's own shell, though there is IPython.")
+@option("-c, --command CODE", "Run this code and exit.", name="code")
+@option("--plain", "Use Python's own shell even if IPython is installed.")
 def shell(session: Session, code: str | None, plain: bool) -> int:
     names = _names(session)
     if code is not None or not sys.stdin.isatty():

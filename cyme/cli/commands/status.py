@@ -36,9 +36,9 @@ _WELL_BRANCHES = frozenset({"alive", "leaving", "left"})
 
 @command(
     "status",
-    "Show whether all is well, and what is not. Returns 1 if something is not.",
+    "Show the health of the cluster and its problems. The exit code is 1 if there is a problem.",
     """
-    cyme status                                 of the cluster: what is not well
+    cyme status                                 of the cluster, with its problems
     cyme status w1 w2                           of instances: 0 if they run, 1 if one does not
     cyme status -q || mail -s 'look at cyme' me
     """,

@@ -67,8 +67,8 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
 
 @command(
     "send",
-    "Send a task of an app's application, and print its id. Arguments are JSON where they can "
-    "be read so, else texts. Its route, serializer and priority are those of the application.",
+    "Send a task of an app's application, and print its id. An argument is read as JSON if it is "
+    "valid JSON, else as a string. The application determines the route, serializer and priority.",
     """
     cyme send shop shop.tasks.charge 42 EUR
     cyme send shop shop.tasks.charge '[1, 2]' -k note="for George" --wait
@@ -78,8 +78,10 @@ def _named(texts: Sequence[str]) -> Mapping[str, Any]:
 @click.argument("app_name", metavar="APP", type=APP_NAME)
 @click.argument("name", metavar="TASK")
 @click.argument("args", nargs=-1, metavar="[ARGUMENT]...")
-@option("-k, --kwarg NAME=VALUE", "An argument by its name; may be repeated.", multiple=True)
-@option("--queue NAME", "Where it goes.  [default: as the application says]", type=QUEUE)
+@option("-k, --kwarg NAME=VALUE", "A keyword argument. May be repeated.", multiple=True)
+@option(
+    "--queue NAME", "The queue to send the task to.  [default: the application's route]", type=QUEUE
+)
 @WHEN_IT_RUNS
 @option("--priority N", "Its priority.", type=click.IntRange(0, 255))
 @WAIT_FOR_RESULT
@@ -99,8 +101,8 @@ def send(
 
 @command(
     "run",
-    "Send the task of a schedule once more, now, and print its id. The schedule's own runs stay as "
-    "they are, also while it is paused.",
+    "Send the task of a schedule now, and print its id. The schedule's regular runs do not "
+    "change. This also works while the schedule is paused.",
     """
     cyme run nightly -a shop
     cyme run nightly -a shop --wait             and print what it returns
@@ -116,11 +118,11 @@ def run(session: Session, name: str) -> int:
 
 @command(
     "take-over",
-    """Send the periodic tasks of an app that Celery's beat sent until now.
+    """Take over the periodic tasks of an app from Celery beat.
 
-They are those of its beat_schedule or, where it uses django-celery-beat, of Django's tables, and
-follow them from then on. What was due since beat has stopped is sent. End the beat before: two of
-them send each task twice.""",
+Cyme reads them from the application's beat_schedule, or from Django's tables if it uses
+django-celery-beat, and follows later changes there. It sends the tasks that became due since beat
+stopped. Stop beat first: otherwise each task is sent twice.""",
     """
     cyme take-over shop --dry-run               what would be sent, and what Cyme cannot send
     cyme take-over shop                         after the beat has ended
@@ -174,8 +176,8 @@ def _chosen(
     "retry",
     """Run failed tasks again, by their ids, by the id of their group, or by options.
 
-Each is sent as it was sent first, with the same id and arguments. Workers keep the messages for
-seven days, also those that they could not run at all.""",
+Each task is sent again with its original id and arguments. Workers keep the messages for seven
+days, including those that they could not run at all.""",
     """
     cyme retry 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme retry -a shop --name shop.tasks.charge --since 2h --dry-run
@@ -186,7 +188,7 @@ seven days, also those that they could not run at all.""",
 @_TASKS
 @_FILTERS
 @option("--failure ID", "Choose the tasks of this row of 'cyme get failures'.")
-@option("--rate N", "Send at most this many a second.  [default: 50]", type=float)
+@option("--rate N", "Send at most this many tasks a second.  [default: 50]", type=float)
 @option("--stop", "Stop a retry that is under way. Tasks that it has not sent stay failed.")
 @YES
 @NOWAIT
@@ -282,7 +284,7 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
     """Cancel tasks by their ids, by the id of their group, or by options.
 
 No worker runs them any more, whether they wait in a queue, in a worker or for their ETA. Tasks that
-are sent later are not affected. A task that runs goes on, unless you add --terminate. The command
+are sent later are not affected. A running task continues, unless you add --terminate. The command
 exits with 8 if it cannot reach or end a task, and says why.""",
     """
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
@@ -292,7 +294,7 @@ exits with 8 if it cannot reach or end a task, and says why.""",
 )
 @_TASKS
 @_FILTERS
-@option("--terminate", "End the tasks that run, if the pool of their worker can.")
+@option("--terminate", "End running tasks too, if the pool of their worker supports it.")
 @YES
 @OUTPUT
 def cancel(

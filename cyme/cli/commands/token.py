@@ -16,13 +16,15 @@ from cyme.cli.reading import Wanted, here, rows_of
 from cyme.cli.session import Session, present
 from cyme.client.messages import path_of
 
-_ON_BRANCH = on_branch("The branch that knows it.  [default: the one that is asked]")
-_ON_ALL = option("--all-branches", "All branches of the cluster in place of one.")
+_ON_BRANCH = on_branch(
+    "The branch that stores the token.  [default: the one that the command talks to]"
+)
+_ON_ALL = option("--all-branches", "Apply to all branches of the cluster.")
 
 token = Group(
     name="token",
-    help="Make, list and revoke tokens of a branch. A viewer may read, an operator may also create "
-    "and change what runs, an administrator may also choose the code that runs.",
+    help="Create, list and revoke tokens of a branch. A viewer may read, an operator may also "
+    "create and change what runs, an administrator may also choose the code that runs.",
     examples="""
     cyme token create prometheus --role viewer --all-branches > cyme.token
     cyme token list
@@ -31,11 +33,11 @@ token = Group(
 )
 
 
-@command("create", "Make a token and print it, the only time that it is shown.", group=token)
+@command("create", "Create a token and print it. The token is shown only this once.", group=token)
 @click.argument("name")
 @option(
     "-r, --role",
-    "What its bearer may do.",
+    "The role of the token.",
     type=click.Choice(["viewer", "operator", "admin"]),
     default="operator",
     show_default=True,
@@ -80,10 +82,10 @@ def list_tokens(session: Session, branch: str | None) -> None:
     print_rows(session, kinds.TOKENS, rows_of(session, kinds.TOKENS, Wanted(branch=branch)))
 
 
-@command("revoke", "Make a token invalid from now on.", group=token)
+@command("revoke", "Revoke a token.", group=token)
 @click.argument("name", type=Named("token"))
 @YES
-@option("--force", "Also the token that this command is using.")
+@option("--force", "Revoke the token even if this command is using it.")
 @_ON_BRANCH
 @_ON_ALL
 def revoke(

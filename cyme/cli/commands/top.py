@@ -14,10 +14,10 @@ from cyme.cli.session import Session
 
 @command(
     "top",
-    "Watch how branches, instances and queues do: processor, memory, pool slots, depths and "
-    "rates. Without a terminal it is told once.",
+    "Watch branches, instances and queues: processor, memory, pool slots, depths and rates. "
+    "Without a terminal, the command prints them once.",
     """
-    cyme top                                    live: q ends, ? tells the keys
+    cyme top                                    live: q quits, ? lists the keys
     cyme top -a shop --sort memory
     cyme top --once | head -20
     """,

@@ -24,13 +24,13 @@ _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive
 
 @command(
     "wait",
-    "Wait until an instance is in a state, all enabled instances of an app run, a task is "
-    "done or a queue is empty. Returns 0 then, 1 where it never will be (a task that failed, an "
-    "instance that was given up, a release that went back), 7 after the timeout.",
+    "Wait until an instance is in a state, all enabled instances of an app run, a task is done or "
+    "a queue is empty. The exit code is then 0. It is 1 if that can never happen (the task "
+    "failed, the instance was given up, the release was rolled back), and 7 after the timeout.",
     """
     cyme wait instance w1                       until it runs
     cyme wait instance w1 --for stopped --wait-timeout 30
-    cyme wait app shop                          until all that is to run runs
+    cyme wait app shop                          until its enabled instances run
     cyme wait task 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme wait queue orders -a shop              until it is empty
     """,

@@ -23,10 +23,10 @@ _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 
 @command(
     "why",
-    "Find out why a queue, task, schedule, instance or app is stuck, or anything at all. Returns 1 "
-    "if something is.",
+    "Find out why a queue, task, schedule, instance or app is stuck. Without a name, check all of "
+    "them. The exit code is 1 if something is stuck.",
     """
-    cyme why                                    whatever is stuck
+    cyme why                                    everything that is stuck
     cyme why orders                             a queue; or an instance, app, schedule or task
     cyme why 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     """,
@@ -77,10 +77,10 @@ def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> It
 
 @command(
     "stack",
-    "Show where in its code a running task is. The task goes on undisturbed.",
+    "Show where in its code a running task is. The task is not interrupted.",
     """
     cyme stack 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
-    cyme stack w1                               whatever an instance runs
+    cyme stack w1                               all tasks that an instance runs
     """,
 )
 @click.argument("uuid", metavar="TASK|INSTANCE", type=Named("instance", "task"))
