@@ -92,7 +92,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.locator("#main h1")).to_be_visible()
     page.keyboard.press("Control+k")
     page.keyboard.type("470011")
-    expect(page.get_by_role("option").first).to_contain_text("shop.charge")
+    expect(page.get_by_role("listbox").get_by_role("option").first).to_contain_text("shop.charge")
     page.keyboard.press("Enter")
     expect(page.locator(".task-story")).to_contain_text(re.compile(r"Arguments.470011"))
 

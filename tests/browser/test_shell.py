@@ -117,14 +117,16 @@ def test_the_palette_finds_screens_and_things(cluster, open_page):
     box = page.get_by_role("combobox", name="Find anything")
     expect(box).to_be_focused()
     box.fill("mailr")
-    expect(page.get_by_role("option", selected=True)).to_contain_text("mailer")
+    expect(page.get_by_role("listbox").get_by_role("option", selected=True)).to_contain_text(
+        "mailer"
+    )
     page.keyboard.press("Enter")
     expect(page).to_have_url(re.compile("/admin/instances/mailer$"))
     page.keyboard.press("Control+k")
     box.fill("zzzz")
     expect(page.get_by_role("listbox", name="Matches")).to_have_text("TasksTasks with “zzzz”")
     page.keyboard.press("Enter")
-    expect(page).to_have_url(re.compile(r"/admin/tasks\?q=zzzz&hours=24$"))
+    expect(page).to_have_url(re.compile(r"/admin/tasks\?q=zzzz$"))
 
 
 def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(cluster, open_page):
@@ -133,7 +135,7 @@ def test_the_palette_finds_what_can_be_done_and_asks_before_it_ends_a_worker(clu
     page.keyboard.press("Control+k")
     box = page.get_by_role("combobox", name="Find anything")
     box.fill("stop mailer")
-    chosen = page.get_by_role("option", selected=True)
+    chosen = page.get_by_role("listbox").get_by_role("option", selected=True)
     expect(chosen).to_contain_text("Stop mailer")
     page.keyboard.press("Enter")
     asked = page.get_by_role("dialog", name="Stop mailer?")

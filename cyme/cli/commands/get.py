@@ -82,7 +82,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 @option("--state STATE", "Show only those in this state.", shell_complete=_states)
 @on_branch("Show only those on this branch.")
 @option("--queue NAME", "Show tasks of this queue, or instances that consume from it.", type=QUEUE)
-@option("-q, --search TEXT", "Show tasks that contain this text.", name="text")
+@option("-q, --search TEXT", "Show tasks with this in an argument, name or error.", name="text")
 @option("--name NAME", "Show tasks of this name.")
 @option("--release RELEASE", "Show tasks of workers that run this release of the code.")
 @option("--failure ID", "Show the tasks of this row of 'cyme get failures'.")
