@@ -40,7 +40,7 @@ def test_every_kind_that_is_told_is_in_the_document_and_no_other():
 
 
 def documented(document):
-    table = document.read_text().partition("\nKinds of events\n")[2]
+    table = document.read_text().partition("  what happened\n")[2]
     rows = table.partition("\nErrors\n")[0].splitlines()
     return {row.split("``")[1] for row in rows if row.startswith("``")}
 
