@@ -1,6 +1,8 @@
 """What the README shows is what happens."""
 
 import re
+import sys
+from textwrap import dedent
 
 import click
 import docutils.core
@@ -64,8 +66,13 @@ def test_the_walk_through_runs_as_shown(stage):
 
 
 @pytest.mark.slow
-def test_the_commands_in_a_terminal_run_as_shown(stage):
-    shown = shown_in(README, "terminal")
+def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
+    code = re.search(r"code-block:: python\n\n((?:    .*\n|\n)+)", GETTING_STARTED)
+    assert code is not None
+    (tmp_path / "shop").mkdir()
+    (tmp_path / "shop" / "shop.py").write_text(dedent(code[1]))
+    text = README.replace("/srv/shop/venv/bin/python", sys.executable)
+    shown = shown_in(text.replace("=/srv/shop ", f"={tmp_path / 'shop'} "), "terminal")
     assert len(shown) == 5
     for exchange in shown:
         stage.play(exchange)
