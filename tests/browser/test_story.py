@@ -56,7 +56,7 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(line).to_contain_text("failed", timeout=FAILED_MS)
     expect(line.get_by_role("link", name=re.compile("Its page"))).to_have_count(0)
     heard = line.locator("time")
-    expect(heard).to_have_text(re.compile(r"^\d+ s ago$"))
+    expect(heard).to_have_text(re.compile(r"^\d+ s ago \(\d\d:\d\d\)$"))
     expect(heard).not_to_have_text(heard.inner_text())
     go(page, key="o")
     needs = page.get_by_role("region", name="Needs attention")

@@ -36,12 +36,11 @@ def test_the_introduction_works_as_it_is_written(start_branch, broker_arguments,
     assert edited.status == 201
     own = edited.members["broker"]
     assert isinstance(own, dict)
-    assert (own["hostname"], own["userid"], own["password"], own["virtual_host"]) == (
-        "w1",
-        "me",
-        "me",
-        "/",
-    )
+    assert (own["hostname"], own["userid"], own["virtual_host"]) == ("w1", "me", "/")
+    # Only a caller with a token reads the password.
+    assert own["password"] == "********"
+    shown = curl("-H", f"Authorization: Bearer {branch.admin_token}", f"{url}/bar/")
+    assert shown.members["broker"] == {**own, "password": "me"}
     assert curl(f"{url}/").json == ["bar", "foo"]
 
     # An anonymous instance.
