@@ -46,6 +46,7 @@ from cyme.monitoring.diagnosis.seen import (
     late_starts_in,
     longest_runtimes,
     losses_in,
+    lost,
     parents,
     per_minute,
     refused_in,
@@ -138,7 +139,7 @@ class DiagnosisFacts(UseCases):
         nodes = [each.node for each in askable]
         facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
         reading = helpers.spawn(self._awaiting_results, facts, deadline - time.monotonic())
-        doubtful = _doubtful(asked, facts.workers, facts.queues, facts.tasks)
+        doubtful = _doubtful(asked, facts.workers, facts.queues, (*facts.tasks, *facts.lost))
         workers = self._with_histories(
             facts.workers, doubtful, timeout_s=deadline - time.monotonic()
         )
@@ -188,6 +189,7 @@ class DiagnosisFacts(UseCases):
             instances=asked.instances,
             workers=tuple(workers),
             tasks=tuple(troubled(tasks, now)),
+            lost=tuple(lost(tasks, now)),
             stranded=tuple(stranded(inspection.unacknowledged, tasks, now)),
             unreceived=tuple(
                 each
@@ -419,7 +421,7 @@ def _doubtful(
     tasks: Iterable[TroubledTask],
 ) -> frozenset[str]:
     """Return the instances whose history may tell why a queue is stuck."""
-    had_trouble = {each.instance for each in tasks if each.deliveries > 1}
+    had_trouble = {each.instance for each in tasks}
     filled = {each.name for each in queues if each.depth} if asked.broker.is_amqp else ()
     return frozenset(
         each.instance

@@ -8,9 +8,18 @@ from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.diagnosis.diagnose import diagnose
 from cyme.monitoring.diagnosis.facts import UnreceivedTask
 from cyme.monitoring.diagnosis.findings import Cause
-from cyme.monitoring.diagnosis.seen import late_starts_in, refused_in, unreceived
+from cyme.monitoring.diagnosis.seen import late_starts_in, lost, refused_in, unreceived
 from cyme.monitoring.recent_tasks import RecentTasks
-from tests.rules.test_diagnosis import NOW, active, down, facts, reserved, scheduled, worker
+from tests.rules.test_diagnosis import (
+    NOW,
+    active,
+    down,
+    facts,
+    reserved,
+    scheduled,
+    troubled,
+    worker,
+)
 from tests.rules.test_diagnosis_causes import idle, stranger
 
 TO_EXCHANGE = {"unreceived": (UnreceivedTask(uuid="t9", name="mail"),), "known_tasks": {"mail"}}
@@ -20,7 +29,18 @@ PRIORITY = StrayQueue(
     name="orders", place="the priority list 'orders:5'", depth=3, task="mail", is_priority=True
 )
 
+EXPIRED = tuple(UnreceivedTask(uuid=each, name="mail", queue="orders", sent_s=60) for each in "abc")
+LOST = tuple(troubled(at_s=at_s) for at_s in (10.0, 30.0, 50.0))
+
 STUCK = {
+    "messages expire in their queue": (
+        idle(queue={"ttl_s": 5.0}, unreceived=EXPIRED),
+        Cause.TASKS_EXPIRED, "its x-message-ttl is 5 s",
+    ),
+    "a task that is acknowledged early gets its worker killed": (
+        idle(down(InstanceState.BACKOFF, failures=4), lost=(*LOST, troubled(instance="w2"))),
+        Cause.TASK_ENDS_WORKERS, "w1 has failed 3 times while it ran mail",
+    ),
     "a route matches no binding": (
         idle(**TO_EXCHANGE), Cause.SENT_ELSEWHERE, "The route of mail leads to no queue",
     ),
@@ -71,6 +91,9 @@ STUCK = {
 }  # fmt: skip
 
 WELL = {
+    "messages have time left": idle(queue={"ttl_s": 3600.0}, unreceived=EXPIRED),
+    "an operator ended the worker each time": idle(lost=LOST),
+    "three tasks were lost at once": idle(worker(failures=3), lost=(troubled(),) * 3),
     "a task that was sent to an exchange may wait in a queue": facts(
         worker("w1", active(0.1)), **TO_EXCHANGE
     ),
@@ -127,3 +150,12 @@ amqp.exceptions.AccessRefused: Queue.bind: (403) {DENIED}
 [19:45:01,111: ERROR/MainProcess] Timed out waiting for UP message from <ForkProcess(1)>
 """
     assert (refused_in(log), late_starts_in(log)) == ({"orders": DENIED}, 1)
+
+
+def test_a_lost_task_counts_until_one_of_its_name_succeeds():
+    recents = RecentTasks()
+    for uuid, kind in {"a": "lost", "b": "succeeded", "c": "lost", "d": "started"}.items():
+        recents.take(TaskEvent(TaskEventKind(kind), uuid, "w1@b1", NOW, name="mail"))
+    tasks = recents.newest(lambda _: True, 10)
+    assert [each.uuid for each in lost(tasks, NOW + 60)] == ["c"]
+    assert lost(tasks, NOW + 700) == []

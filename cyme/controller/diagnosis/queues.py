@@ -181,7 +181,7 @@ class QueueFactFinder(UseCases):
     def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
         app = self._records.app(row.app)
         arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
-        length_max = arguments.get("x-max-length")
+        length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
         return QueueFacts(
             name=row.name,
             app=row.app,
@@ -196,6 +196,7 @@ class QueueFactFinder(UseCases):
             age_s=row.age_s or 0.0,
             is_growing=row.is_growing,
             length_max=length_max if isinstance(length_max, int) else None,
+            ttl_s=ttl_ms / 1000 if isinstance(ttl_ms, int) else None,
             rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
         )
 

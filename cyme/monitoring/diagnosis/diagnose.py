@@ -37,7 +37,13 @@ from cyme.monitoring.diagnosis.facts import Facts, WorkerFacts
 from cyme.monitoring.diagnosis.failure_rates import tasks_failing
 from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding, together
 from cyme.monitoring.diagnosis.holding import consumer_stalled, prefetch_full, runs_text, tasks_held
-from cyme.monitoring.diagnosis.losses import other_consumer, queue_full, unrouted
+from cyme.monitoring.diagnosis.losses import (
+    lost_with_worker,
+    messages_expire,
+    other_consumer,
+    queue_full,
+    unrouted,
+)
 from cyme.monitoring.diagnosis.not_run import not_run, why_not_sent
 from cyme.monitoring.diagnosis.redelivery import (
     consumer_timeout,
@@ -65,6 +71,7 @@ RULES: Final[tuple[Rule, ...]] = (
     consumer_timeout,
     visibility_timeout,
     task_ends_workers,
+    lost_with_worker,
     tasks_stranded,
     prefetch_full,
     consumer_stalled,
@@ -74,6 +81,7 @@ RULES: Final[tuple[Rule, ...]] = (
     queue_full,
     slots_busy,
     other_consumer,
+    messages_expire,
     sent_elsewhere,
 )
 

@@ -31,6 +31,7 @@ class QueueFacts:
         consumed_at: Where else workers consume from a queue of that name: ``w1 on URL``.
         length_max: The ``x-max-length`` that it is declared with.
         rejects: Whether it rejects new messages at that length, and does not drop the oldest.
+        ttl_s: The ``x-message-ttl`` that it is declared with, in seconds.
     """
 
     name: str
@@ -50,6 +51,7 @@ class QueueFacts:
     consumed_at: tuple[str, ...] = ()
     length_max: int | None = None
     rejects: bool = False
+    ttl_s: float | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -146,7 +148,7 @@ class WorkerFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TroubledTask:
-    """A task that came to a worker more than once.
+    """A task that came to a worker more than once, or whose worker has ended.
 
     Attributes:
         deliveries: How often workers received it, without tries that it asked for itself.
@@ -267,6 +269,7 @@ class Facts:
         failure: Why it does not answer, in words; empty if it does.
         instances: The instances that are asked about by their names.
         tasks: Tasks of theirs that had trouble lately.
+        lost: Tasks that ended with their worker after the last success of their name.
         stranded: Tasks that a worker had when it ended, and that Redis still holds to be its.
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
@@ -291,6 +294,7 @@ class Facts:
     task: str = ""
     workers: tuple[WorkerFacts, ...] = ()
     tasks: tuple[TroubledTask, ...] = ()
+    lost: tuple[TroubledTask, ...] = ()
     stranded: tuple[TroubledTask, ...] = ()
     sizes: Mapping[str, int] = field(default_factory=dict)
     usual_s: Mapping[str, float] = field(default_factory=dict)

@@ -1,25 +1,33 @@
-"""Rules: do messages leave a queue, or miss it, without reaching a worker?
+"""Rules: do messages leave a queue, or miss it, or end with their worker?
 
-No worker reports such a message. The evidence is the limit of the queue, or the event of a sender
-(``task_send_sent_event``) that no event of a worker has followed.
+No worker reports such a message. The evidence is a limit of the queue, the event of a sender
+(``task_send_sent_event``) that no event of a worker has followed, or the failures of a worker.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Final
 
 from cyme.monitoring.diagnosis.case import Case, Verdict
-from cyme.monitoring.diagnosis.facts import Facts, UnreceivedTask
+from cyme.monitoring.diagnosis.facts import Facts, TroubledTask, UnreceivedTask
 from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
-from cyme.monitoring.diagnosis.words import counted, listed
+from cyme.monitoring.diagnosis.seen import UNRECEIVED_FROM_S
+from cyme.monitoring.diagnosis.words import counted, duration, listed
 
 #: A queue is full from this part of its limit on: workers take a few messages between two looks.
 FULL_PART: Final = 0.9
 
 #: A smaller limit is a way to keep only the latest messages, and is reached on purpose.
 LIMIT_MIN: Final = 10
+
+#: It takes so many expired messages, or so many failures of a worker with the same task.
+LOSSES_MIN: Final = 3
+
+#: Tasks that are found lost within so long of each other ended with one worker, in seconds.
+_TOGETHER_S: Final = 3.0
 
 #: Tasks that a finding lists.
 _TASKS_MAX: Final = 200
@@ -40,6 +48,65 @@ def queue_full(case: Case) -> Verdict:
         else Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
         advice="Add workers, or raise the limit. Only a dead letter exchange keeps those messages.",
     )
+
+
+def messages_expire(case: Case) -> Verdict:
+    """Messages reach the ``x-message-ttl`` of their queue before a worker takes them."""
+    queue, ttl_s = case.queue, case.queue.ttl_s
+    if ttl_s is None or case.unmanaged or (queue.consumers or 0) > len(case.workers):
+        return None
+    tasks = [
+        each
+        for each in case.facts.unreceived
+        if each.queue == queue.name and each.sent_s > ttl_s + UNRECEIVED_FROM_S
+    ]
+    if len(tasks) < LOSSES_MIN:
+        return None
+    return Finding(
+        cause=Cause.TASKS_EXPIRED,
+        reason=f"Messages expire in {queue.name} before a worker takes them: its x-message-ttl is "
+        f"{duration(ttl_s)}.",
+        evidence=case.evidence(_never_received(tasks).text),
+        remedy=Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        advice="Add workers, or raise the limit. Only a dead letter exchange keeps those messages.",
+        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        is_certain=False,
+    )
+
+
+def lost_with_worker(case: Case) -> Verdict:
+    """A worker fails again and again while it runs tasks of one name, which are lost with it."""
+    for worker in case.workers:
+        by_name: dict[str, list[TroubledTask]] = {}
+        for task in case.facts.lost:
+            if task.instance == worker.instance and case.came_by(task):
+                by_name.setdefault(task.name, []).append(task)
+        tasks = max(by_name.values(), key=_occasions, default=[])
+        times = min(worker.failures, _occasions(tasks))
+        if times >= LOSSES_MIN:
+            last = tasks[0]
+            return Finding(
+                cause=Cause.TASK_ENDS_WORKERS,
+                name=last.name,
+                reason=f"{worker.instance} has failed {times} times while it ran {last.name}, and "
+                "no task of that name has succeeded since.",
+                evidence=(
+                    Evidence(f"{counted(len(tasks), 'task')} lost, the last is {last.uuid}"),
+                    Evidence(f"the last failure of {worker.instance}: {worker.failure}"),
+                ),
+                remedy=worker.remedy(Action.LOGS),
+                advice="Memory is the usual cause. Route the task to a queue with a worker of its "
+                "own, so that other tasks are not lost with it.",
+                instances=(worker.instance,),
+                tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+            )
+    return None
+
+
+def _occasions(tasks: Sequence[TroubledTask]) -> int:
+    """Return on how many occasions some tasks were lost."""
+    ages = sorted(each.at_s for each in tasks)
+    return bool(ages) + sum(later - earlier > _TOGETHER_S for earlier, later in pairwise(ages))
 
 
 def other_consumer(case: Case) -> Verdict:

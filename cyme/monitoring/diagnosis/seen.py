@@ -37,9 +37,11 @@ _LATE_START: Final = "Timed out waiting for UP message"
 _LEFT_OUT: Final = re.compile(r"the queue (.+) cannot be declared and is left out")
 _REFUSAL: Final = re.compile(r"\(\d{3}\) ([A-Z_]+ - .*)")
 
-#: A task is missed once no worker has reported it for so long, and for so long, in seconds.
+#: A task is missed once no worker has reported it for so long, in seconds.
 UNRECEIVED_FROM_S: Final = 30.0
-UNRECEIVED_UNTIL_S: Final = 600.0
+
+#: A task that is missed or lost is evidence for so long, in seconds.
+MISSED_FOR_S: Final = 600.0
 
 _HELD: Final = {
     TaskEventKind.STARTED: Holding.ACTIVE,
@@ -136,13 +138,32 @@ def stranded(
     ]
 
 
+def lost(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
+    """Return the tasks that were lost after the last success of their name; the newest is first."""
+    found, succeeded = [], set()
+    for task in tasks:
+        if task.kind is TaskEventKind.SUCCEEDED:
+            succeeded.add(task.name)
+        elif task.kind is TaskEventKind.LOST and task.name not in succeeded:
+            found.append(
+                TroubledTask(
+                    uuid=task.uuid,
+                    name=task.name,
+                    instance=task.worker.partition("@")[0],
+                    queue=task.queue,
+                    at_s=max(0.0, now - task.at),
+                )
+            )
+    return [each for each in found if each.at_s < MISSED_FOR_S]
+
+
 def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[UnreceivedTask]:
     """Return the tasks that were sent a while ago, and that no worker has reported.
 
     Args:
         missed_at: When events may have been missed last; earlier tasks may have been received.
     """
-    since = max(missed_at, now - UNRECEIVED_UNTIL_S)
+    since = max(missed_at, now - MISSED_FOR_S)
     return [
         UnreceivedTask(uuid=task.uuid, name=task.name, queue=task.queue, sent_s=now - task.at)
         for task in tasks
