@@ -182,13 +182,15 @@ class QueueFactFinder(UseCases):
         app = self._records.app(row.app)
         arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
         length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
+        ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
         return QueueFacts(
             name=row.name,
             app=row.app,
             depth=row.depth,
             # Redis counts no consumers; what stands there is what Cyme knows itself.
             consumers=row.consumers if asked.broker.is_amqp else None,
-            oldest_s=row.oldest_s,
+            # On RabbitMQ the age is an estimate, which does not count expired messages.
+            oldest_s=min(row.oldest_s, ttl_s) if row.oldest_s and ttl_s else row.oldest_s,
             in_rate=row.in_rate,
             out_rate=row.out_rate,
             error=row.error,
@@ -196,7 +198,7 @@ class QueueFactFinder(UseCases):
             age_s=row.age_s or 0.0,
             is_growing=row.is_growing,
             length_max=length_max if isinstance(length_max, int) else None,
-            ttl_s=ttl_ms / 1000 if isinstance(ttl_ms, int) else None,
+            ttl_s=ttl_s,
             rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
         )
 
