@@ -51,6 +51,18 @@ def masked_text(text: str, secrets: Collection[str]) -> str:
     return masked_in(text)
 
 
+def masked_value(value: object, secrets: Collection[str]) -> object:
+    """Return a value of JSON with ``masked_text`` applied to all texts in it."""
+    match value:
+        case str():
+            return masked_text(value, secrets)
+        case Mapping():
+            return {name: masked_value(each, secrets) for name, each in value.items()}
+        case list() | tuple():
+            return [masked_value(each, secrets) for each in value]
+    return value
+
+
 def harmless_options(options: Mapping[str, object]) -> dict[str, object]:
     """Return the options of a transport with every value masked that could be a secret."""
     return {name: value if _is_harmless(name, value) else MASK for name, value in options.items()}

@@ -38,10 +38,11 @@ _SECRET_IN_PLACE = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig)[
 
 #: A password in a URL that stands anywhere in a text: quoted, in JSON, behind an option. One
 #: that Celery has masked stays as it is.
-_PASSWORD_IN_TEXT = re.compile(
-    r"([A-Za-z][A-Za-z0-9+.-]*://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"]))[^\s'\"]*@"
+_PASSWORD_IN_TEXT = re.compile(r"(://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"]))[^\s'\"]*@")
+#: The name is bounded, or a long line of a log would take time by the square of its length.
+_SECRET_IN_TEXT = re.compile(
+    r"(?i)([?&][^\s&=?]{0,64}(?:pass|secret|token|key|sig)[^\s&=]{0,64})=[^\s&\"']*"
 )
-_SECRET_IN_TEXT = re.compile(r"(?i)([?&][^\s&=]*(?:pass|secret|token|key|sig)[^\s&=]*)=[^\s&\"']*")
 
 
 def urls_in(text: str) -> list[str]:

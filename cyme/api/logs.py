@@ -14,9 +14,8 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.controller.logs import LogReading
 from cyme.errors import NotFound
 from cyme.http.requests import MUST_END
-from cyme.masking import masked_text, secrets_of
+from cyme.masking import masked_text
 from cyme.models.access import Clearance
-from cyme.models.records import WorkerSpec, env_map
 from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
@@ -114,16 +113,10 @@ class LogsResource(Resource):
         def masked(lines: bytes) -> bytes:
             # The secrets may change, and the instance may go, while its log is followed.
             with suppress(NotFound):
-                secrets.update(_secrets(find.effective(find.instance(name))))
+                secrets.update(find.effective(find.instance(name)).secrets)
             return masked_text(lines.decode(errors="replace"), secrets).encode()
 
         return masked
-
-
-def _secrets(spec: WorkerSpec) -> frozenset[str]:
-    return secrets_of(
-        env_map(spec), (spec.broker.url if spec.broker else None, spec.result_backend)
-    )
 
 
 def _text_of(cursor: LogCursor) -> str:

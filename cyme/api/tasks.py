@@ -15,9 +15,10 @@ from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.controller.controller import Controller
 from cyme.http.problems import StillWaiting
-from cyme.models.access import Role, require
+from cyme.masking import masked_text, masked_value
+from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
-from cyme.models.tasks import TaskOutcome
+from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
 
 WAIT_S_MAX = 600.0
@@ -163,7 +164,8 @@ class TasksResource(Resource):
     @operation("Show the result of a task", "GET /{app}/query/{task}/result")
     def show_result(self, req: ApiRequest, app: str, task: str) -> TaskResultReply:
         _check_may_read(req, task)
-        return _result(task, self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S))
+        outcome = self._service.tasks.outcome(app, task, timeout_s=CALL_TIMEOUT_S)
+        return _result(task, self._shown(req, app, outcome))
 
     @operation(
         "Wait for a task and show its result", "GET /{app}/query/{task}/wait", takes=WaitParameters
@@ -174,7 +176,20 @@ class TasksResource(Resource):
         outcome = self._service.tasks.wait(app, task, wait_s=wait_s)
         if not outcome.state.is_final:
             raise StillWaiting(task, outcome.state, wait_s)
-        return _result(task, outcome)
+        return _result(task, self._shown(req, app, outcome))
+
+    def _shown(self, req: ApiRequest, app: str, outcome: TaskOutcome) -> TaskOutcome:
+        """Return an outcome; in an error, the app's secrets are masked as in its workers' logs."""
+        if req.caller.clearance is Clearance.ALL or outcome.state is TaskState.SUCCESS:
+            return outcome
+        find = self._service.find
+        specs = (find.app(app).spec, *(each.spec for each in find.instances_of(app)))
+        secrets = {each for spec in specs for each in spec.secrets}
+        return replace(
+            outcome,
+            result=masked_value(outcome.result, secrets),
+            traceback=outcome.traceback and masked_text(outcome.traceback, secrets),
+        )
 
     @operation(
         "List the tasks that were seen lately", "GET /cluster/tasks", takes=SeenTaskParameters

@@ -22,11 +22,11 @@ from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError
-from cyme.masking import masked_text, secrets_of
+from cyme.masking import masked_text
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
-from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec, env_map
+from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec
 from cyme.models.releases import Places
 from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskRequest, TaskState
@@ -295,6 +295,5 @@ def enabled(app: App, instances: list[Instance]) -> list[Instance]:
 def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:
     """Return a text of an application as it may stand in a reason, which every caller reads."""
     for spec in {release.before.spec, release.after.spec, *(each.spec for each in instances)}:
-        urls = (spec.broker.url if spec.broker else None, spec.result_backend)
-        text = masked_text(text, secrets_of(env_map(spec), urls))
+        text = masked_text(text, spec.secrets)
     return text[:ERROR_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from cyme.masking import secrets_of
 from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
@@ -211,6 +212,12 @@ class WorkerSpec:
             group=WORK,
         ),
     )
+
+    @property
+    def secrets(self) -> frozenset[str]:
+        """The secret values that a worker gets, and that its output may therefore contain."""
+        urls = (self.broker.url if self.broker else None, self.result_backend)
+        return secrets_of(env_map(self), urls)
 
     def over(self, defaults: WorkerSpec) -> WorkerSpec:
         """Return this spec with everything that it leaves open taken from ``defaults``."""

@@ -8,16 +8,18 @@ All host names of one broker share a ledger and a listener (``cyme.monitoring.pl
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Final
 
 import gevent
+from msgspec import structs
 
 from cyme.brokers.keys import Access, broker_key, heard_at
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.masking import masked_text
 from cyme.models.application import Application
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
@@ -77,22 +79,31 @@ class Collected:
         clock: Clock,
         followers: Sequence[TaskFollower],
         shows_arguments: Callable[[str], bool],
+        secrets_of: Callable[[str], Collection[str]],
     ) -> None:
         self.broker = broker
         self.ledger = TaskLedger()
         self.left_at: float | None = None
         self.shows_arguments = shows_arguments
+        self._secrets_of = secrets_of
         self._clock = clock
         self._followers = followers
         self._is_lost = False
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
         now = self._clock.wall()
-        for event in events:
+        for event in map(self._masked, events):
             task = self.ledger.take(event, now)
             if task is not None and isinstance(event, TaskEvent):
                 for follow in self._followers:
                     follow(task, event)
+
+    def _masked(self, event: TaskEvent | WorkerEvent) -> TaskEvent | WorkerEvent:
+        """Mask the worker's secrets in an exception, which every caller may read."""
+        if not isinstance(event, TaskEvent) or not event.exception:
+            return event
+        exception = masked_text(event.exception, self._secrets_of(event.node))
+        return structs.replace(event, exception=exception)
 
     def on_shed(self, events: int) -> None:
         self.ledger.shed += events
@@ -149,6 +160,7 @@ class Collecting(PeriodicTask):
         default_broker: Broker,
         followers: Sequence[TaskFollower],
         shows_arguments: Callable[[str], bool],
+        secrets_of: Callable[[str], Collection[str]],
     ) -> None:
         super().__init__(
             self.judge,
@@ -164,6 +176,7 @@ class Collecting(PeriodicTask):
         self._default_broker = default_broker
         self._followers = followers
         self._shows_arguments = shows_arguments
+        self._secrets_of = secrets_of
         self._collected: dict[str, Collected] = {}
         self._listeners: dict[_Source, tuple[Broker, Part]] = {}
         self._seen_collecting: dict[BranchId, float] = {}
@@ -281,7 +294,10 @@ class Collecting(PeriodicTask):
 
     def _listen(self, source: _Source, broker: Broker) -> None:
         collected = self._collected.setdefault(
-            source[0], Collected(broker, self._clock, self._followers, self._shows_arguments)
+            source[0],
+            Collected(
+                broker, self._clock, self._followers, self._shows_arguments, self._secrets_of
+            ),
         )
         collected.broker = broker
         listener = self._listener_of(broker, collected)

@@ -117,6 +117,7 @@ class TaskMonitor:
             default_broker=default_broker,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
+            secrets_of=self._secrets_of,
         )
         self._sent = SentTasks(self.collecting, members, branch_id)
         self.lost_tasks = LostTasks(
@@ -160,6 +161,11 @@ class TaskMonitor:
         records = (self._records.instance(place.instance or ""), self._records.app(place.app or ""))
         told = (record.spec.show_arguments for record in records if record is not None)
         return next((each for each in told if each is not None), False)
+
+    def _secrets_of(self, node: str) -> set[str]:
+        place = self.place_of(node)
+        records = (self._records.instance(place.instance or ""), self._records.app(place.app or ""))
+        return {each for record in records if record is not None for each in record.spec.secrets}
 
     def note_sent(
         self, broker: Broker, *, uuid: str, name: str, app: str, queue: str, url: str

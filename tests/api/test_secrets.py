@@ -3,6 +3,8 @@
 import pytest
 
 from cyme.api.streaming import rows
+from cyme.models.task_events import TaskEvent, TaskEventKind
+from cyme.models.tasks import TaskOutcome, TaskState
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 MASK = "********"
@@ -43,6 +45,23 @@ def test_no_route_shows_a_secret_to_a_caller_without_a_token(branch, monkeypatch
         path for path, answer in answers.items() if answer.status_code == 200
     }
     assert [path for path, answer in answers.items() if "hush" in answer.text] == []
+
+
+def test_the_error_of_a_task_does_not_show_the_secrets_of_its_app(branch, client):
+    error = "RuntimeError('hush-api-key is refused')"
+    failed = TaskEvent(
+        TaskEventKind.FAILED, "t", "w1@branch1", branch.clock.wall(), exception=error
+    )
+    branch.tell_tasks("shop", failed)
+    assert client.get("/cluster/tasks/t/").json["exception"] == f"RuntimeError('{MASK} is refused')"
+    task = branch.tasks.new_id()
+    branch.tasks.outcomes[task] = TaskOutcome(
+        state=TaskState.FAILURE, result={"exc_message": error}, traceback=error
+    )
+    for end in ("result", "wait"):
+        path = f"/shop/query/{task}/{end}/"
+        assert client.get(path).text.count(f"{MASK} is refused") == 2
+        assert client.get(path, headers=OPERATOR).json["traceback"] == error
 
 
 def test_a_token_shows_the_secrets_on_an_open_branch(branch):

@@ -1,7 +1,8 @@
 import pytest
 
-from cyme.masking import harmless_options, masked_text, secrets_of
+from cyme.masking import harmless_options, masked_text, masked_value, secrets_of
 from cyme.models.access import Caller, Clearance, Role
+from cyme.models.records import Broker, WorkerSpec
 
 ENV = {
     "API_KEY": "sk-0123456789",
@@ -42,6 +43,19 @@ def test_leaves_the_masks_of_celery_and_masks_a_password_that_begins_like_one():
 )
 def test_secrets_need_the_token_of_an_operator(caller, clearance):
     assert caller.clearance is clearance
+
+
+def test_masks_the_secrets_of_a_spec_anywhere_in_a_value():
+    spec = WorkerSpec(broker=Broker("redis://:broker-password@h/0"), env=tuple(ENV.items()))
+    value = {"message": ["broker-password", "sk-0123456789", 5]}
+    assert masked_value(value, spec.secrets) == {"message": ["********", "********", 5]}
+
+
+@pytest.mark.timeout(20)
+@pytest.mark.parametrize("piece", ["ab01", "?", "?key"])
+def test_a_very_long_line_is_masked_in_time(piece):
+    line = piece * 200_000
+    assert masked_text(f"{line} redis://:pw@h", []) == f"{line} redis://:********@h"
 
 
 def test_masks_all_of_a_secret_that_contains_another():

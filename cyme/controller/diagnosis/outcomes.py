@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cyme.controller.diagnosis.question import Asked
 from cyme.controller.use_cases import UseCases
-from cyme.masking import masked_text, secrets_of
+from cyme.masking import masked_text
 from cyme.monitoring.diagnosis.doubled_runs import comes_every
 from cyme.monitoring.diagnosis.facts import DoubledSchedule, FailingName, Tally, UnrunTask
 from cyme.monitoring.diagnosis.failure_rates import fails_now_and_then, may_be_failing, tally_of
@@ -130,11 +130,7 @@ class OutcomeFactFinder(UseCases):
 
     def _masked(self, text: str, instance: str) -> str:
         record = self._records.instance(instance)
-        if record is None:
-            return masked_text(text, ())
-        spec = self._find.effective(record)
-        urls = (spec.broker.url if spec.broker else None, spec.result_backend)
-        return masked_text(text, secrets_of(dict(spec.env or ()), urls))
+        return masked_text(text, () if record is None else self._find.effective(record).secrets)
 
 
 def _filter(asked: Asked) -> Callable[[str, str], bool]:
