@@ -69,6 +69,7 @@ class TaskList {
     this.opensMatch = Boolean(context.takeQuery("open"));
     this.isPaused = false;
     this.looks = 0;
+    this.looksUnderWay = 0;
     this.names = taskNames(context, { chosen: (row) => this.#set({ name: row.name, app: row.app ?? "" }) });
     this.failures = failureGroups(context, {
       chosen: (failure) => this.#set({ failure, state: "FAILURE" }),
@@ -255,7 +256,8 @@ class TaskList {
 
   /** A search may read the whole history, so it is repeated seldom. */
   #tick() {
-    if (document.hidden || this.isPaused) return;
+    // A slow answer must not be given up for the next look, or it would never come.
+    if (document.hidden || this.isPaused || this.looksUnderWay) return;
     if ((this.filters.q || this.filters.failure) && this.looks % LOOKS_PER_CHART) this.looks += 1;
     else void this.#look();
   }
@@ -284,6 +286,7 @@ class TaskList {
     const { signal } = this.looking;
     const isThorough = this.looks++ % LOOKS_PER_CHART === 0;
     if (isThorough) void this.#lookAtHours();
+    this.looksUnderWay += 1;
     try {
       const { api, go, href } = this.context;
       /** @type {Record<string, string>} */
@@ -311,6 +314,8 @@ class TaskList {
         this.trouble,
         failed(error, () => this.#look()),
       );
+    } finally {
+      this.looksUnderWay -= 1;
     }
   }
 
