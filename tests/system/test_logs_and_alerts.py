@@ -111,13 +111,15 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
     follower.sees("-- cyme: w1 runs on branch b2 now --", 60)
     eventually(lambda: "ready." in follower.text.partition("b2 now --")[2], 60)
 
-    # The worker that cannot start is given up, which is told once, signed, and after a first 500.
-    sent = eventually(lambda: [s for s in target.sent if s.json["subject"] == "w2"][1:], 90)
-    first, told = target.sent[0], sent[0]
-    assert first.body == told.body
-    assert first.headers["x-cyme-delivery"] == told.headers["x-cyme-delivery"]
+    # The branch reports that the code does not load, and that it gave the worker up. The target
+    # refuses the first of these alerts, so the branch sends it again.
+    told = eventually(lambda: [s for s in target.sent[1:] if s.json["subject"] == "w2"], 90)[0]
+    first = target.sent[0]
+    again = eventually(lambda: [s for s in target.sent[1:] if s.body == first.body], 30)[0]
+    assert first.headers["x-cyme-delivery"] == again.headers["x-cyme-delivery"]
     check_alert(told)
-    assert b2.get("/cluster/vitals/")["alerts"] == [  # type: ignore[index]
+    alerts = b2.member("/cluster/vitals/", "alerts")
+    assert [each for each in alerts if each["kind"] != "app-not-loading"] == [
         {
             "kind": "instance-disabled",
             "subject": "w2",
@@ -133,7 +135,7 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
     # A branch that stops ends what is followed.
     b2.stop()
     eventually(lambda: follower.ended)
-    assert len([s for s in target.sent if s.json["subject"] == "w2"]) == 2
+    assert len([s for s in target.sent[1:] if s.json["subject"] == "w2"]) == 1
 
 
 def lines_of(file):
@@ -147,6 +149,9 @@ def check_alert(sent):
     assert told.pop("id")
     assert told.pop("since") <= told.pop("at")
     assert "no_such_module" in told["reason"]
+    title, _, details = told.pop("text").partition("\n")
+    assert title == "[FIRING] instance-disabled: w2 (app foo)"
+    assert "no_such_module" in details
     told.pop("reason")
     assert told == {
         "kind": "instance-disabled",
