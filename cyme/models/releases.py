@@ -375,5 +375,7 @@ def way_back(release: Release) -> str:
         for old in sorted({old for old, _ in moved_links(release)})
     ]
     if release.is_in_place:
-        sentences.append("The code was replaced in place, so going back cannot restore it.")
+        sentences.append(
+            "Workers restart in the same directory. Going back cannot restore files there."
+        )
     return " ".join(sentences)

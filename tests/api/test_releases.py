@@ -1,8 +1,11 @@
 """Releases over HTTP; the tests take each step of the driver themselves."""
 
+from dataclasses import replace
+
 import pytest
 
 from cyme.controller.releases import KEPT_MAX
+from cyme.monitoring.vitals import TaskSighting
 from cyme.urls import MASK
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
@@ -114,6 +117,32 @@ def test_a_rollback_undoes_the_last_release_that_is_done(shop):
     assert shop.get("/shop/")["workdir"] == "/srv/42"
 
 
+def test_tasks_of_earlier_workers_count_on_neither_side(shop, monkeypatch):
+    """Both instances still have a worker of a rejected release, which fails its tasks."""
+    now, supervisor = shop.branch.clock.wall(), shop.branch.supervisor
+    progress = supervisor.progress
+    supervisor.progress = lambda name: replace(progress(name), started_at=now, up_s=5.0)
+    tasks = []
+
+    def fail(instance, started_at):
+        for _ in range(5):
+            ended = {"state": "FAILURE", "exception": "KeyError()", "started_at": started_at}
+            tasks.append(TaskSighting(uuid=str(len(tasks)), name="pay", instance=instance, **ended))
+
+    def recent(wanted, timeout_s):
+        return [each for each in tasks if each.instance in (wanted.instances or ())]
+
+    monkeypatch.setattr(shop.branch.service.task_reports, "recent", recent)
+    fail("w1", now - 1)
+    fail("w2", now - 1)
+    shop.ask("POST", "/shop/releases/", workdir="/srv/43")
+    assert shop.steps() == ["first"]
+    fail("w1", now + 1)
+    shop.branch.clock.advance(2.0)
+    assert shop.steps() == ["reverting", "reverted"]
+    assert shop.get("/shop/releases/1/")["reason"].startswith("release 1 failed 5 of 5 pay")
+
+
 def test_a_new_release_ends_the_open_one(shop):
     for workdir in ("/srv/43", "/srv/44"):
         shop.ask("POST", "/shop/releases/", workdir=workdir)
@@ -128,7 +157,7 @@ def test_a_change_by_an_earlier_cyme_becomes_a_release(shop):
     shop.steps()
     service = shop.branch.service
     app = service.find.app("shop")
-    spec = service.apps.spec_after(app, {"workdir": "/srv/44"})
+    spec = service.judge.app_spec(app.spec, {"workdir": "/srv/44"})
     shop.branch.records.apply([service.writes.next_version(app, spec=spec)])
     shop.steps()
     latest = shop.get("/shop/releases/2/")
