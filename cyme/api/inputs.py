@@ -2,7 +2,8 @@
 
 A field is what a caller may give; ``None`` in its type means that null, or an empty text in a form
 or a query, resets it. The description of a value completes 'it must be ...' in an error, and is
-what OpenAPI says of it.
+what OpenAPI says of it. A value with a notation of its own names the function that reads a text,
+as ``extra={"read": ...}``.
 """
 
 from __future__ import annotations
@@ -22,11 +23,22 @@ from cyme.models.fields import (
     Parameter,
 )
 from cyme.models.records import PARAMETERS
+from cyme.models.sizes import bytes_in, size_form
 from cyme.models.worker_spec import CONCURRENCY_MAX
 
 
 def whole(least: int, most: int) -> Meta:
     return Meta(ge=least, le=most, description=f"a whole number from {least} to {most}")
+
+
+def size(least: int, most: int) -> Meta:
+    return Meta(
+        ge=least,
+        le=most,
+        description=size_form(least, most),
+        extra={"read": bytes_in},
+        extra_json_schema={"type": ["integer", "string"]},
+    )
 
 
 def text(description: str) -> Meta:
@@ -162,6 +174,8 @@ def _type_of(parameter: Parameter) -> Any:
         case Kind.DURATION:
             form = form or f"a number of seconds from {least} to {most}"
             return Annotated[float, Meta(ge=least, le=most, description=form)]
+        case Kind.SIZE:
+            return Annotated[int, size(least, most)]
         case Kind.TEXT:
             form = form or f"a text of at most {most} characters"
             return Annotated[str, Meta(max_length=most, description=form)]

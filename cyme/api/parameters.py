@@ -110,6 +110,8 @@ class Rule:
         self._is_nullable = schema.NoneType in kinds
         self.is_list = bool(kinds & {schema.ListType, schema.VarTupleType})
         self.is_map = schema.DictType in kinds
+        extras = (each.extra for each in options if isinstance(each, schema.Metadata))
+        self._read = next((extra["read"] for extra in extras if extra), None)
 
     def convert(self, value: object) -> object:
         """Return the value in its proper type, None where it resets the parameter."""
@@ -131,6 +133,10 @@ class Rule:
         return converted
 
     def _from_text(self, text: str) -> object:
+        if self._read is not None:
+            if (value := self._read(text)) is None:
+                raise _Wrong(f"must be {self.wanted}")
+            return value
         if self.name == "pool":
             return pool_name(text)
         if self.is_list and not text.startswith("["):

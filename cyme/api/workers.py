@@ -22,7 +22,7 @@ from cyme.controller.controller import Controller
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
-from cyme.models.fields import Kind
+from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.status import InstanceState
 from cyme.models.worker_spec import WORKER_PARAMETERS
@@ -48,10 +48,8 @@ class BrokerReply(msgspec.Struct, frozen=True):
 
 #: The type of a parameter in replies, where that is no text.
 _REPLY_TYPES: Mapping[Kind, Any] = {
+    **SCALAR_TYPES,
     Kind.BROKER: BrokerReply,
-    Kind.NUMBER: int,
-    Kind.DURATION: float,
-    Kind.FLAG: bool,
     Kind.ENV: Mapping[str, str],
     Kind.LABELS: Mapping[str, str],
 }

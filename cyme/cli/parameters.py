@@ -16,7 +16,7 @@ from urllib.parse import quote
 
 from cyme.cli.exits import BadUsage
 from cyme.cli.files import read_text
-from cyme.client.durations import seconds_in
+from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
 from cyme.urls import MASK, with_password
@@ -25,7 +25,6 @@ _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
 _MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT)
 #: Maps whose values are any that JSON has.
 _JSON_MAPS = parameters_of_kind(Kind.JSON_OBJECT)
-_DURATIONS = parameters_of_kind(Kind.DURATION)
 _BROKER_PARTS = ("port", "userid", "password", "virtual_host", "vhost")
 
 
@@ -119,12 +118,12 @@ def _value(name: str, text: str) -> Any:
         # Of a list of words the branch makes texts, and nobody means 42 to be one.
         raise BadUsage(f"args must be a JSON list, as args='[{text}]' is one.")
     if name == "cron" or not text.startswith("@"):  # @daily is no file
-        return _seconds(name, text) if name in _DURATIONS else text
+        return _number(name, text) if name in NOTATIONS else text
     return read_text(text[1:]).rstrip("\r\n")
 
 
-def _seconds(name: str, text: str) -> float:
-    seconds = seconds_in(text)
-    if seconds is None:
-        raise BadUsage(f"{name} must be a duration, as 90s, 5m, 1h30m or 2d are.")
-    return seconds
+def _number(name: str, text: str) -> float:
+    number = NOTATIONS[name].read(text)
+    if number is None:
+        raise BadUsage(f"{name} must be {NOTATIONS[name].form}.")
+    return number

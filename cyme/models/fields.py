@@ -14,6 +14,7 @@ from functools import cache
 from typing import Any
 
 from cyme.models.access import Role
+from cyme.models.sizes import SIZE_BYTES_MAX
 
 TEXT_CHARS_MAX = 8192
 URL_CHARS_MAX = 2048
@@ -29,6 +30,7 @@ class Kind(StrEnum):
     FLAG = "flag"
     NUMBER = "number"  # a whole one
     DURATION = "duration"  # in seconds; the command, fleet files and the page also read ``5m``
+    SIZE = "size"  # in bytes; every face also reads ``1.5G``
     PATH = "path"
     URL = "url"
     BROKER = "broker"
@@ -38,6 +40,15 @@ class Kind(StrEnum):
     LABELS = "labels"
     JSON_LIST = "json-list"
     JSON_OBJECT = "json-object"
+
+
+#: The type of a value in replies, fleet files and the database, where that is a flag or a number.
+SCALAR_TYPES: Mapping[Kind, type] = {
+    Kind.FLAG: bool,
+    Kind.NUMBER: int,
+    Kind.DURATION: float,
+    Kind.SIZE: int,
+}
 
 
 class Effect(StrEnum):
@@ -57,6 +68,7 @@ _MOST: Mapping[Kind, int] = {
     Kind.BROKER: URL_CHARS_MAX,
     Kind.PATH: PATH_CHARS_MAX,
     Kind.DURATION: DURATION_S_MAX,
+    Kind.SIZE: SIZE_BYTES_MAX,
 }
 
 
@@ -69,7 +81,7 @@ class Parameter:
     help: str = ""
     name: str = ""  # its name in requests and files, if that is not the name of its field
     least: int = 0
-    most: int | None = None  # of a number or a duration, or the characters of a text
+    most: int | None = None  # of a number, a duration or a size, or the characters of a text
     choices: tuple[str, ...] = ()
     form: str = ""  # completes "it must be ..." where the kind is too general
     usual: str = ""  # describes the value that applies while the parameter is not set

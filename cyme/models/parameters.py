@@ -21,6 +21,7 @@ from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, WorkerSpec
+from cyme.models.sizes import size_form
 from cyme.models.worker_options import check_added, raise_faults, read_arguments, suggestion
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
@@ -332,7 +333,7 @@ def _check(parameter: Parameter, value: object) -> None:
     match parameter.kind:
         case Kind.CHOICE if value not in parameter.choices:
             raise _fault(f"must be one of {', '.join(parameter.choices)}")
-        case Kind.NUMBER | Kind.DURATION:
+        case Kind.NUMBER | Kind.DURATION | Kind.SIZE:
             _check_number(parameter, value)
         case Kind.TEXT if isinstance(value, str):
             _check_length(value, parameter.limit or TEXT_CHARS_MAX)
@@ -344,6 +345,8 @@ def _check_number(parameter: Parameter, value: object) -> None:
     is_whole = parameter.kind is not Kind.DURATION
     is_number = isinstance(value, int if is_whole else int | float) and not isinstance(value, bool)
     if not is_number or not parameter.least <= cast(float, value) <= (parameter.limit or math.inf):
+        if parameter.kind is Kind.SIZE:
+            raise _fault(f"must be {size_form(parameter.least, parameter.limit or 0)}")
         what = "a whole number" if is_whole else "a number of seconds"
         raise _fault(f"must be {what} from {parameter.least} to {parameter.limit}")
 

@@ -3,10 +3,13 @@
 import inspect
 import json
 import re
-from typing import get_args, get_type_hints
+from typing import Annotated, get_args, get_type_hints
 
+import msgspec
 import pytest
 
+from cyme.api.inputs import size
+from cyme.api.parameters import Parameters
 from cyme.api.tasks import SeenTaskParameters
 from cyme.client import App, Apps, Instance, Instances, Queue, Schedule, Schedules
 from cyme.client.arguments import TaskFilters
@@ -61,3 +64,12 @@ def test_the_api_the_checks_and_the_page_have_the_same_limits(client, parameter)
 
 def test_the_restart_orders_are_the_declared_ones():
     assert PARAMETERS["app"]["restart_order"].choices == tuple(RestartOrder)
+
+
+def test_a_request_may_give_a_size_with_a_unit():
+    takes = Parameters(msgspec.defstruct("Sized", [("room", Annotated[int, size(1024, 2**40)])]))
+    for given in ("1.5G", "1536 MiB", "1610612736", 1610612736):
+        assert takes.accept([("room", given)]) == {"room": 1610612736}
+    for given in ("1,5G", "512", "2T", True, 1.5):
+        with pytest.raises(InvalidRequest, match=r"such as 512M.*from 1K to 1T"):
+            takes.accept([("room", given)])

@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.models.sizes import bytes_in, size_text
 from tests.browser.conftest import opening
 
 PLAIN = {
@@ -60,6 +61,16 @@ def test_texts_of_a_form_become_values_or_faults(page):
     ]
     got = ask(page, "worker-fields", read, [list(each) for each in faulty])
     assert [sorted(each) for each in got] == [["fault"]] * len(faulty), got
+
+
+def test_sizes_are_read_and_shown_as_the_branch_does(page):
+    texts = ["1.5G", "512m", "512MiB", "2 GB", ".5Gi", "1.1G", "1048577", "1,5G", "1.5", "G"]
+    both = """given.map((text) => { const field = { kind: "size", most: 2 ** 50 };
+        const { value = null } = m.readText(field, text);
+        return [value, m.textOf(field, value)]; })"""
+    sizes = map(bytes_in, texts)
+    expected = [[size, size_text(size) if size else ""] for size in sizes]
+    assert ask(page, "worker-fields", both, texts) == expected
 
 
 def test_what_a_form_shows_is_read_as_it_was(page):

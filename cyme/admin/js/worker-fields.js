@@ -20,6 +20,10 @@ const DURATION = new RegExp(
     .join("")}$`,
 );
 
+/** Every unit is a power of 1024, as in cyme/models/sizes.py. */
+const UNITS_BYTES = { T: 1024 ** 4, G: 1024 ** 3, M: 1024 ** 2, K: 1024 };
+const SIZE = /^(?:(\d+)\s*B?|(\d+|\d*\.\d+)\s*([KMGT])I?B?)$/i;
+
 /** The parameters in the form of an app (`app`) or an instance (`instance`); queues come first. */
 export function fieldsOf(noun) {
   const shown = PARAMETERS[noun].filter((field) => field.group);
@@ -49,6 +53,8 @@ export function textOf(field, value) {
   switch (field.kind) {
     case "flag":
       return value ? "true" : "false";
+    case "size":
+      return sizeText(value);
     case "names":
       return value.join(", ");
     case "broker":
@@ -112,6 +118,7 @@ const READERS = {
   flag: (text) => ({ value: text === "true" }),
   number: readNumber,
   duration: readDuration,
+  size: readSize,
   path: readPath,
   url: readUrl,
   broker: readBroker,
@@ -125,6 +132,27 @@ function readDuration(text, { least = 0, most }) {
   const value = counts && Object.values(UNITS_S).reduce((sum, unit, at) => sum + unit * Number(counts[at + 1] ?? 0), 0);
   if (!counts || value < least || value > most) {
     return { fault: `A duration such as 90s, 5m or 1h30m, of at most ${most / UNITS_S.d} days.` };
+  }
+  return { value };
+}
+
+function bytesIn(text) {
+  const found = SIZE.exec(text);
+  return found && Math.floor(found[1] ? Number(found[1]) : Number(found[2]) * UNITS_BYTES[found[3].toUpperCase()]);
+}
+
+/** A size in the largest unit that gives exactly that size. */
+function sizeText(count) {
+  const texts = Object.entries(UNITS_BYTES)
+    .filter(([, factor]) => count >= factor)
+    .map(([unit, factor]) => `${Number((count / factor).toFixed(2))}${unit}`);
+  return texts.find((text) => bytesIn(text) === count) ?? String(count);
+}
+
+function readSize(text, { least = 0, most }) {
+  const value = bytesIn(text);
+  if (value === null || value < least || value > most) {
+    return { fault: `A size such as 512M or 1.5G (1K is 1024 bytes), from ${sizeText(least)} to ${sizeText(most)}.` };
   }
   return { value };
 }

@@ -18,8 +18,8 @@ from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
-from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, Unavailable
+from cyme.client.fleet.notations import NOTATIONS
 from cyme.errors import InvalidRequest
 
 _EVENTS_MAX = 10
@@ -75,7 +75,7 @@ _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 _MEASURES: Mapping[str, Callable[[float], str]] = {
     "cpu": lambda cores: f"{cores:.2f} cores",
     "memory_bytes": figures.size,
-    "expires": duration_text,
+    **{name: notation.write for name, notation in NOTATIONS.items()},
     **dict.fromkeys(("uptime_s", "oldest_s", "sup_interval"), figures.age),
     **dict.fromkeys(("heard_s", "hub_lag_s", "runtime_s", "waited_s"), figures.seconds),
     **dict.fromkeys(("in_rate", "out_rate"), lambda rate: f"{figures.rate(rate)}/s"),

@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from cyme.client.durations import duration_text
-from cyme.client.fleet.values import DURATIONS, without_secrets
+from cyme.client.fleet.notations import NOTATIONS
+from cyme.client.fleet.values import without_secrets
 from cyme.masking import is_secret_name
 from cyme.urls import MASK
 
@@ -147,6 +147,6 @@ def shown(name: str, value: Any) -> str:
     parameter, _, key = name.partition(".")
     if parameter == "env" and isinstance(value, str) and is_secret_name(key):
         return MASK
-    if name in DURATIONS:
-        value = duration_text(value)
+    if name in NOTATIONS:
+        value = NOTATIONS[name].write(value)
     return json.dumps(without_secrets(parameter, value), ensure_ascii=False, sort_keys=True)

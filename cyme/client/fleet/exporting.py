@@ -14,12 +14,11 @@ from typing import Any
 from urllib.parse import quote
 
 from cyme.client.client import Client
-from cyme.client.durations import duration_text
 from cyme.client.errors import NotFound
 from cyme.client.fleet.model import SECTIONS, Fleet, Parameters
+from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
-from cyme.client.fleet.values import DURATIONS
 from cyme.masking import is_secret_name
 from cyme.urls import MASK, has_one_password, masked, password_in, with_password
 
@@ -73,8 +72,8 @@ class _Writer:
     def _value(self, key: str, value: Any, path: tuple[str, ...]) -> Any:
         if value == MASK:
             return f"${{{self._refer((*path, key), None)}}}"
-        if key in DURATIONS:
-            return duration_text(value)
+        if key in NOTATIONS:
+            return NOTATIONS[key].write(value)
         if key == "env":
             return {name: self._variable_of(name, value[name], path) for name in sorted(value)}
         if key in {"options", "args", "kwargs"}:

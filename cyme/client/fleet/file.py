@@ -13,7 +13,6 @@ from os import PathLike
 from pathlib import Path
 from typing import Any
 
-from cyme.client.durations import seconds_in
 from cyme.client.fleet.model import (
     SECTIONS,
     WORKER_PARAMETERS,
@@ -24,6 +23,7 @@ from cyme.client.fleet.model import (
     Parameters,
     without_defaults,
 )
+from cyme.client.fleet.notations import NOTATIONS
 from cyme.decoding import decoded
 from cyme.models.pools import pool_name
 
@@ -46,7 +46,6 @@ _JSON: Mapping[str, tuple[type, str]] = {
 _WANTED = {
     str: 'a text in quotes, or { env = "NAME" }',
     int: "a whole number",
-    float: 'a number of seconds, or a duration such as "1h30m"',
     bool: "true or false",
     list: 'a list of names, as ["one", "two"]',
     dict: 'a table of texts, as { NAME = "value" }',
@@ -182,18 +181,17 @@ class _Reader:
         return self._plain(table, key, value, wanted)
 
     def _plain(self, table: str, key: str, value: Any, wanted: type) -> Any:
-        if wanted is float and isinstance(value, str):
-            value = seconds_in(value)
-        if wanted in (int, bool) and isinstance(value, str):
+        notation = NOTATIONS.get(key)
+        if wanted in (int, float, bool) and isinstance(value, str):
             if (text := self._text(table, key, value)) is None:
                 return None
-            value = _unquoted(text)
+            value = notation.read(text) if notation else _unquoted(text)
         kinds = (int, float) if wanted is float else wanted
         is_right = isinstance(value, kinds) and not (wanted is not bool and isinstance(value, bool))
         if is_right and wanted is list:
             is_right = all(isinstance(each, str) for each in value)
         if not is_right:
-            self._fault(table, key, f"must be {_WANTED[wanted]}")
+            self._fault(table, key, f"must be {notation.form if notation else _WANTED[wanted]}")
             return None
         if isinstance(value, str):
             text = self._text(table, key, value)

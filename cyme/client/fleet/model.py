@@ -13,16 +13,14 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from cyme.errors import CymeError
-from cyme.models.fields import Kind
+from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import PARAMETERS
 
 Parameters = Mapping[str, Any]
 
 #: The type of a value in a file, where that is no text.
 _TYPES: Mapping[Kind, type] = {
-    Kind.FLAG: bool,
-    Kind.NUMBER: int,
-    Kind.DURATION: float,
+    **SCALAR_TYPES,
     **dict.fromkeys((Kind.NAMES, Kind.JSON_LIST), list),
     **dict.fromkeys((Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT), dict),
 }

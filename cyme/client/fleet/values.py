@@ -18,9 +18,6 @@ from cyme.urls import MASK, masked, normal, password_in
 #: What is told, and compared, key by key.
 MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
 
-#: What is written as a duration.
-DURATIONS = parameters_of_kind(Kind.DURATION)
-
 #: Parameters whose members may be secret, as their names tell.
 _WITH_SECRETS = frozenset({"env", "kwargs"})
 

@@ -27,7 +27,7 @@ from peewee import (
     TextField,
 )
 
-from cyme.models.fields import Kind
+from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
@@ -93,12 +93,12 @@ class RecordTable(BaseTable):
     deleted = BooleanField()
 
 
+_SCALAR_COLUMNS = {bool: BooleanField, int: BigIntegerField, float: DoubleField}
+
 #: The column of a parameter, where that is no text. Maps are JSON objects in a text.
 _COLUMNS: Mapping[Kind, Callable[..., Field]] = {
     Kind.BROKER: partial(ForeignKeyField, BrokerTable, column_name="broker_id", backref="+"),
-    Kind.NUMBER: BigIntegerField,
-    Kind.DURATION: DoubleField,
-    Kind.FLAG: BooleanField,
+    **{kind: _SCALAR_COLUMNS[of] for kind, of in SCALAR_TYPES.items()},
 }
 
 #: The columns of a ``WorkerSpec``; null means that a parameter is not set.

@@ -58,7 +58,7 @@ there are exchange, exchange_type, options, routing_key
 [apps.x.instances.w] broker.host: is not known; did you mean hostname?
 [apps.x.instances.w] broker.hostname: is missing; or give the broker as a URL
 [apps.x.instances.p] pinned: must not be false beside branch, which keeps it there
-[apps.x.schedules.s] every: must be a number of seconds, or a duration such as "1h30m"
+[apps.x.schedules.s] every: must be a duration, as 90s, 5m, 1h30m or 2d are
 [apps.x.schedules.s] args: must be a list, or a JSON list in quotes
 [apps.y.instances] -v: is no name: it must have 1 to 128 letters, digits, '.', '_' and '-', \
 and begin with a letter, a digit or '_'
