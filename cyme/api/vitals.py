@@ -11,6 +11,13 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, reply
 
 
+class ProcessMemoryReply(msgspec.Struct, frozen=True):
+    """The memory of one process, each shared page divided among its users (PSS)."""
+
+    pid: int
+    proportional_bytes: int
+
+
 class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
     """What an instance's worker takes, and how busy it is."""
 
@@ -21,6 +28,8 @@ class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
     slots: int | None
     busy: int | None
     earlier_workers: int
+    proportional_bytes: int | None
+    by_process: Sequence[ProcessMemoryReply]
 
 
 class QueueVitalsReply(Figures, frozen=True, kw_only=True):

@@ -29,6 +29,7 @@ from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.supervisor.managed_instances import ManagedInstances
+from cyme.supervisor.memory_monitor import MemoryMonitor
 from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
@@ -145,6 +146,7 @@ def start_supervisor(
         journal=base.journal,
     )
     lifetimes.run(stalls)
+    lifetimes.run(MemoryMonitor(instances))
     if settings.autoreload:
         autoreload = Autoreload(
             records=records,

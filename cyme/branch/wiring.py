@@ -192,6 +192,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             members=cluster.members,
             status_of=supervisor.status,
             trouble_of=supervisor.trouble,
+            memory_growth_of=supervisor.memory_growth,
             brokers=brokers,
             queues=queues.known,
             leads=leads,

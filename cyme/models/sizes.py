@@ -6,6 +6,7 @@ Every unit is a power of 1024, as for Docker and systemd, so ``1G``, ``1GB`` and
 from __future__ import annotations
 
 import re
+from math import ceil
 
 #: The page's JavaScript reads whole numbers of this size exactly.
 SIZE_BYTES_MAX = 1024**5
@@ -32,6 +33,16 @@ def size_text(count: int) -> str:
         if count >= factor and bytes_in(text) == count:
             return text
     return str(count)
+
+
+def rounded_size(count: float) -> str:
+    """Return a measured size for a sentence: ``412M``, ``1.52G``.
+
+    It is rounded up, so that a size over a limit does not read as the limit itself.
+    """
+    if count < _UNITS["G"]:
+        return f"{ceil(count / _UNITS['M'])}M"
+    return f"{ceil(100 * count / _UNITS['G']) / 100:g}G"
 
 
 def size_form(least: int, most: int) -> str:

@@ -12,6 +12,17 @@ from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
 from cyme.monitoring.alerts.rules import Alert
 
+#: The memory of this many processes of a worker is listed; all are counted.
+LISTED_PROCESSES_MAX = 64
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessMemory:
+    """The memory of one process, each shared page divided among its users (PSS)."""
+
+    pid: int
+    proportional_bytes: int
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceVitals:
@@ -24,6 +35,9 @@ class InstanceVitals:
             children of a prefork pool do, counts once for each. None until it was read.
         earlier_workers: How many earlier workers still finish their tasks. Their memory and their
             processes are included.
+        proportional_bytes: The memory of the present worker with shared pages counted once (PSS).
+            None until it was measured.
+        by_process: The same for each of its processes, the main one first.
     """
 
     name: str
@@ -34,6 +48,8 @@ class InstanceVitals:
     slots: int | None = None
     busy: int | None = None
     earlier_workers: int = 0
+    proportional_bytes: int | None = None
+    by_process: tuple[ProcessMemory, ...] = ()
 
 
 def with_earlier_workers(

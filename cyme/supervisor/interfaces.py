@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
 from cyme.models.records import WorkerSpec
@@ -49,6 +49,12 @@ class Workers(Protocol):
 
     def observe(self, process: Process) -> ProcessStatus:
         """Look at one worker process; cheap enough for every second."""
+
+    def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
+        """Return the bytes that living processes use, each shared page divided among its users.
+
+        This takes milliseconds for each process; other greenlets run meanwhile.
+        """
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
         """Send ``TERM``, ``QUIT`` or ``KILL``; KILL reaches the whole process tree.

@@ -22,9 +22,10 @@ from cyme.models.status import (
     InstanceStatus,
 )
 from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
-from cyme.monitoring.vitals import InstanceVitals
+from cyme.monitoring.vitals import LISTED_PROCESSES_MAX, InstanceVitals, ProcessMemory
 from cyme.supervisor.interfaces import Workers
 from cyme.supervisor.rules import causes
+from cyme.supervisor.rules.memory_growth import Floors
 from cyme.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.supervisor.rules.running import ANSWERS, MISSED_SHOWN
 from cyme.supervisor.rules.state import DesiredState, Memory, ObservedState
@@ -58,6 +59,16 @@ class ManagedAs(StrEnum):
     STANDBY = "standby"  # another branch owns it, and its worker is made to run here
     HELD = "held"  # another branch owns it; its worker is left as it is until that is settled
     GONE = "gone"  # another branch owns it; what runs of it here is to stop
+
+
+@dataclass(frozen=True, slots=True)
+class MemorySample:
+    """The latest measurement of a worker's memory, and the floors of all its measurements."""
+
+    process: Process
+    at: float
+    by_pid: Mapping[int, int]  # proportional sizes in bytes, the main process first
+    floors: Floors
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -116,6 +127,7 @@ class ManagedInstance:
     #: Its workers, earlier ones included, and when they had used how much processor time.
     cpu_time: tuple[tuple[Process, ...], float, float] | None = None
     cpu: float | None = None  # processors that it used lately, once that is known
+    last_sample: MemorySample | None = None  # it may be that of an earlier worker
 
     # What was told of it last, and when.
     told: tuple[ManagedAs, InstanceStatus] | None = None
@@ -153,6 +165,12 @@ class ManagedInstance:
     def is_alive(self) -> bool:
         """Whether its worker was alive when it was observed last."""
         return self.memory.process is not None and _lives(self.process_status)
+
+    @property
+    def memory_sample(self) -> MemorySample | None:
+        """The latest measurement of its present worker."""
+        sample = self.last_sample
+        return sample if sample and sample.process == self.memory.process else None
 
     @property
     def is_settled(self) -> bool:
@@ -288,6 +306,8 @@ class ManagedInstance:
         status, limits = self.process_status, self.memory.limits
         if status is None or not self.is_alive:
             return InstanceVitals(name=self.name)
+        by_pid = self.memory_sample.by_pid if self.memory_sample else {}
+        listed = list(by_pid.items())[:LISTED_PROCESSES_MAX]
         return InstanceVitals(
             name=self.name,
             cpu=self.cpu,
@@ -295,6 +315,8 @@ class ManagedInstance:
             processes=len(status.pids),
             uptime_s=status.age_s,
             slots=limits[1] if limits is not None else self.slots,
+            proportional_bytes=sum(by_pid.values()) or None,
+            by_process=tuple(ProcessMemory(*each) for each in listed),
         )
 
     # --- how often it is polled -----------------------------------------------------------------

@@ -35,6 +35,7 @@ from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance, watched
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.release_progress import progress_of, why_held
 from cyme.supervisor.rules import decide
+from cyme.supervisor.rules.memory_growth import steady_growth
 from cyme.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.supervisor.rules.running import trouble_of
@@ -369,6 +370,12 @@ class Supervisor:
         if managed.obstacle:
             return f"it is not restarted, as {NO_SUCCESSOR}: {managed.obstacle}"
         return trouble_of(managed.desired, managed.memory, self._policy, self._clock.monotonic())
+
+    def memory_growth(self, instance: str) -> str:
+        """Return how the memory of a worker grows, in words; empty unless it grows steadily."""
+        managed = self._managed.get(instance)
+        sample = managed.memory_sample if managed else None
+        return steady_growth(sample.floors) if sample else ""
 
     def vitals(self) -> list[InstanceVitals]:
         return [each.vitals() for each in self._of(ManagedAs.OURS)]

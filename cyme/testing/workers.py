@@ -39,6 +39,8 @@ class FakeWorker:
     exit_status: int | None = None
     cpu_s: float = 0.0
     children: tuple[int, ...] = ()
+    resident_bytes: int = MEMORY_BYTES  # of each of its processes, as the next one
+    proportional_bytes: int = MEMORY_BYTES // 2
     begun: int = 0  # how many tasks it has begun
     held: int = 0  # how many it has received and not ended
     waits_for_events: bool = False
@@ -124,12 +126,16 @@ class FakeWorkers:
             state=worker.state,
             cpu_s=worker.cpu_s,
             pids=pids,
-            memory_bytes=MEMORY_BYTES * len(pids),
+            memory_bytes=worker.resident_bytes * len(pids),
             age_s=self._clock.monotonic() - process.started,
             waits_for_events=worker.waits_for_events,
             has_let_go="TERM" in worker.signals,
             finishing=worker.finishing,
         )
+
+    def proportional_memory(self, pids: Sequence[int]) -> dict[int, int]:
+        workers = (each for each in self._workers.values() if each.process.pid in pids)
+        return {pid: each.proportional_bytes for each in workers for pid in pids}
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
         worker = self._of(process)

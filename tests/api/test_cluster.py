@@ -109,7 +109,8 @@ def test_vitals_tell_of_branches_instances_queues_and_tasks(branch):
     answers(branch, vitals_share_here=OwnerUnreachable("It does not answer."))
     told = branch.client.get("/cluster/vitals/").json
 
-    assert told["instances"] == {"w1": worker | {"busy": None, "earlier_workers": 0}}
+    unknown = {"busy": None, "earlier_workers": 0, "proportional_bytes": None, "by_process": []}
+    assert told["instances"] == {"w1": worker | unknown}
     rates = {"oldest_s": 9.877, "in_rate": 1.0, "out_rate": None, "reserved": None, "age_s": None}
     assert told["queues"] == [
         queue | rates | {"error": "", "waiting": 3},

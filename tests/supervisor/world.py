@@ -26,6 +26,7 @@ from cyme.models.records import (
 from cyme.models.status import InstanceState
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instances import ManagedInstances
+from cyme.supervisor.memory_monitor import MemoryMonitor
 from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
@@ -127,6 +128,7 @@ class World:
             parallel_starts=2,
             on_status=lambda name, status: self.told.append((name, status)),
         )
+        self.memory_monitor = MemoryMonitor(instances)
         parts = ControllerParts(
             records=self.records,
             supervisor=self.supervisor,
@@ -160,6 +162,7 @@ class World:
                 self.brokers.watch_of(broker).wake()
             self._let_greenlets_run()
             self.supervisor.reconcile()
+            self.memory_monitor.measure()
             self._let_greenlets_run()
 
     def _let_greenlets_run(self):

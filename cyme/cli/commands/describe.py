@@ -65,6 +65,10 @@ _OF_QUEUES = {
 #: What instances belong to, which are listed with it.
 _WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "QUEUES", "RESTARTS", "REASON")
+_OF_PROCESSES = (
+    kinds.number("pid"),
+    kinds.number("proportional_bytes", "MEMORY (PSS)", figures.size),
+)
 #: Members that are shown in another way.
 _TOLD_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
@@ -74,7 +78,7 @@ _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: How numbers are written.
 _MEASURES: Mapping[str, Callable[[float], str]] = {
     "cpu": lambda cores: f"{cores:.2f} cores",
-    "memory_bytes": figures.size,
+    **dict.fromkeys(("memory_bytes", "proportional_bytes"), figures.size),
     **{name: notation.write for name, notation in NOTATIONS.items()},
     **dict.fromkeys(("uptime_s", "oldest_s", "sup_interval"), figures.age),
     **dict.fromkeys(("heard_s", "hub_lag_s", "runtime_s", "waited_s"), figures.seconds),
@@ -235,7 +239,10 @@ def _figures(session: Session, row: Row) -> Iterator[str]:
         measured = vitals(session).get("instances", {}).get(row["name"])
         if measured:
             yield "figures"
-            yield from _members(session, measured)
+            yield from _members(session, measured, leave_out={"by_process"})
+            if processes := measured.get("by_process"):  # an older branch lists none
+                yield "processes"
+                yield from table(session, _OF_PROCESSES, processes, indent="  ")
 
 
 def _running(session: Session, row: Row) -> Iterator[str]:

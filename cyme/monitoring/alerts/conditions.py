@@ -35,6 +35,9 @@ OF_INSTANCES: Final = {
     InstanceState.UNRESPONSIVE: AlertKind.INSTANCE_UNRESPONSIVE,
 }
 
+#: The owner of an instance raises these.
+_BY_OWNER: Final = {*OF_INSTANCES.values(), AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+
 
 @dataclass(frozen=True, slots=True)
 class Thresholds:
@@ -60,6 +63,7 @@ class AlertSources:
         trouble_of: Tells what keeps one from doing its work, in words; empty if nothing does.
         schedules: Returns what is wrong with the schedules that this branch looks at.
         is_schedule_known: Tells whether all else is well with one, as far as that kind goes.
+        memory_growth_of: Returns how the memory of a worker grows; empty unless it does steadily.
         clock_fault: Returns how the clock here differs from those of others; empty if it does not.
         diagnosed: Returns the conditions of the latest diagnosis; None before the first.
     """
@@ -76,6 +80,7 @@ class AlertSources:
     thresholds: Thresholds
     schedules: Callable[[], Iterable[Condition]] = tuple
     is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
+    memory_growth_of: Callable[[str], str] = lambda _instance: ""
     clock_fault: Callable[[], str] = str
     load_failures: Callable[[], Iterable[LoadFailure]] = tuple
     diagnosed: Callable[[], Iterable[Condition] | None] = tuple
@@ -122,7 +127,7 @@ class Observed:
         is_mine = True
         is_known = key.kind not in DIAGNOSED or self._sources.diagnosed() is not None
         match key.kind:
-            case kind if kind in OF_INSTANCES.values() or kind is AlertKind.BEAT_DOUBLED:
+            case kind if kind in _BY_OWNER:
                 instance = self._records.instance(subject)
                 is_mine = instance is None or instance.owner == self._me
             case AlertKind.BRANCH_FAILED:
@@ -164,6 +169,8 @@ class Observed:
                 yield Condition(AlertKey(AlertKind.INSTANCE_DISABLED, name, app), trouble)
             if reason := self._why_beat_doubled(instance):
                 yield Condition(AlertKey(AlertKind.BEAT_DOUBLED, name, app), reason)
+            if reason := self._sources.memory_growth_of(name):
+                yield Condition(AlertKey(AlertKind.MEMORY_GROWING, name, app), reason)
 
     def _why_beat_doubled(self, instance: Instance) -> str:
         """Say why the beat that an instance runs is one too many; nothing if it is not."""

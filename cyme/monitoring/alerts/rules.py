@@ -60,6 +60,7 @@ class AlertKind(StrEnum):
     SCHEDULE_FAILING = "schedule-failing"
     SCHEDULE_DOUBLED = "schedule-doubled"
     BEAT_DOUBLED = "beat-doubled"
+    MEMORY_GROWING = "memory-growing"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"
 
@@ -75,6 +76,7 @@ NEWER_KINDS: Final = frozenset(
         AlertKind.TASKS_FAILING,
         AlertKind.SCHEDULE_NOT_SENT,
         AlertKind.SCHEDULE_DOUBLED,
+        AlertKind.MEMORY_GROWING,
         AlertKind.ALERT_UNDELIVERED,
     }
 )
@@ -108,6 +110,7 @@ DELAYS: Final = {
     AlertKind.SCHEDULE_LATE: (0.0, 10.0),
     AlertKind.SCHEDULE_FAILING: (0.0, 10.0),
     AlertKind.BEAT_DOUBLED: (0.0, 10.0),
+    AlertKind.MEMORY_GROWING: (0.0, 60.0),
     AlertKind.CLOCK_DIFFERS: (30.0, 30.0),
     AlertKind.BROKER_LOST: (15.0, 30.0),
     AlertKind.DATABASE_LOST: (10.0, 10.0),

@@ -15,6 +15,7 @@ from __future__ import annotations
 
 import os
 import platform
+import re
 import signal
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -45,6 +46,8 @@ _STDERR = 2
 
 # Python ignores these for itself; a child expects them as they are by default.
 _RESTORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
+
+_PSS = re.compile(rb"^(?:Swap)?Pss: +(\d+) kB", re.MULTILINE)
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -110,6 +113,11 @@ class Processes:
                     found[child] = seen
                     parents.append((child, seen.threads))
         return list(found.values())
+
+    def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
+        """Return the proportional size (PSS) of living processes, read in a native thread."""
+        sizes = in_thread(lambda: [_proportional_bytes(pid) for pid in pids])
+        return {pid: size for pid, size in zip(pids, sizes, strict=True) if size is not None}
 
     def waits_for_events(self, pid: int) -> bool:
         try:
@@ -225,6 +233,16 @@ def _sample(pid: int) -> ProcessSample | None:
         max(0.0, time.clock_gettime(time.CLOCK_BOOTTIME) - started / _TICKS_PER_S),
         int(fields[17]),
     )
+
+
+def _proportional_bytes(pid: int) -> int | None:
+    """Return the PSS of a process, or its RSS where the kernel hides that; None if it is gone."""
+    with suppress(OSError):
+        # Pages in swap count too, or a leak would seem to end when the machine begins to swap.
+        if sizes := _PSS.findall(_read(f"/proc/{pid}/smaps_rollup")):
+            return 1024 * sum(map(int, sizes))
+    seen = _sample(pid)
+    return None if seen is None else seen.memory_bytes
 
 
 def _children(pid: int, threads: int) -> list[int]:

@@ -348,6 +348,9 @@ class CeleryMulti:
             finishing=finishing(worker.place, main.pid) if is_finishing else None,
         )
 
+    def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
+        return self._processes.proportional_memory(pids)
+
     # --- end ------------------------------------------------------------------------------------
 
     def signal(self, instance: str, process: Process, signal: str) -> None:

@@ -60,6 +60,7 @@ class Lookout:
         self.diagnosed = []
         self.is_schedule_known = True
         self.clock_fault = ""
+        self.growth = ""
         self.target = Target()
         self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}))
 
@@ -83,6 +84,7 @@ class Lookout:
             diagnosed=lambda: self.diagnosed,
             is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
             clock_fault=lambda: self.clock_fault,
+            memory_growth_of=lambda _instance: self.growth,
         )
         self.targets = AlertTargets(
             None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
@@ -154,6 +156,11 @@ TROUBLE = {
         lambda it: it.schedules.clear(),
         ("schedule-late", "nightly", "it was not sent"),
     ),
+    "the memory of a worker grows": (
+        lambda it: setattr(it, "growth", "it grew by 1G"),
+        lambda it: setattr(it, "growth", ""),
+        ("memory-growing", "w1", "it grew by 1G"),
+    ),
     "its clock is off": (
         lambda it: setattr(it, "clock_fault", "the clock of b1 is 3.0 s behind"),
         lambda it: setattr(it, "clock_fault", ""),
@@ -185,7 +192,7 @@ def test_trouble_is_told_with_its_reason_until_it_is_over(lookout, name):
     lookout.wait()
     (alert,) = lookout.watch.firing()
     assert (alert.kind, alert.subject, alert.reason) == told
-    of_app = alert.kind.startswith(("instance", "queue", "schedule"))
+    of_app = alert.kind.startswith(("instance", "queue", "schedule", "memory"))
     assert alert.app == ("shop" if of_app else None)
     event = lookout.house.last_event()
     assert (event.kind, event.app) == ("alert.firing", alert.app)

@@ -238,20 +238,24 @@ class InstanceScreen {
   }
 
   #drawProcesses(row, vitals) {
-    refill(this.panels.processes, [row.pids, row.branch, Boolean(vitals)], () =>
+    const sizes = new Map((vitals?.by_process ?? []).map((each) => [each.pid, `, ${bytes(each.proportional_bytes)}`]));
+    const total = vitals?.proportional_bytes
+      ? `The worker uses ${bytes(vitals.proportional_bytes)} with shared pages counted once (PSS). `
+      : "";
+    refill(this.panels.processes, [row.pids, row.branch, Boolean(vitals), total, [...sizes]], () =>
       row.pids.length
         ? [
             h(
               "ul",
               { class: "process-list" },
               row.pids.map((pid, index) =>
-                h("li", {}, h("code", {}, pid), index === 0 ? " main process" : " other process"),
+                h("li", {}, h("code", {}, pid), index === 0 ? " main process" : " other process", sizes.get(pid)),
               ),
             ),
             h(
               "p",
               { class: "quiet-note" },
-              `On branch ${row.branch}. ${vitals ? "CPU and memory above count all of them." : ""}`,
+              `On branch ${row.branch}. ${total}${vitals ? "CPU and memory (RSS) above add up all processes." : ""}`,
             ),
           ]
         : h("p", { class: "quiet-note" }, "None: it does not run."),

@@ -1,0 +1,60 @@
+"""Measures the memory of workers, counting once the pages that their processes share.
+
+The supervisor reads the resident sizes (RSS) every second, which is cheap, but their sum counts a
+shared page for every process. The proportional size (PSS) divides each page among its users. The
+kernel walks all pages for that, so this task reads it less often, and outside the reconcile loop.
+"""
+
+from __future__ import annotations
+
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.status import InstanceState
+from cyme.models.workers import ProcessStatus
+from cyme.supervisor.managed_instance import ManagedInstance, MemorySample
+from cyme.supervisor.managed_instances import ManagedInstances
+from cyme.supervisor.rules.memory_growth import with_sample
+
+PERIOD_S = 1.0
+
+#: Seconds between two measurements of a worker: as a rule, and at the least.
+INTERVAL_S = 30.0
+INTERVAL_S_MIN = 2.0
+
+_CHANGING = frozenset({InstanceState.STARTING, InstanceState.STOPPING})
+
+
+class MemoryMonitor(PeriodicTask):
+    """Measures the present worker of each instance; earlier workers are not included."""
+
+    def __init__(self, instances: ManagedInstances) -> None:
+        super().__init__(self.measure, period_s=PERIOD_S, what="measuring the memory of workers")
+        self._instances = instances
+
+    def measure(self) -> None:
+        for managed in list(self._instances.by_name.values()):
+            status = managed.process_status
+            is_up = managed.is_alive and managed.memory.state not in _CHANGING
+            if is_up and status is not None and self._needs_sample(managed, status):
+                self._measure(managed, status)
+
+    def _needs_sample(self, managed: ManagedInstance, status: ProcessStatus) -> bool:
+        if (latest := managed.memory_sample) is None:
+            return True
+        is_outdated = latest.by_pid.keys() != set(status.pids)
+        interval_s = INTERVAL_S_MIN if is_outdated else INTERVAL_S
+        return self._instances.clock.monotonic() - latest.at >= interval_s
+
+    def _measure(self, managed: ManagedInstance, status: ProcessStatus) -> None:
+        process, before = managed.memory.process, managed.memory_sample
+        by_pid = self._instances.workers.proportional_memory(status.pids)
+        # Other greenlets ran meanwhile, so the worker may have ended.
+        if process is None or process != managed.memory.process or status.pids[0] not in by_pid:
+            return
+        used, now = sum(by_pid.values()), self._instances.clock.monotonic()
+        floors = with_sample(
+            before.floors if before else (),
+            age_s=status.age_s,
+            memory_bytes=used,
+            processes=len(by_pid),
+        )
+        managed.last_sample = MemorySample(process, now, by_pid, floors)
