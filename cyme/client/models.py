@@ -155,6 +155,7 @@ class WorkerOptions(TypedDict, total=False):
     stop_timeout: float | None
     show_arguments: bool | None
     restart_order: str | None
+    max_memory: int | str | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -190,6 +191,7 @@ class RunsWorkers(Model):
     stop_timeout: Field[float | None] = Field("Seconds that tasks have at a stop.")
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
+    max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

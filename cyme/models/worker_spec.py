@@ -212,6 +212,18 @@ class WorkerSpec:
             group=WORK,
         ),
     )
+    max_memory: int | None = declared(
+        None,
+        Parameter(
+            Kind.SIZE,
+            "Max memory",
+            "Such as 512M or 1.5G, for all processes of a worker together. A worker that uses more "
+            "finishes its tasks and is replaced.",
+            least=1024**2,
+            usual="no limit",
+            group=WORK,
+        ),
+    )
 
     @property
     def secrets(self) -> frozenset[str]:

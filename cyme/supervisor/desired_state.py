@@ -81,6 +81,7 @@ def follow_record(
         runs_greenlets=pool.runs_greenlets,
         restarts_asked=managed.desired.restarts_asked,
         stop_timeout_s=spec.stop_timeout,
+        max_memory_bytes=spec.max_memory,
         may_overlap=strategy.order is RestartOrder.START_FIRST,
         is_exclusive=strategy.is_exclusive,
     )

@@ -3,6 +3,8 @@
 The supervisor reads the resident sizes (RSS) every second, which is cheap, but their sum counts a
 shared page for every process. The proportional size (PSS) divides each page among its users. The
 kernel walks all pages for that, so this task reads it less often, and outside the reconcile loop.
+Only the proportional size is compared with ``max_memory``. It is read often while the sum of the
+resident sizes is over that limit.
 """
 
 from __future__ import annotations
@@ -13,6 +15,7 @@ from cyme.models.workers import ProcessStatus
 from cyme.supervisor.managed_instance import ManagedInstance, MemorySample
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.rules.memory_growth import with_sample
+from cyme.supervisor.rules.restart_policy import measured
 
 PERIOD_S = 1.0
 
@@ -38,10 +41,13 @@ class MemoryMonitor(PeriodicTask):
                 self._measure(managed, status)
 
     def _needs_sample(self, managed: ManagedInstance, status: ProcessStatus) -> bool:
-        if (latest := managed.memory_sample) is None:
+        latest, use = managed.memory_sample, managed.memory.use
+        limit = managed.desired.max_memory_bytes
+        if latest is None or limit != use.limit_bytes:
             return True
+        may_be_over = limit is not None and max(status.memory_bytes, use.used_bytes) > limit
         is_outdated = latest.by_pid.keys() != set(status.pids)
-        interval_s = INTERVAL_S_MIN if is_outdated else INTERVAL_S
+        interval_s = INTERVAL_S_MIN if may_be_over or is_outdated else INTERVAL_S
         return self._instances.clock.monotonic() - latest.at >= interval_s
 
     def _measure(self, managed: ManagedInstance, status: ProcessStatus) -> None:
@@ -58,3 +64,8 @@ class MemoryMonitor(PeriodicTask):
             processes=len(by_pid),
         )
         managed.last_sample = MemorySample(process, now, by_pid, floors)
+        managed.memory = measured(
+            managed.desired, managed.memory, used_bytes=used, age_s=status.age_s
+        )
+        if managed.desired.max_memory_bytes is not None:
+            self._instances.touch(managed.name)

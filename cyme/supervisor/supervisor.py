@@ -36,7 +36,12 @@ from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.release_progress import progress_of, why_held
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.memory_growth import steady_growth
-from cyme.supervisor.rules.restart_policy import is_asked, why_restart
+from cyme.supervisor.rules.restart_policy import (
+    is_asked,
+    is_too_large,
+    why_limit_too_low,
+    why_restart,
+)
 from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.supervisor.rules.running import trouble_of
 from cyme.supervisor.rules.state import Policy, Situation
@@ -253,6 +258,8 @@ class Supervisor:
         if desired.runs and why_restart(desired, memory) is not None and not managed.load_error:
             release = self._instances.records.release(managed.app)
             needs_turn = may_work and not (release and is_paced(release, managed.name))
+            # The worker that has the turn may finish tasks for hours, and memory grows meanwhile.
+            needs_turn = needs_turn and not is_too_large(desired, memory)
             return self._turns.take(managed.app, managed.name) if needs_turn else ""
         if is_well or not desired.runs:
             self._turns.leave(managed.app, managed.name)
@@ -351,10 +358,16 @@ class Supervisor:
 
     def _status_of(self, managed: ManagedInstance) -> InstanceStatus:
         status = managed.status()
-        why = why_held(managed, self._instances.records.release(managed.app))
-        if not why or status.state is not InstanceState.RUNNING:
+        if status.state is not InstanceState.RUNNING:
             return status
-        return replace(status, reason=f"{status.reason}; {why}")
+        desired, memory = managed.desired, managed.memory
+        remarks = (
+            status.reason,
+            why_held(managed, self._instances.records.release(managed.app)),
+            "it uses more than max_memory" if is_too_large(desired, memory) else "",
+            why_limit_too_low(desired, memory),
+        )
+        return replace(status, reason="; ".join(filter(None, remarks)))
 
     def progress(self, instance: str) -> WorkerProgress:
         managed = self._managed.get(instance)
@@ -369,7 +382,8 @@ class Supervisor:
             return ""
         if managed.obstacle:
             return f"it is not restarted, as {NO_SUCCESSOR}: {managed.obstacle}"
-        return trouble_of(managed.desired, managed.memory, self._policy, self._clock.monotonic())
+        desired, memory, now = managed.desired, managed.memory, self._clock.monotonic()
+        return trouble_of(desired, memory, self._policy, now) or why_limit_too_low(desired, memory)
 
     def memory_growth(self, instance: str) -> str:
         """Return how the memory of a worker grows, in words; empty unless it grows steadily."""

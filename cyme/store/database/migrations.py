@@ -174,4 +174,9 @@ MIGRATIONS: Sequence[Migration] = (
         + _COMMON_COLUMNS
         + ", PRIMARY KEY (app, name)) {table_options}",
     ),
+    # The memory limit of a worker, in bytes.
+    (
+        AddColumn("cyme_app", "max_memory", "BIGINT"),
+        AddColumn("cyme_instance", "max_memory", "BIGINT"),
+    ),
 )

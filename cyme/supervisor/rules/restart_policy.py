@@ -11,19 +11,26 @@ together.
 A failure whose cause passes by itself (a full disk, a broker that is away, an import that takes
 long) uses up nothing: it is tried again, with short pauses, as long as it takes. So does a
 failure beside the earlier worker, which may own what its successor needs.
+
+A worker that uses more than ``max_memory`` is replaced, unless it has used more since its start:
+its successor would do the same. Workers that go over the limit soon after their start, again and
+again, are replaced once a minute at most.
 """
 
 from __future__ import annotations
 
 from dataclasses import replace
+from math import inf
 from zlib import crc32
 
+from cyme.models.sizes import rounded_size, size_text
 from cyme.models.status import InstanceState
 from cyme.supervisor.rules.state import (
     CLEAN,
     Decision,
     DesiredState,
     Memory,
+    MemoryUse,
     PendingEvent,
     RestartPolicy,
     RestartRecord,
@@ -32,6 +39,14 @@ from cyme.supervisor.rules.state import (
 
 #: What passes by itself may be tried a thousand times; a float has no room for as many doublings.
 _DOUBLINGS_MAX = 30
+
+#: A measurement within this many seconds after the start shows what a fresh worker uses.
+FRESH_S = 15.0
+
+#: After this many workers in a row went over ``max_memory`` within this many seconds, the next
+#: ones run at least that long.
+SHORT_LIVES_MAX = 3
+SHORT_LIFE_S = 60.0
 
 _BESIDE = "an earlier worker still runs, and restart_order=stop-first would wait for that"
 
@@ -42,6 +57,12 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
         return None
     if is_asked(desired, memory):
         return "a restart was asked for"
+    if is_too_large(desired, memory):
+        use = memory.use
+        return (
+            f"it uses {rounded_size(use.used_bytes)} of memory after {use.ran_s:.0f} s, more than "
+            f"{_limit(use)}; restarting it"
+        )
     if desired.digest and memory.process.digest not in {"", desired.digest}:
         return "its settings changed; restarting it"
     for queue, digest in desired.queues.items():
@@ -54,6 +75,61 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
 def is_asked(desired: DesiredState, memory: Memory) -> bool:
     """Tell whether somebody asked for a restart of this very instance."""
     return desired.restarts_asked > memory.restarts_seen
+
+
+def measured(desired: DesiredState, memory: Memory, *, used_bytes: int, age_s: float) -> Memory:
+    """Return what is remembered after a measurement of the present worker."""
+    use, limit = memory.use, desired.max_memory_bytes
+    ran_s = max(0.0, age_s - memory.start_took_s)
+    if use.process != memory.process:
+        use = MemoryUse(
+            process=memory.process,
+            limit_bytes=use.limit_bytes,
+            least_bytes=used_bytes if ran_s <= FRESH_S else 0,
+            short_lives=use.short_lives + 1 if use.exceeded_after_s < SHORT_LIFE_S else 0,
+        )
+    if use.limit_bytes != limit:
+        use = replace(use, limit_bytes=limit, exceeded_after_s=inf, short_lives=0)
+    is_over = limit is not None and used_bytes > limit
+    use = replace(
+        use,
+        used_bytes=used_bytes,
+        least_bytes=min(use.least_bytes, used_bytes),
+        ran_s=ran_s,
+        exceeded_after_s=min(use.exceeded_after_s, ran_s) if is_over else inf,
+    )
+    return replace(memory, use=use)
+
+
+def is_too_large(desired: DesiredState, memory: Memory) -> bool:
+    """Return whether the present worker is to be replaced for its memory."""
+    use, limit = memory.use, desired.max_memory_bytes
+    if limit is None or (use.process, use.limit_bytes) != (memory.process, limit):
+        return False
+    is_spared = use.short_lives >= SHORT_LIVES_MAX and use.ran_s < SHORT_LIFE_S
+    return use.least_bytes <= limit < use.used_bytes and not is_spared
+
+
+def why_limit_too_low(desired: DesiredState, memory: Memory) -> str:
+    """Return why restarts cannot keep the workers under ``max_memory``; empty if they can."""
+    use, limit = memory.use, desired.max_memory_bytes
+    if limit is None or use.limit_bytes != limit or not desired.runs:
+        return ""
+    if use.least_bytes > limit:
+        return (
+            f"a fresh worker uses {rounded_size(use.least_bytes)} of memory, more than "
+            f"{_limit(use)}, so it is not restarted for its memory: raise the limit"
+        )
+    if use.short_lives >= SHORT_LIVES_MAX and min(use.ran_s, use.exceeded_after_s) < SHORT_LIFE_S:
+        return (
+            f"its workers go over {_limit(use)} within a minute of their start, so each runs for a "
+            "minute before it is replaced: raise the limit"
+        )
+    return ""
+
+
+def _limit(use: MemoryUse) -> str:
+    return f"max_memory={size_text(use.limit_bytes or 0)}"
 
 
 def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:

@@ -78,6 +78,7 @@ class DesiredState:
     runs_greenlets: bool = False
     restarts_asked: int = 0  # how often a restart was asked for
     stop_timeout_s: float | None = None  # as in ``Policy``, as its instance or app says
+    max_memory_bytes: int | None = None  # for all processes of its worker together
     may_overlap: bool = True  # whether its next worker may start while the last finishes its tasks
     is_exclusive: bool = False  # whether it also waits for a worker on another branch
 
@@ -145,6 +146,19 @@ class Leaving:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class MemoryUse:
+    """How many bytes a worker used at its latest measurement, compared with ``max_memory``."""
+
+    process: Process | None = None
+    limit_bytes: int | None = None  # that applied at the measurement
+    used_bytes: int = 0
+    least_bytes: int = 0  # since its start; 0 if it was not measured then
+    ran_s: float = 0.0
+    exceeded_after_s: float = inf  # ``ran_s`` when it went over the limit; infinite while under it
+    short_lives: int = 0  # workers in a row before this one that went over the limit soon
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class Memory:
     """What the supervisor remembers of an instance from one decision to the next."""
 
@@ -177,6 +191,7 @@ class Memory:
     #: Queues that it consumes from although the broker has them otherwise than its application
     #: declares them, and how they differ, in words.
     differing: Mapping[str, str] = field(default_factory=dict)
+    use: MemoryUse = field(default_factory=MemoryUse)
     record: RestartRecord = CLEAN
     restarts_seen: int = 0  # ``DesiredState.restarts_asked`` as far as it was honoured
     failed_with: object = None  # ``DesiredState.settings`` when it failed last
