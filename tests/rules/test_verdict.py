@@ -81,6 +81,7 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
         (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
         (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
         (AlertKind.BEAT_DOUBLED, "cyme describe instance w1"),
+        (AlertKind.MEMORY_GROWING, "cyme describe instance w1"),
     ],
 )
 def test_an_alert_is_a_finding_while_it_holds(kind, command):

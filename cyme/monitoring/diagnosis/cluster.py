@@ -111,6 +111,10 @@ _MEANINGS: Final = {
         Cause.BEAT_DOUBLED, "{} may send periodic tasks twice: {}.", Action.DESCRIBE_INSTANCE,
         "Take -B out of its arguments, or delete the schedules.",
     ),
+    AlertKind.MEMORY_GROWING: _Meaning(
+        Cause.MEMORY_GROWING, "{} may leak memory: {}.", Action.DESCRIBE_INSTANCE,
+        "Find the leak. Until then, max_memory replaces the worker before the machine runs out.",
+    ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
         Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
         "Synchronize the clock of its machine (chrony, systemd-timesyncd).",
@@ -121,7 +125,9 @@ _MEANINGS: Final = {
     ),
 }  # fmt: skip
 
-_OF_INSTANCES: Final = frozenset({AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED})
+_OF_INSTANCES: Final = frozenset(
+    {AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+)
 _OF_SCHEDULES: Final = frozenset(
     {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
 )

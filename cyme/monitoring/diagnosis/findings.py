@@ -48,6 +48,7 @@ class Cause(StrEnum):
     TASKS_FAILING = "tasks-failing"
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     BEAT_DOUBLED = "beat-doubled"
+    MEMORY_GROWING = "memory-growing"
     BRANCH_FENCED = "branch-fenced"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"
