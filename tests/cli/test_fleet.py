@@ -181,6 +181,15 @@ def test_a_changed_variable_is_refused_without_a_token_and_not_passed_over(cli, 
     cli("apply -f fleet.toml", code=Exit.NOT_ALLOWED)
 
 
+def test_an_export_without_secrets_leaves_a_file_of_variables_for_diff(cli, file, tmp_path):
+    cli("create app plain broker=redis://127.0.0.1:6379/0")
+    cli("export plain -f out.toml --env-file out.env")
+    assert cli("diff -f out.toml --env-file out.env").out == ""
+    (tmp_path / "out.env").write_text("OTHER=kept\n")
+    cli("export plain -f out.toml --env-file out.env")
+    assert (tmp_path / "out.env").read_text() == "OTHER=kept\n"
+
+
 def test_a_secret_that_is_not_told_is_exported_as_no_secret(cli, file, tmp_path):
     """An empty one in its place would be set where the file is applied."""
     cli("apply -f fleet.toml")

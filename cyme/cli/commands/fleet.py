@@ -152,6 +152,9 @@ def export(session: Session, apps: Sequence[str], file: str | None, env_file: st
         _write(Path(file), exported.text)
         session.say(f"{file} is written.")
     if not exported.variables:
+        # 'diff' and 'apply' get the same option, and refuse a file that is missing.
+        if env_file is not None and not Path(env_file).exists():
+            _write(Path(env_file), "", mode=0o600)
         return
     if env_file is not None:
         # What is not told is left open: an empty secret would be set where the file is applied.
