@@ -50,12 +50,12 @@ class AlertTestReply(Figures, frozen=True, kw_only=True):
 
 
 class AlertTargetsResource(Resource):
-    @operation("List the targets of alerts", f"GET {_ALL}")
+    @operation("List the alert targets", f"GET {_ALL}")
     def list_alert_targets(self, _req: ApiRequest) -> Sequence[AlertTargetReply]:
         return [reply(AlertTargetReply, each) for each in self._service.alerting.targets()]
 
     @operation(
-        "Create or replace a target of alerts",
+        "Create or replace an alert target",
         f"PUT {_ALL}/{{name}}",
         role=Role.ADMIN,
         takes=AlertTargetParameters,
@@ -75,11 +75,11 @@ class AlertTargetsResource(Resource):
             created(req.resp, path_of("cluster", "alert-targets", name))
         return reply(AlertTargetReply, target)
 
-    @operation("Delete a target of alerts", f"DELETE {_ALL}/{{name}}", role=Role.ADMIN)
+    @operation("Delete an alert target", f"DELETE {_ALL}/{{name}}", role=Role.ADMIN)
     def delete_alert_target(self, req: ApiRequest, name: str) -> Ok:
         self._service.alerting.delete(name, caller=req.caller)
         return Ok()
 
-    @operation("Send a test to a target of alerts", f"POST {_ALL}/{{name}}/test")
+    @operation("Send a test to an alert target", f"POST {_ALL}/{{name}}/test")
     def test_alert_target(self, req: ApiRequest, name: str) -> AlertTestReply:
         return reply(AlertTestReply, self._service.alerting.test(name, caller=req.caller))

@@ -98,7 +98,7 @@ class AppsResource(Resource):
         self._write(req, delete, app, find=partial(self._service.find.app, app))
         return Ok()
 
-    @operation("Show what the workers of an app run with", "GET /{app}/application")
+    @operation("Show the effective settings of an app", "GET /{app}/application")
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:
         """Load the Celery application of an app, if it changed, and show what it says."""
         in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S)

@@ -115,7 +115,7 @@ class BranchesResource(Resource):
         return branch_reply(info, instances, vitals)
 
     @operation(
-        "Delete a branch whose machine is gone for good, and run what it ran elsewhere",
+        "Delete a branch whose machine is gone for good, and run its instances elsewhere",
         "DELETE /branches/{branch}",
         takes=DeletionParameters,
         statuses=(202,),
@@ -129,7 +129,7 @@ class BranchesResource(Resource):
         return _moves(req, delete(branch, force=req.given["force"], caller=req.caller))
 
     @operation(
-        "Have a branch take no instances, and move those that it has",
+        "Move all instances off a branch, and give it no new ones",
         "PUT /branches/{branch}/drain",
         takes=DryRunParameters,
         statuses=(200, 202),
@@ -138,7 +138,7 @@ class BranchesResource(Resource):
         drain = self._service.draining.drain
         return _moves(req, drain(branch, dry_run=req.given["dry_run"], **req.call))
 
-    @operation("Have a drained branch take instances again", "PUT /branches/{branch}/undrain")
+    @operation("Let a drained branch take instances again", "PUT /branches/{branch}/undrain")
     def undrain(self, req: ApiRequest, branch: str) -> Ok:
         """Undrain a branch; what moved away stays where it is."""
         self._service.draining.undrain(branch, **req.call)

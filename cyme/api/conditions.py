@@ -18,8 +18,8 @@ from cyme.models.records import Instance, Record
 
 #: Headers of conditional writes.
 CONDITIONS = {
-    "If-Match": "Writes only if the ETag is still this one.",
-    "If-None-Match": "With *, writes only what does not exist yet.",
+    "If-Match": "Write only if the object still has this ETag.",
+    "If-None-Match": "With *, write only if the object does not exist yet.",
 }
 
 _WAIT_S_MAX = 600

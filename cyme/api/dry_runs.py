@@ -69,7 +69,7 @@ class RefusedChange(Struct, kw_only=True, frozen=True):
 
 class DryRunsResource(Resource):
     @operation(
-        "Try changes and make none",
+        "Validate changes without making them",
         "POST /cluster/trial",
         role=Role.VIEWER,
         takes=TrialParameters,

@@ -77,8 +77,8 @@ class EventsResource(Resource):
         "GET /events",
         takes=EventParameters,
         headers={
-            "Accept": "application/json asks for a list of what has happened, like follow=0.",
-            "Last-Event-ID": "Goes on behind the event of this id.",
+            "Accept": "application/json returns a list of past events, like follow=0.",
+            "Last-Event-ID": "Resume after the event with this id.",
         },
         content={falcon.MEDIA_JSON: list[EventReply], MEDIA_TYPE: str},
     )

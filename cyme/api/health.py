@@ -28,12 +28,12 @@ class HealthResource(Resource):
     def ping(self, req: ApiRequest) -> Ok:
         return Ok("pong")
 
-    @operation("Tell whether the branch lives", "GET /healthz", is_public=True, takes=None)
+    @operation("Check whether the branch is alive", "GET /healthz", is_public=True, takes=None)
     def live(self, req: ApiRequest) -> Ok:
         """Answer, which is all that a living process can prove."""
         return Ok("alive")
 
-    @operation("Tell whether the branch can do its work", "GET /readyz", is_public=True, takes=None)
+    @operation("Check whether the branch is ready", "GET /readyz", is_public=True, takes=None)
     def ready(self, req: ApiRequest) -> Readiness:
         reasons = self._service.ready()
         if reasons:

@@ -209,7 +209,7 @@ QueueParameters = _struct_of("QueueParameters", "queue", "A queue declaration.")
 ScheduleParameters = _struct_of(
     "ScheduleParameters",
     "schedule",
-    "A task that is sent again and again; ``cron``, ``every``, ``solar`` or ``at`` sets when.",
+    "A periodic task; ``cron``, ``every``, ``solar`` or ``at`` sets when it is sent.",
 )
 
 #: Other names of parameters.

@@ -35,7 +35,8 @@ MOVE_TIMEOUT_S = 60.0
 IDEMPOTENCY_KEY_CHARS_MAX = 255
 
 _PREFER = {
-    "Prefer": "wait=N answers once the worker runs, or after N seconds; respond-async at once."
+    "Prefer": "With wait=N the branch answers once the worker runs, or after N seconds. With "
+    "respond-async it answers at once."
 }
 
 #: What anybody may see of a worker's connection, and what nobody may.
@@ -107,7 +108,8 @@ class InstancesResource(Resource):
         takes=NewInstanceParameters,
         statuses=(200, 201),
         headers={
-            "Idempotency-Key": "Makes a retry find the instance that the first attempt created.",
+            "Idempotency-Key": "With the same key, a retry returns the instance that the first attempt "
+            "created.",
             **_PREFER,
         },
     )
@@ -144,7 +146,7 @@ class InstancesResource(Resource):
         self._write(req, delete, home, "instances", name, find=find)
         return ok_with(tasks)
 
-    @operation("Show what the worker of an instance says of itself", f"GET {_ONE}/stats")
+    @operation("Show the statistics of the worker of an instance", f"GET {_ONE}/stats")
     def show_stats(self, req: ApiRequest, app: str, name: str) -> Mapping[str, Any]:
         """Show what ``celery inspect stats`` says of an instance's worker."""
         stats = self._service.workers.stats(app, name, timeout_s=CALL_TIMEOUT_S)
@@ -202,7 +204,7 @@ class InstancesResource(Resource):
         self._limit_stop(req, name, app)
         return ok_with(tasks)
 
-    @operation("Show what happened to an instance", f"GET {_ONE}/events")
+    @operation("List the events of an instance", f"GET {_ONE}/events")
     def show_events(self, req: ApiRequest, app: str, name: str) -> Sequence[EventReply]:
         """Show an instance's history, the oldest event first."""
         events = self._service.events.history(app, name, timeout_s=CALL_TIMEOUT_S)

@@ -71,7 +71,7 @@ class LoginResource(Resource):
         self._delayed = 0
         self._rate_limits: dict[str, RateLimit] = {}
 
-    @operation("Tell who uses the page", "GET /admin/session", is_public=True, takes=None)
+    @operation("Show the user of the page", "GET /admin/session", is_public=True, takes=None)
     def show_session(self, req: ApiRequest) -> SessionReply:
         caller = self._authenticator.caller(req.env)
         found = self._sessions.find(req.env)

@@ -35,7 +35,7 @@ class MetricsResource:
         encoder, req.resp.content_type = choose_encoder(req.get_header("Accept") or "")
         req.resp.data = encoder(self._registry)
 
-    @operation("Make a dashboard for Grafana", "GET /metrics/dashboard")
+    @operation("Generate a Grafana dashboard", "GET /metrics/dashboard")
     def show_dashboard(self, req: ApiRequest) -> Mapping[str, Any]:
         return dashboard()
 

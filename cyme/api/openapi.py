@@ -24,8 +24,8 @@ _VERBS_NOT_DESCRIBED = frozenset({"connect", "head"})
 _STATUSES = {
     200: "It is so.",
     201: "It was created.",
-    202: "It will be done.",
-    304: "It is what the client has already.",
+    202: "The request is accepted and will be carried out.",
+    304: "The client's copy is up to date.",
 }
 
 
@@ -122,7 +122,10 @@ def _operation(schemas: _Schemas, route: Route, verb: str, described: Operation)
     if described.takes is None:
         if described.role is not None:
             content: dict[str, Any] = {"*/*": {"schema": {}}}
-            entry["requestBody"] = {"description": "Sent on as it is.", "content": content}
+            entry["requestBody"] = {
+                "description": "The body is forwarded unchanged.",
+                "content": content,
+            }
     elif verb != "get" and described.takes.rules:
         kind = described.takes.type
         entry["requestBody"] = {"content": schemas.content({falcon.MEDIA_JSON: kind, _FORM: kind})}
@@ -156,7 +159,7 @@ def _responses(schemas: _Schemas, described: Operation) -> dict[str, Any]:
     if "304" in responses:
         del responses["304"]["content"]
     responses["default"] = {
-        "description": "An error, as RFC 9457 writes it.",
+        "description": "An error in the format of RFC 9457.",
         "content": schemas.content({PROBLEM_TYPE: Problem}),
     }
     return responses

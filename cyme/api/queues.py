@@ -163,7 +163,7 @@ class QueuesResource(Resource):
             )
         return self._delete(req, app, name)
 
-    @operation("Show how a queue does", "GET /{app}/queues/{name}/stats")
+    @operation("Show the statistics of a queue", "GET /{app}/queues/{name}/stats")
     def show_stats(self, req: ApiRequest, app: str, name: str) -> QueueVitalsReply:
         """Ask the broker of a queue what waits in it."""
         vitals = self._service.vitals.queue(app, name, timeout_s=STATS_TIMEOUT_S)
@@ -194,12 +194,12 @@ class QueuesResource(Resource):
         purge = self._service.vitals.purge_queue
         return Purged(purge(app, name, expect=req.given["expect"], **req.call))
 
-    @operation("Have no worker consume from a queue", "POST /{app}/queues/{name}/pause")
+    @operation("Pause a queue", "POST /{app}/queues/{name}/pause")
     def pause_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
         self._service.queues.pause(app, name, **req.call)
         return Ok()
 
-    @operation("Have workers consume again from a queue", "POST /{app}/queues/{name}/resume")
+    @operation("Resume a paused queue", "POST /{app}/queues/{name}/resume")
     def resume_queue(self, req: ApiRequest, app: str, name: str) -> Ok:
         self._service.queues.resume(app, name, **req.call)
         return Ok()

@@ -155,7 +155,7 @@ class ReleasesResource(Resource):
         return self._started(req, release)
 
     @operation(
-        "Go back from the last release",
+        "Roll back the last release",
         "POST /{app}/rollback",
         takes=RollbackParameters,
         statuses=(202, 200),

@@ -172,7 +172,7 @@ class SchedulesResource(Resource):
         return Ok()
 
     @operation(
-        "Take over what Celery's beat sent",
+        "Take over the periodic tasks of Celery beat",
         "POST /{app}/schedules/take-over",
         takes=DryRunParameters,
     )

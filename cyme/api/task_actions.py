@@ -178,7 +178,7 @@ class TaskActionsResource(Resource):
             note += f" Workers that did not confirm it, and may keep the old limits: {task.silent}."
         return _task_type(task, note)
 
-    @operation("Show how it goes to run failed tasks again", "GET /cluster/tasks/retry")
+    @operation("Show the progress of retries of failed tasks", "GET /cluster/tasks/retry")
     def list_retries(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """List the latest retries of all branches, the newest first."""
         return [reply(TaskRetryReply, each) for each in self._service.task_retries.retries()]
@@ -199,7 +199,7 @@ class TaskActionsResource(Resource):
         )
         return [reply(TaskRetryReply, each) for each in retries]
 
-    @operation("Stop running failed tasks again", "DELETE /cluster/tasks/retry")
+    @operation("Stop a retry that is under way", "DELETE /cluster/tasks/retry")
     def stop_retries(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
         """End all retries that go on; tasks that were not sent yet stay as they are."""
         stopped = self._service.task_retries.stop_all(**req.call)

@@ -102,7 +102,9 @@ class PeriodReply(Struct, frozen=True, kw_only=True):
 
 class TaskChartsResource(Resource):
     @operation(
-        "Show how tasks and queues did in a period", "GET /cluster/period", takes=PeriodParameters
+        "Show the statistics of tasks and queues for a period",
+        "GET /cluster/period",
+        takes=PeriodParameters,
     )
     def show_period(self, req: ApiRequest) -> PeriodReply:
         now = self._service.events.now()
@@ -124,7 +126,7 @@ class TaskChartsResource(Resource):
         )
 
     @operation(
-        "Show how tasks did over the last hours",
+        "Show the statistics of tasks for the last hours",
         "GET /cluster/tasks/series",
         takes=ChartParameters,
     )
@@ -139,7 +141,7 @@ class TaskChartsResource(Resource):
         )
 
     @operation(
-        "List the names of tasks, and how they did over the last hours",
+        "List the names of tasks with their statistics for the last hours",
         "GET /cluster/tasks/names",
         takes=ChartParameters,
     )

@@ -48,7 +48,7 @@ class TokensResource(Resource):
         return [reply(TokenReply, each, role=each.role.label) for each in tokens]
 
     @operation(
-        "Make a token of a branch",
+        "Create a token of a branch",
         f"PUT {_ALL}/{{name}}",
         role=Role.ADMIN,
         takes=TokenParameters,

@@ -97,7 +97,7 @@ class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class VitalsResource(Resource):
-    @operation("Show how the cluster does", "GET /cluster/vitals")
+    @operation("Show the health of the cluster", "GET /cluster/vitals")
     def show_vitals(self, req: ApiRequest) -> ClusterVitalsReply:
         """Show how all do; branches that do not answer within a second are left out and named."""
         return reply(ClusterVitalsReply, self._service.vitals.cluster())

@@ -16,7 +16,7 @@ class AlertTargets:
         self._calls = calls
 
     def all(self) -> list[Info]:
-        """Return the targets. Of a URL only the ``origin`` is shown."""
+        """Return the targets. Only the ``origin`` of each URL is shown."""
         return self._calls.infos("GET", path_of(*_PATH))
 
     def set(self, name: str, url: str, *, format: str = "auto") -> Info:  # noqa: A002 - as in the API

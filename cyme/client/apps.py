@@ -28,7 +28,7 @@ class App(RunsWorkers):
 
     @property
     def instance_names(self) -> tuple[str, ...]:
-        """The names of its instances, as they were when it was read."""
+        """The names of the app's instances when the app was last read."""
         return names(self.member("instances"))
 
     @property
@@ -46,12 +46,12 @@ class App(RunsWorkers):
 
     @property
     def releases(self) -> Releases:
-        """Its releases; ``add`` deploys and ``rollback`` goes back."""
+        """The app's releases; ``add`` deploys and ``rollback`` rolls back."""
         return Releases(self._calls, self.name)
 
     @property
     def tasks(self) -> AppTasks:
-        """The tasks of its application."""
+        """The tasks of the app's Celery application."""
         return AppTasks(self._calls, self.name)
 
     def update(self, *, if_match: str | None = None, **changes: Unpack[WorkerChanges]) -> Self:  # type: ignore[override]
@@ -59,9 +59,10 @@ class App(RunsWorkers):
         return super().update(if_match=if_match, **changes)
 
     def application(self) -> Info:
-        """Return what its workers run with, by whose word: ``settings``, ``queues``, ``tasks``, ...
+        """Return the effective ``settings``, ``queues``, ``tasks``, ... and their sources.
 
-        Its Celery application is loaded for that; ``error`` says why it cannot be.
+        The branch loads the app's Celery application for this. If that fails, ``error`` has the
+        reason.
         """
         return self._calls.info("GET", path_of(self.name, "application"))
 
@@ -70,7 +71,7 @@ class App(RunsWorkers):
         return queue_url(self._calls, self.name, queue, url, **options)
 
     def task(self, uuid: str) -> Task:
-        """Return a task by its id; nothing is asked yet."""
+        """Return a task by its id, without making a request."""
         return Task(self._calls, self.name, uuid)
 
 

@@ -13,7 +13,7 @@ from cyme.client.models import Field, Model, mapping, moment, names
 
 
 class Branch(Model):
-    """A branch, as the one that was asked knows it."""
+    """A branch, as the answering branch sees it."""
 
     kind = "Branch"
 
@@ -40,25 +40,25 @@ class Branch(Model):
     heard_s: Field[float] = Field("How long ago it was heard of, in seconds.")
 
     def delete(self, *_: Any, force: bool = False, **__: Any) -> list[Move]:  # type: ignore[override]
-        """Delete it, as its machine is gone for good; return where each of its instances goes.
+        """Delete a branch whose machine is gone for good; return where its instances go.
 
         Args:
-            force: Also what is pinned to it; it is pinned to where it goes then.
+            force: Move pinned instances too, and pin them to their new branches.
 
         Raises:
-            Conflict: It is there. Drain it, and stop it on its machine.
+            Conflict: The branch still runs. Drain it, and stop it on its machine.
         """
         return moves(self._calls, "DELETE", self.path, force=force or None)
 
     def drain(self, *, dry_run: bool = False) -> list[Move]:
-        """Have it take no instances, and move those that it has; return where each goes.
+        """Move the branch's instances and give it no new ones; return where each goes.
 
-        With ``dry_run`` it is only told which can move, and why others cannot.
+        With ``dry_run``, only report which instances can move, and why the others cannot.
         """
         return moves(self._calls, "POST", path_of(*self._path, "drain"), dry_run=dry_run or None)
 
     def undrain(self) -> None:
-        """Have it take instances again."""
+        """Let the branch take instances again."""
         self._calls.ask("POST", path_of(*self._path, "undrain"))
 
     @property
@@ -68,7 +68,7 @@ class Branch(Model):
 
 @dataclass(frozen=True, slots=True)
 class Move:
-    """An instance that is to move."""
+    """A planned move of an instance."""
 
     instance: str  # its name
     source: str  # the branch it leaves
@@ -77,13 +77,13 @@ class Move:
 
 
 def moves(calls: Calls, method: str, path: str, **query: Any) -> list[Move]:
-    """Ask for what has instances move, and return which."""
+    """Make a request that moves instances, and return the moves."""
     return [Move(**each) for each in calls.infos(method, path, query=query)]
 
 
 @dataclass(frozen=True, slots=True)
 class Token:
-    """A token that a branch knows; ``token`` is the secret, told when it is made."""
+    """A token of a branch. ``token`` is the secret, which is returned only at creation."""
 
     name: str
     role: str  # ``viewer``, ``operator`` or ``admin``
@@ -92,7 +92,7 @@ class Token:
 
 
 class Tokens:
-    """The tokens that a branch knows. All calls need the role admin."""
+    """The tokens of a branch. All calls need the role admin."""
 
     def __init__(self, calls: Calls, branch: str) -> None:
         self._calls = calls
@@ -103,7 +103,7 @@ class Tokens:
         return [_token(each) for each in self._calls.infos("GET", path_of(*self._path))]
 
     def add(self, name: str, role: str = "viewer") -> Token:
-        """Make a token, and return it with its secret; one of a name that is new."""
+        """Create a token with a new name, and return it with its secret."""
         path = path_of(*self._path, name)
         return _token(self._calls.info("PUT", path, query={"role": role}, is_idempotent=False))
 

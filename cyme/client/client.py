@@ -29,19 +29,19 @@ CANCEL_S = 100.0
 
 
 class Client(Apps):
-    """A cluster, through one of its branches; any of them answers for all.
+    """A client for a cluster. Any branch answers for the whole cluster.
 
-    It is the section of the apps as well, whose ``all`` returns names.
+    The client is also the collection of apps; its ``all`` returns their names.
 
     Safe to use from several threads, and from greenlets under gevent.
 
     Args:
-        token: What the branch asks for, or one for each URL; None where it asks for none.
-        urls: Further branches, or one, asked in turn where one cannot be reached.
+        token: The API token, or one for each URL; None if the branch requires none.
+        urls: One or more other branches, tried in turn if a branch cannot be reached.
         ca: A file with the certificates to trust instead of the system's.
-        retries: How often a call is tried again that may be.
-        transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are of no
-            use then.
+        retries: How many times to retry a call that is safe to repeat.
+        transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are then
+                ignored.
     """
 
     def __init__(
@@ -62,9 +62,9 @@ class Client(Apps):
 
     @classmethod
     def from_environment(cls, environment: Mapping[str, str] | None = None, **options: Any) -> Self:
-        """Make a client of ``CYME_URL`` (several are separated by commas) and ``CYME_TOKEN``.
+        """Create a client from ``CYME_URL`` (several are separated by commas) and ``CYME_TOKEN``.
 
-        They are looked up in the process's own environment if None is given.
+        With None, the variables are read from the environment of this process.
         """
         given = os.environ if environment is None else environment
         first, *others = [
@@ -79,7 +79,7 @@ class Client(Apps):
 
     @property
     def calls(self) -> Calls:
-        """What asks the cluster, for requests that have no method here."""
+        """The low-level interface, for requests that have no method here."""
         return self._calls
 
     # --- apps -----------------------------------------------------------------------------------
@@ -132,13 +132,13 @@ class Client(Apps):
         return [Branch(self._calls, ("branches", each.id), each) for each in found]
 
     def tokens(self, branch: str | None = None) -> Tokens:
-        """Return the tokens that a branch knows; of the one that is asked if None."""
+        """Return the tokens of a branch; with None, those of the answering branch."""
         return Tokens(self._calls, branch or str(self.cluster().branch))
 
     # --- the cluster ----------------------------------------------------------------------------
 
     def cluster(self) -> Info:
-        """Return the cluster as the branch that is asked sees it."""
+        """Return the cluster as the answering branch sees it."""
         return self._calls.info("GET", "/cluster/")
 
     @property
@@ -147,7 +147,7 @@ class Client(Apps):
         return AlertTargets(self._calls)
 
     def rebalance(self, *, dry_run: bool = False) -> list[Move]:
-        """Have instances move until all branches are about equally full; return which do."""
+        """Move instances until all branches are about equally full; return the moves."""
         return moves(self._calls, "POST", "/cluster/rebalance/", dry_run=dry_run)
 
     def period(self, since: float | datetime, until: float | datetime | None = None) -> Info:
@@ -155,7 +155,7 @@ class Client(Apps):
         return self._calls.info("GET", "/cluster/period/", query={"since": since, "until": until})
 
     def vitals(self) -> Info:
-        """Return how instances, queues, tasks and branches do, and what should alarm."""
+        """Return the health of instances, queues, tasks and branches, and any alarms."""
         return self._calls.info("GET", "/cluster/vitals/")
 
     def tasks(
@@ -174,17 +174,17 @@ class Client(Apps):
         group: str | None = None,
         failure: str | None = None,
     ) -> list[Info]:
-        """Return tasks that are known by their events, newest first.
+        """Return the tasks recorded from task events, newest first.
 
-        They are as each filter says. ``q`` is contained in their name or id, ``worker`` a node
-        name, ``release`` that of the code of their worker. ``since`` and ``until`` are about the
-        last that was heard of them; a number is seconds ago.
+        A task must match every filter. ``q`` is part of its name or id, ``worker`` is a node name,
+        and ``release`` is the release that its worker ran. ``since`` and ``until`` apply to the
+        task's last event; a number is seconds ago.
         """
         filters = {each: value for each, value in locals().items() if each != "self"}
         return self._calls.infos("GET", "/cluster/tasks/", query=filters)
 
     def task(self, uuid: str) -> Info:
-        """Return all that is known of a task by its events."""
+        """Return the details of a task, as recorded from its events."""
         return self._calls.info("GET", path_of("cluster", "tasks", uuid))
 
     def failures(self, **filters: Unpack[TaskFilters]) -> Info:
@@ -196,7 +196,7 @@ class Client(Apps):
         return self._calls.info("GET", "/cluster/failures/", query=filters)
 
     def retry(self, uuid: str) -> list[Info]:
-        """Run a failed task again, or those of a group; the result is as of ``retry_tasks``.
+        """Run a failed task again, or those of a group; return the same as ``retry_tasks``.
 
         Raises ``Conflict`` if the message of the task was not kept.
         """
@@ -207,20 +207,20 @@ class Client(Apps):
     def retry_tasks(
         self, *, rate: float | None = None, dry_run: bool = False, **filters: Unpack[TaskFilters]
     ) -> list[Info]:
-        """Run failed tasks again, or count them; return how it goes for each broker.
+        """Run failed tasks again, or count them; return the progress for each broker.
 
-        The filters are those of ``tasks``, ``rate`` is how many a second. It goes on in the
-        cluster; ``task_retries`` tells how far it is.
+        The filters are those of ``tasks``, and ``rate`` is in tasks per second. The retry continues
+        in the cluster; ``task_retries`` returns its progress.
         """
         query = {"rate": rate, "dry_run": dry_run, **filters}
         return self._calls.infos("POST", "/cluster/tasks/retry/", query=query, is_idempotent=False)
 
     def task_retries(self) -> list[Info]:
-        """Return how it goes to run failed tasks again, the latest first."""
+        """Return the progress of retries of failed tasks, the latest first."""
         return self._calls.infos("GET", "/cluster/tasks/retry/")
 
     def stop_task_retries(self) -> list[Info]:
-        """Stop running failed tasks again; those that were not sent yet stay as they are."""
+        """Stop a retry that is under way. Tasks that it has not sent stay failed."""
         return self._calls.infos("DELETE", "/cluster/tasks/retry/")
 
     def cancel(self, uuid: str, *, terminate: bool = False) -> Info:
@@ -235,10 +235,10 @@ class Client(Apps):
     def cancel_matching(
         self, *, terminate: bool = False, dry_run: bool = False, **filters: Unpack[TaskFilters]
     ) -> Info:
-        """Cancel the tasks that match the filters of ``tasks`` and are not over, or count them.
+        """Cancel the unfinished tasks that match the filters of ``tasks``, or count them.
 
-        The result has the ``count`` of cancelled tasks and of those that are ``running`` on. If it
-        is not ``is_complete``, its ``warnings`` say which tasks may run all the same.
+        The result has the ``count`` of cancelled tasks and the number still ``running``. If
+        ``is_complete`` is false, ``warnings`` lists the tasks that may still run.
         """
         query = {"terminate": terminate, "dry_run": dry_run, **filters}
         timeout_s = max(CANCEL_S, self._calls.timeout_s)
@@ -251,14 +251,14 @@ class Client(Apps):
         return int(self.cancel_matching(terminate=terminate, dry_run=dry_run, **filters)["count"])
 
     def why(self, subject: str | None = None, *, app: str | None = None) -> Info:
-        """Return why a queue, a task, an instance or an app is stuck; None is for everything.
+        """Return why a queue, a task, an instance or an app is stuck; None checks everything.
 
-        The first of its ``findings`` is the cause; there are none where nothing is ``stuck``.
+        The first of the ``findings`` is the cause. There are no findings if nothing is ``stuck``.
         """
         return self._calls.info("GET", "/cluster/why/", query={"subject": subject, "app": app})
 
     def running_tasks(self, *, app: str | None = None, instance: str | None = None) -> list[Info]:
-        """Return what each worker runs at this moment, and holds beside that."""
+        """Return the tasks that each worker runs now, and the others that it has taken."""
         query = {"app": app, "instance": instance}
         return self._calls.infos("GET", "/cluster/tasks/running/", query=query)
 
@@ -281,15 +281,15 @@ class Client(Apps):
         reconnects: int = RECONNECTS_MAX,
         **filters: Unpack[StreamFilters],
     ) -> EventStream[Event]:
-        """Return events as they happen, across breaks of connections and ends of branches.
+        """Return events as they happen, even if connections break or branches stop.
 
         Args:
-            after: The id of the event to go on after.
-            heartbeat_s: After so much silence the connection is given up, in seconds.
-            reconnects: So many attempts in a row may fail.
+            after: The id of the event to resume after.
+            heartbeat_s: Drop the connection after this many seconds of silence.
+            reconnects: How many attempts to reconnect may fail in a row.
             filters: ``app``, ``instance``, ``branch``, ``kind`` (each one or several; a kind may
-                end with ``.*``), ``since`` (a moment, or seconds ago), ``limit`` (so many of the
-                past first), ``tasks`` (Celery's task events too).
+                end with ``.*``), ``since`` (a moment, or seconds ago), ``limit`` (this many past
+                events first), ``tasks`` (Celery's task events too).
         """
         return EventStream(
             self._calls,
@@ -325,18 +325,18 @@ class Client(Apps):
         limit: int = 100,
         **filters: Unpack[EventFilters],
     ) -> list[Event]:
-        """Return what happened lately, the oldest first; see ``stream`` for the filters."""
+        """Return recent events, the oldest first; see ``stream`` for the filters."""
         query = {"since": since, "limit": limit, "follow": False, **filters}
         return [Event.of(each) for each in self._calls.infos("GET", "/events/", query=query)]
 
     # --- the branch that is asked ---------------------------------------------------------------
 
     def ping(self) -> bool:
-        """Tell whether the branch answers."""
+        """Return whether the branch answers."""
         return bool(self._calls.info("GET", "/ping/").get("ok") == "pong")
 
     def metrics(self) -> str:
-        """Return what Prometheus reads of the branch."""
+        """Return the branch's Prometheus metrics."""
         headers = {"Accept": "text/plain"}
         return self._calls.ask("GET", "/metrics", headers=headers).body.decode()
 
@@ -345,7 +345,7 @@ class Client(Apps):
         return self._calls.info("GET", "/openapi.json")
 
     def ask(self, method: str, path: str, **options: Any) -> Reply:
-        """Ask for what no method here asks; see ``cyme.client.calls.Calls.ask``."""
+        """Make a request that has no method here; see ``cyme.client.calls.Calls.ask``."""
         return self._calls.ask(method, path, **options)
 
     def close(self) -> None:

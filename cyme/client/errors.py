@@ -39,7 +39,7 @@ _DETAIL_CHARS_MAX = 2000
 
 
 class ServerFailed(ClientError):
-    """The branch met an error of its own; its log tells more."""
+    """The branch had an internal error; its log has the details."""
 
 
 class ReleaseFailed(ClientError):
@@ -47,11 +47,11 @@ class ReleaseFailed(ClientError):
 
 
 class Timeout(ClientError, TimeoutError):
-    """The answer did not come in time; what was asked for may still happen."""
+    """The answer did not come in time; the request may still take effect."""
 
 
 class TaskPending(Timeout):
-    """The task was not done in time; ``state`` is what it was then."""
+    """The task did not finish in time; ``state`` is its last known state."""
 
     def __init__(self, detail: str, *, uuid: str, state: str, **fields: Any) -> None:
         super().__init__(detail, **fields)
@@ -71,7 +71,7 @@ class ConnectionFailed(ClientError, ConnectionError):
 
 
 class BadReply(ClientError):
-    """What answered does not speak as a branch does."""
+    """The server's answer is not that of a branch."""
 
 
 _BY_STATUS: Mapping[int, type[ClientError]] = {
@@ -99,7 +99,7 @@ _BY_STATUS: Mapping[int, type[ClientError]] = {
 def error_of(
     status: int, headers: Mapping[str, str], body: bytes, *, request: str = "", url: str = ""
 ) -> ClientError:
-    """Return the error that an answer tells of: a problem document, or a proxy's words."""
+    """Return the error for an answer: a problem document, or the text of a proxy."""
     problem = _problem_in(headers, body)
     return _error(status, headers, problem, request, url).suggesting(*remedies_in(problem))
 

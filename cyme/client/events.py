@@ -60,12 +60,12 @@ class Row:
 
 
 def event_in(frame: Frame) -> Event:
-    """Return the event that a frame of a stream holds."""
+    """Return the event in a frame of a stream."""
     return Event.of(_members(frame), frame.id)
 
 
 def row_in(frame: Frame) -> Row:
-    """Return the row that a frame of a stream holds."""
+    """Return the row in a frame of a stream."""
     return Row(frame.event, Info(_members(frame)))
 
 

@@ -58,9 +58,10 @@ class InstanceChanges(WorkerChanges, Placement, total=False):
 
 
 class Instance(RunsWorkers):
-    """An instance: how its worker is run, and how it fares.
+    """An instance: the parameters and the state of one worker.
 
-    Where it takes a parameter from its app or from the usual defaults, that is what is shown.
+    A parameter that the instance inherits from its app or from the defaults shows the inherited
+    value.
     """
 
     kind = "Instance"
@@ -84,12 +85,12 @@ class Instance(RunsWorkers):
 
     @property
     def queues(self) -> list[Queue]:
-        """The declarations of the queues that it consumes from, read when they are asked for."""
+        """The declarations of the instance's queues, read on access."""
         return self.consumers.all()
 
     @property
     def consumers(self) -> Consumers:
-        """The queues that it consumes from, to add to and to delete from."""
+        """The queues that the instance consumes from; supports ``add`` and ``delete``."""
         return Consumers(self._calls, self)
 
     @property
@@ -100,17 +101,17 @@ class Instance(RunsWorkers):
     # --- what it says of itself -----------------------------------------------------------------
 
     def stats(self) -> Info:
-        """Return what ``celery inspect stats`` says of its worker."""
+        """Return the worker's statistics, as from ``celery inspect stats``."""
         return self._calls.info("GET", self._verb("stats"))
 
     def events(self) -> list[Event]:
-        """Return what happened to it, the oldest event first."""
+        """Return the events of the instance, the oldest first."""
         return [Event.of(each) for each in self._calls.infos("GET", self._verb("events"))]
 
     def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
 
-        ``since`` is a moment, or so many seconds ago.
+        ``since`` is a moment, or a number of seconds ago.
         """
         query = {"lines": lines, "since": since}
         return self._calls.ask("GET", self._verb("log"), query=query).body.decode(errors="replace")
@@ -130,18 +131,18 @@ class Instance(RunsWorkers):
         return super().update(if_match=if_match, **changes)
 
     def start(self) -> Instance:
-        """Have its worker run. Return it."""
+        """Start the worker, and return the instance."""
         return self.update(is_enabled=True)
 
     def stop(self) -> Instance:
-        """Have its worker stopped. Return it."""
+        """Stop the worker, and return the instance."""
         return self.update(is_enabled=False)
 
     def restart(self, stop_timeout: float | None = None) -> None:
-        """Have its worker restarted; one that failed too often is tried anew.
+        """Restart the worker, even if it was given up after too many failures.
 
-        Its tasks have ``stop_timeout`` seconds to finish; None is as it is set, mostly without a
-        limit.
+        Its tasks have ``stop_timeout`` seconds to finish. None uses the configured limit; by
+        default there is no limit.
         """
         self._calls.ask("POST", self._verb("restart"), query={"stop_timeout": stop_timeout})
 
@@ -155,10 +156,10 @@ class Instance(RunsWorkers):
         return self._calls.infos("DELETE", path, query={"pid": pid})
 
     def move(self, branch: str | None = None, nowait: bool = False) -> Instance:
-        """Move it to another branch: its worker starts there as at a restart. Return it.
+        """Move the instance to another branch, as in a restart, and return it.
 
-        Without ``branch`` it goes wherever it fits, or raises ``Conflict``. What takes longer than
-        a minute is a ``Timeout``, and goes on.
+        Without ``branch`` it goes to any branch where it fits, or raises ``Conflict``. A move that
+        takes longer than a minute raises ``Timeout`` and continues in the cluster.
         """
         reply = self._calls.ask(
             "POST",
@@ -240,10 +241,10 @@ class Instances(Section[Instance]):
             broker: The URL of its broker, or the parts of one; its app's if None.
             arguments: Options of its worker.
             config: Celery's settings for its worker, ``key=value``; also ``extra_config``.
-            queues: What it consumes from, by name or model; one or several.
-            wait_s: Return once its worker runs, or after so many whole seconds.
-            idempotency_key: What makes a second attempt find the instance without a name that
-                the first one created; one is made up if None.
+            queues: The queue or queues to consume from, by name or model.
+            wait_s: Return once its worker runs, or after this many whole seconds.
+            idempotency_key: Lets a retry find the unnamed instance that the first attempt
+                created. A key is generated if None.
             options: Its other parameters, by their names in the HTTP API.
         """
         named = [queues] if isinstance(queues, str | Queue) else queues

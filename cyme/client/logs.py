@@ -18,10 +18,10 @@ LINE_CHARS_MAX = 64 * 1024
 
 
 class LogStream(Iterator[str]):
-    """Lines of a log without their ends, as they are written; a context manager.
+    """An iterator over new lines of a log, without line endings; a context manager.
 
-    It ends when the branch ends it, at ``close``, and raises ``ConnectionFailed`` where the
-    connection breaks.
+    It ends when the branch ends the stream or you call ``close``. It raises ``ConnectionFailed`` if
+    the connection breaks.
     """
 
     def __init__(self, opened: Opened) -> None:
@@ -40,7 +40,7 @@ class LogStream(Iterator[str]):
     def next_line(self, timeout_s: float | None) -> str | None:
         """Return the next line, None at the end; ``timeout_s`` None waits for ever.
 
-        One may go on to wait after a ``Timeout``.
+        You can call it again after a ``Timeout``.
         """
         deadline = Deadline(timeout_s)
         while not self._lines and not self._has_ended:
@@ -54,7 +54,7 @@ class LogStream(Iterator[str]):
         return self._lines.popleft() if self._lines else None
 
     def close(self) -> None:
-        """End it, from any thread."""
+        """Close the stream. Any thread may call this."""
         self._has_ended = True
         self._opened.close()
 

@@ -51,11 +51,11 @@ def names(value: Any) -> tuple[str, ...]:
 
 
 class Model:
-    """Something in a cluster, as it was when it was last read.
+    """An object in a cluster, as it was when it was last read.
 
     Two models are equal if they are of the same kind and name the same thing. ``etag`` is the
-    entity tag of the representation, None if it has none; one that is ``is_partial`` lacks members,
-    which are read when somebody asks for them.
+    entity tag of the representation, None if it has none. A model with ``is_partial`` lacks some
+    members, and reads them on access.
     """
 
     kind = "thing"
@@ -78,7 +78,7 @@ class Model:
 
     @property
     def info(self) -> Info:
-        """All that the branch told of it."""
+        """The whole representation that the branch returned."""
         if self._is_partial:
             self.refresh()
         return self._info
@@ -95,14 +95,14 @@ class Model:
         return self._info.get(name)
 
     def refresh(self: M) -> M:
-        """Read it again, and return it."""
+        """Read the object again, and return it."""
         self._take(self._calls.ask("GET", self.path))
         return self
 
     def delete(
         self, nowait: bool = False, *, force: bool = False, if_match: str | None = None
     ) -> None:
-        """Delete it; with ``force`` also if others depend on it, or its branch is gone."""
+        """Delete the object; with ``force``, even if others depend on it or its branch is gone."""
         self._calls.ask(
             "DELETE",
             written_path(*self._path, nowait=nowait),
@@ -173,7 +173,7 @@ class WorkerChanges(WorkerOptions, total=False):
 
 
 class RunsWorkers(Model):
-    """What apps and instances have in common: how workers are run."""
+    """The base of apps and instances: the parameters of workers."""
 
     broker: Field[Info | None] = Field("The broker: ``hostname``, ``port``, ``url``, ...")
     result_backend: Field[str | None] = Field("Where results go.")
@@ -187,7 +187,7 @@ class RunsWorkers(Model):
     workdir: Field[str | None] = Field("The directory that a worker runs in.")
     python: Field[str | None] = Field("The interpreter that runs a worker.")
     env: Field[Mapping[str, str]] = Field("Environment variables of a worker.", mapping)
-    labels: Field[Mapping[str, str]] = Field("What a branch must have.", mapping)
+    labels: Field[Mapping[str, str]] = Field("The labels that a branch must have.", mapping)
     stop_timeout: Field[float | None] = Field("Seconds that tasks have at a stop.")
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
@@ -208,5 +208,5 @@ def conditions(if_match: str | None = None, *, must_be_new: bool = False) -> dic
 
 
 def name_of(wanted: str | Model) -> str:
-    """Return the name of what is given by name or as a model."""
+    """Return the name of an object that is given by name or as a model."""
     return wanted.name if isinstance(wanted, Model) else wanted

@@ -29,14 +29,14 @@ class QueueChanges(TypedDict, total=False):
 
 
 class Queue(Model):
-    """The declaration of a queue; None is what its maker left to the default."""
+    """The declaration of a queue. A parameter is None if the default applies."""
 
     kind = "Queue"
 
     exchange: Field[str | None] = Field("The exchange it is bound to.")
     exchange_type: Field[str | None] = Field("The type of that.")
     routing_key: Field[str | None] = Field("The routing key it is bound by.")
-    options: Field[Mapping[str, Any] | None] = Field("What kombu takes besides.")
+    options: Field[Mapping[str, Any] | None] = Field("Other options for kombu.")
 
     @property
     def app(self) -> str:
@@ -52,26 +52,26 @@ class Queue(Model):
         return self._calls.info("GET", path_of(*self._path, "stats"))
 
     def waiting(self, limit: int = 20) -> list[Info]:
-        """Return the first tasks that wait in it, in their order; they stay as they are.
+        """Return the first waiting tasks in order, without changing them.
 
-        ``NotSupported`` says that its broker (RabbitMQ) shows none without changing them.
+        Raises ``NotSupported`` if the broker (RabbitMQ) cannot show tasks without changing them.
         """
         return self._calls.infos("GET", path_of(*self._path, "tasks"), query={"limit": limit})
 
     def purge(self, expect: int | None = None) -> int:
-        """Throw away the messages that wait in it, and return how many they were.
+        """Delete the waiting messages, and return their number.
 
-        Where there are far more than ``expect``, nothing is, and it raises ``Conflict``.
+        If there are far more than ``expect``, delete nothing and raise ``Conflict``.
         """
         query = {"expect": self.stats().depth if expect is None else expect}
         return int(self._calls.info("POST", path_of(*self._path, "purge"), query=query)["purged"])
 
     def pause(self) -> None:
-        """Have no worker of its app consume from it until it is resumed."""
+        """Pause the queue: no worker of its app consumes from it until it is resumed."""
         self._calls.ask("POST", path_of(*self._path, "pause"))
 
     def resume(self) -> None:
-        """Have workers consume from it again."""
+        """Resume the queue: workers consume from it again."""
         self._calls.ask("POST", path_of(*self._path, "resume"))
 
     def update(self, *, if_match: str | None = None, **changes: Unpack[QueueChanges]) -> Self:  # type: ignore[override]
@@ -104,9 +104,9 @@ class Queues(Section[Queue]):
 
         Args:
             exchange: The exchange it is bound to; the queue's name if None.
-            exchange_type: The type of that; direct if None.
+            exchange_type: The type of the exchange; direct if None.
             routing_key: The routing key; the queue's name if None.
-            options: What kombu takes for queue, exchange and binding besides; also as one
+            options: Other kombu options for the queue, exchange and binding; also as one
                 mapping, ``options={...}``.
         """
         members = {
@@ -141,11 +141,11 @@ class Consumers(Section[Queue]):
         return found
 
     def add(self, queue: str | Queue, nowait: bool = False) -> None:
-        """Have the instance consume from a queue."""
+        """Make the instance consume from a queue."""
         self._calls.ask("PUT", written_path(*self._path, name_of(queue), nowait=nowait))
 
     def delete(self, queue: str | Queue, nowait: bool = False) -> None:  # type: ignore[override]
-        """Have the instance stop consuming from a queue."""
+        """Stop the instance from consuming from a queue."""
         self._calls.ask("DELETE", written_path(*self._path, name_of(queue), nowait=nowait))
 
     def _path_to(self, name: str, members: Mapping[str, Any]) -> tuple[str, ...]:

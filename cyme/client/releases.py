@@ -45,7 +45,7 @@ class Release(Model):
     by: Field[str] = Field("The caller who started it.")
     changes: Field[tuple[SettingChange, ...]] = Field("The old and the new values.", _changes)
     gate: Field[str | None] = Field("The task that must succeed on the first worker.")
-    way_back: Field[str] = Field("What going back restores.")
+    way_back: Field[str] = Field("The settings that a rollback restores.")
     created_at: Field[datetime | None] = Field("When it began.", moment)
     ended_at: Field[datetime | None] = Field("When it ended; None while it is under way.", moment)
 
@@ -54,7 +54,7 @@ class Release(Model):
 
         Raises:
             ReleaseFailed: It failed or was reverted.
-            Timeout: It has not ended in time. The cluster carries it on.
+            Timeout: It has not ended in time. The cluster continues it.
         """
         deadline = time.monotonic() + timeout_s
         while self.ended_at is None:
@@ -120,9 +120,9 @@ class Releases:
     def rollback(
         self, release: int | None = None, *, at_a_time: int | str | None = None
     ) -> Release:
-        """Take back the release that is under way, or start one that undoes the last.
+        """Roll back the release that is under way, or start a release that undoes the last one.
 
-        With ``release`` it raises ``Conflict`` unless that is the number of the one it would undo.
+        With ``release``, raise ``Conflict`` unless that is the number of the release to undo.
         """
         members = {"release": release, "at_a_time": at_a_time}
         return self._model(self._calls.info("POST", self._path("rollback"), members=members))

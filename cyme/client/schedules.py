@@ -16,7 +16,7 @@ from cyme.client.tasks import Task
 
 @dataclass(frozen=True, slots=True)
 class NextRun:
-    """A run to come."""
+    """A future run of a schedule."""
 
     at: datetime
     note: str  # what is special about it, such as a change of summer time; mostly empty
@@ -24,7 +24,7 @@ class NextRun:
 
 @dataclass(frozen=True, slots=True)
 class PastRun:
-    """A run that was due; ``state`` is None where no branch knows of its task (any more)."""
+    """A run that was due. ``state`` is None if no branch has a record of its task."""
 
     due: datetime
     uuid: str  # the id of the task
@@ -77,7 +77,7 @@ class ScheduleChanges(ScheduleOptions, total=False):
 
 
 class Schedule(Model):
-    """A task that is sent again and again; ``cron``, ``every``, ``solar`` or ``at`` says when."""
+    """A periodic task; ``cron``, ``every``, ``solar`` or ``at`` sets when it is sent."""
 
     kind = "Schedule"
 
@@ -95,7 +95,9 @@ class Schedule(Model):
     missed: Field[str] = Field("Whether a missed run is made up for: ``once``, ``skip``.")
     overlap: Field[str] = Field("Whether runs may overlap: ``allow``, ``skip``.")
     is_enabled: Field[bool] = Field("Whether it runs; False while it is paused.")
-    source: Field[str] = Field("What it follows, ``application``; mostly empty.")
+    source: Field[str] = Field(
+        "The source that the schedule follows: ``application``, or usually empty."
+    )
     hook: Field[str] = Field("Why the application sends each run itself; mostly empty.")
     next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the first first.", _next_runs)
     last_runs: Field[tuple[PastRun, ...]] = Field("The last runs, the latest first.", _past_runs)
@@ -109,16 +111,16 @@ class Schedule(Model):
         return super().update(if_match=if_match, **changes)
 
     def run(self) -> Task:
-        """Send its task once more, now, and return it; its own runs stay as they are."""
+        """Send the schedule's task now, and return the task. Regular runs do not change."""
         found = self._calls.info("POST", path_of(*self._path, "run"), is_idempotent=False)
         return Task(self._calls, self.app, str(found["uuid"]), found)
 
     def pause(self) -> None:
-        """Send no runs until it is resumed; those of the meantime are not made up for."""
+        """Pause the schedule until it is resumed. It does not catch up on the missed runs."""
         self._calls.ask("POST", path_of(*self._path, "pause"))
 
     def resume(self) -> None:
-        """Send its runs again."""
+        """Resume the schedule."""
         self._calls.ask("POST", path_of(*self._path, "resume"))
 
 
@@ -141,13 +143,13 @@ class Schedules(Section[Schedule]):
         if_match: str | None = None,
         **options: Unpack[ScheduleOptions],
     ) -> Schedule:
-        """Have a task sent again and again, or change how, and return the schedule.
+        """Create or change a schedule, and return it.
 
         Args:
-            args: Its positional arguments, which JSON must be able to hold.
-            kwargs: Its arguments by name, likewise.
+            args: The task's positional arguments; they must be JSON-serializable.
+            kwargs: The task's keyword arguments; they must be JSON-serializable.
             cron: When it runs: ``30 2 * * mon-fri``.
-            every: Or so many seconds between two runs.
+            every: The seconds between two runs, instead of ``cron``.
             options: ``timezone``, ``queue``, ``priority``, ``expires``, ``missed``, ``overlap``,
                 ``solar``, ``is_enabled``.
         """
@@ -162,6 +164,6 @@ class Schedules(Section[Schedule]):
         return self._put(name, members, nowait=nowait, must_be_new=must_be_new, if_match=if_match)
 
     def take_over(self, *, dry_run: bool = False) -> list[Info]:
-        """Send what Celery's beat sent until now; return what became of each entry."""
+        """Take over the periodic tasks of Celery beat; return the outcome for each entry."""
         path = path_of(*self._path, "take-over")
         return self._calls.infos("POST", path, query={"dry_run": dry_run})

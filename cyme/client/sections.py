@@ -13,7 +13,7 @@ M = TypeVar("M", bound=Model)
 
 
 class Section(Collection[str], Generic[M]):
-    """Named things in a cluster: their names to iterate over, and models to get by name.
+    """A collection of named objects. Iterate over their names, or get a model by name.
 
     A new section names its ``model`` and has an ``add`` that ends in ``_put``.
     """
@@ -26,7 +26,7 @@ class Section(Collection[str], Generic[M]):
 
     @property
     def kind(self) -> str:
-        """What they are, as each model says it."""
+        """The kind of the objects in this collection."""
         return self.model.kind
 
     def all_names(self) -> list[str]:
@@ -36,7 +36,7 @@ class Section(Collection[str], Generic[M]):
     keys = all_names
 
     def get(self, name: str) -> M:
-        """Return one of them."""
+        """Return one object by name."""
         reply = self._calls.ask("GET", path_of(*self._path, name))
         return self._model(name, object_of(reply), etag=reply.headers.get("etag"))
 
@@ -76,12 +76,12 @@ class Section(Collection[str], Generic[M]):
     # --- reading ----------------------------------------------------------------------------------
 
     def values(self) -> list[M]:
-        """Return all of them as models, read in one request."""
+        """Return all objects as models, read in one request."""
         found = self._calls.infos("GET", path_of(*self._path), query={"details": 1})
         return [self._model(str(each["name"]), each) for each in found]
 
     def all(self) -> list[M]:
-        """Return all of them as models, as ``values`` does."""
+        """Return all objects as models, as ``values`` does."""
         return self.values()
 
     def items(self) -> list[tuple[str, M]]:
@@ -89,7 +89,7 @@ class Section(Collection[str], Generic[M]):
         return [(each.name, each) for each in self.values()]
 
     def of(self, name: str) -> M:
-        """Return one of them without asking whether there is one; it is read when it must be."""
+        """Return a model without checking that the object exists; it is read when needed."""
         return self._model(name, {}, is_partial=True)
 
     # --- writing ----------------------------------------------------------------------------------
@@ -102,7 +102,7 @@ class Section(Collection[str], Generic[M]):
         force: bool = False,
         if_match: str | None = None,
     ) -> None:
-        """Delete one of them, by name or model; see the model's ``delete``."""
+        """Delete one object, by name or model; see the model's ``delete``."""
         self.of(name_of(name)).delete(nowait, force=force, if_match=if_match)
 
     def __delitem__(self, name: str) -> None:

@@ -43,14 +43,14 @@ class EventStream(Iterator[T], Generic[T]):
 
     Args:
         filters: Parameters of the request.
-        after: The id of the event to go on after.
-        heartbeat_s: After so much silence the connection is given up, in seconds.
-        reconnects: So many attempts in a row may fail.
+        after: The id of the event to resume after.
+        heartbeat_s: Drop the connection after this many seconds of silence.
+        reconnects: How many attempts to reconnect may fail in a row.
         with_rows: Whether rows are wanted too.
 
     Attributes:
         dropped: How many events the branch could not deliver in time, and left out.
-        branch: The branch that tells the events, by its id; empty before the first one.
+        branch: The id of the branch that sends the events; empty before the first one.
     """
 
     def __init__(
@@ -82,7 +82,7 @@ class EventStream(Iterator[T], Generic[T]):
 
     @property
     def last_id(self) -> str:
-        """The id of the last event, for a later stream to go on after."""
+        """The id of the last event, for a later stream to resume after."""
         return self._parser.last_id
 
     def connect(self) -> Self:
@@ -104,7 +104,7 @@ class EventStream(Iterator[T], Generic[T]):
         raise StopIteration
 
     def close(self) -> None:
-        """End it, from any thread; ``next`` stops waiting."""
+        """Close the stream, from any thread; ``next`` stops waiting."""
         self._closed.set()
         self._break_off()
 

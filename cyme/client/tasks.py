@@ -28,12 +28,12 @@ _URL_SAFE = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) not in 
 
 @dataclass(frozen=True, slots=True)
 class TaskResult:
-    """What became of a task.
+    """The outcome of a task.
 
     Attributes:
-        value: What it returned; for a queued URL the response: ``status_code``, ``url``,
+        value: The return value; for a queued URL the response: ``status_code``, ``url``,
             ``headers``, ``content``. The exception if it failed.
-        note: Why there is no value although it is over, None where there may be one.
+        note: Why a finished task has no value; None if it may have one.
     """
 
     uuid: str
@@ -44,12 +44,12 @@ class TaskResult:
 
     @property
     def is_ready(self) -> bool:
-        """Whether nothing will change any more."""
+        """Whether the task is in a final state."""
         return self.state in {"SUCCESS", "FAILURE", "REVOKED", "REJECTED", "IGNORED", "LOST"}
 
     @property
     def has_succeeded(self) -> bool:
-        """Whether it returned something."""
+        """Whether the task succeeded."""
         return self.state == "SUCCESS"
 
     @property
@@ -66,7 +66,7 @@ class TaskResult:
 class Task:
     """A task by its id; ``app`` names the app whose broker it went through.
 
-    ``info`` is what was told when it was queued: ``url``, ``queue``, ``method``.
+    ``info`` is the branch's reply when the task was queued: ``url``, ``queue``, ``method``.
     """
 
     def __init__(
@@ -78,17 +78,17 @@ class Task:
         self.info = Info(members or {})
 
     def state(self) -> str:
-        """Return its state; a task that nobody knows is ``PENDING``."""
+        """Return the task's state; an unknown task is ``PENDING``."""
         return str(self._calls.info("GET", self._path("state"))["state"])
 
     def result(self) -> TaskResult:
-        """Return what became of it so far."""
+        """Return the task's outcome so far."""
         return _result(object_of(self._calls.ask("GET", self._path("result"))))
 
     def wait(self, timeout_s: float | None = WAIT_S_MAX) -> TaskResult:
-        """Wait until it is done, for ever if ``timeout_s`` is None; return what became of it.
+        """Wait until the task is done, for ever if ``timeout_s`` is None; return its outcome.
 
-        ``TaskPending``, a ``TimeoutError``, says that it is not done by then.
+        Raises ``TaskPending``, a ``TimeoutError``, if the task is not done in time.
         """
         deadline = Deadline(timeout_s)
         while True:
@@ -143,15 +143,15 @@ class AppTasks:
         """Send a task as the application does, and return it.
 
         Args:
-            args: Its positional arguments, which JSON must be able to hold.
-            kwargs: Its arguments by name, likewise.
-            queue: Where it goes; where the application sends it if None.
+            args: The positional arguments; they must be JSON-serializable.
+            kwargs: The keyword arguments; they must be JSON-serializable.
+            queue: The queue to send to; the application's route if None.
             countdown_s: Wait this many seconds before it may run.
             eta: Not before this moment, which has a time zone.
-            expires: Not later than this moment, or so many seconds from now.
+            expires: Not later than this moment, or this many seconds from now.
 
         Raises:
-            TypeError: JSON cannot hold an argument.
+            TypeError: An argument is not JSON-serializable.
         """
         members = {
             "name": name,
@@ -178,7 +178,7 @@ class AppTasks:
         return Task(self._calls, self._app, str(found["uuid"]), found)
 
     def all(self) -> list[Info]:
-        """Return the tasks, each with its limits as running workers tell."""
+        """Return the tasks, each with the limits that running workers report."""
         return self._calls.infos("GET", path_of(self._app, "tasks"))
 
     def limit(self, name: str, **limits: str | float | None) -> Info:
@@ -210,10 +210,10 @@ def queue_url(
     Args:
         queue: A declared queue, or ``dq.<instance>`` for one worker.
         url: The URL with its query; it reaches the worker as it is.
-        body: What the worker sends.
+        body: The body of the worker's request.
         countdown_s: Wait this many seconds before it may run.
         eta: Not before this moment, which has a time zone.
-        expires: Not later than this moment, or so many seconds from now.
+        expires: Not later than this moment, or this many seconds from now.
         retries: How often to try again after a failed connection or an answer of 5xx.
     """
     options = {
