@@ -191,7 +191,7 @@ def _answer_falcon(
             detail = f"{req.method} is not possible here; these are: {headers.get('Allow')}."
         case falcon.HTTPBadRequest(description="Invalid HTTP method"):
             error.status = falcon.HTTP_501
-            detail = f"{req.method[:40]!r} is no verb that is known here."
+            detail = f"{req.method[:40]!r} is not a known HTTP method."
         case _:
             detail = error.description or error.title or "The request cannot be served."
     _answer(resp, *problem_of(answer or Refusal(error.status_code, detail, headers)))

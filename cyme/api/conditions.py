@@ -54,7 +54,9 @@ def expected_version(req: falcon.Request, find: Callable[[], Record]) -> int | N
         record = find()
     except NotFound:
         if wanted is not None:
-            raise PreconditionFailed("It does not exist, and If-Match asks that it does.") from None
+            raise PreconditionFailed(
+                "The object does not exist, but If-Match requires that it does."
+            ) from None
         return MUST_BE_NEW
     if must_be_new:
         raise PreconditionFailed("It exists already, and If-None-Match: * asks that it does not.")

@@ -137,6 +137,6 @@ class LoginResource(Resource):
         finally:
             self._delayed -= 1
         raise NotAuthenticated(
-            "This token is not known here, or was revoked. Whoever looks after the branch makes "
+            "This token is not known here, or was revoked. The branch's administrator can create "
             "one: cyme-branch token create NAME --role operator"
         )

@@ -171,9 +171,7 @@ def read_body(req: falcon.Request, bytes_max: int) -> bytes:
         body = req.env["wsgi.input"].read(size)
         size = len(body)
     if size > bytes_max:
-        raise TooLarge(
-            f"The body has more than {bytes_max} bytes, which is the most that is taken."
-        )
+        raise TooLarge(f"The body has more than {bytes_max} bytes, which is the limit.")
     return body
 
 

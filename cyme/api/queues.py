@@ -239,4 +239,4 @@ def declaration(given: Mapping[str, Any]) -> dict[str, Any]:
     try:
         return {**given, "options": msgspec.json.encode(given["options"]).decode()}
     except (ValueError, OverflowError, RecursionError) as exc:
-        raise InvalidRequest.of("options", "has a value that JSON cannot hold") from exc
+        raise InvalidRequest.of("options", "has a value that is not valid in JSON") from exc

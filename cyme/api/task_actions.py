@@ -173,7 +173,7 @@ class TaskActionsResource(Resource):
         if not changes:
             raise InvalidRequest(f"Name a limit to change: {', '.join(LIMITS)}.")
         task = self._service.task_limits.change(app, name, changes, **req.call)
-        note = "It lasts until a worker restarts. Set it in the application to have it for good."
+        note = "It lasts until a worker restarts. Set it in the application to make it permanent."
         if task.silent:
             note += f" Workers that did not confirm it, and may keep the old limits: {task.silent}."
         return _task_type(task, note)

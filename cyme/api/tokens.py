@@ -57,9 +57,7 @@ class TokensResource(Resource):
     def put_token(self, req: ApiRequest, branch: str, name: str) -> NewTokenReply:
         """Make a token, or have the branch know one that another branch has made."""
         if "secret" in req.params:
-            raise InvalidRequest.of(
-                "secret", "must stand in the body: what is in a URL ends up in the logs of others"
-            )
+            raise InvalidRequest.of("secret", "must be in the body, because URLs end up in logs")
         made = self._service.tokens.put(
             branch,
             name,

@@ -168,4 +168,4 @@ def secret(file: Path) -> None:
     cluster.
     """
     make_secret(file)
-    click.echo(f"{file} holds a new secret. Start each branch with --cluster-secret {file}")
+    click.echo(f"{file} contains a new secret. Start each branch with --cluster-secret {file}")

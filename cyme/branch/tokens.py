@@ -198,7 +198,7 @@ class TokenFile:
             except BlockingIOError as exc:
                 if time.monotonic() > deadline:
                     raise StorageUnavailable(
-                        f"Another command holds {lock_path}; try again when it has ended."
+                        f"Another command has locked {lock_path}; try again when it has ended."
                     ) from exc
                 time.sleep(_LOCK_POLL_S)
             except OSError as exc:

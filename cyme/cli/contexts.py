@@ -84,7 +84,7 @@ def read_config() -> Config:
         raise BadUsage(f"{path} cannot be understood: {exc}.") from exc
     has_tokens = any(each.token for each in config.contexts.values())
     if has_tokens and mode & (stat.S_IRWXG | stat.S_IRWXO):
-        raise BadUsage(f"{path} holds tokens and others may read it. Say: chmod 600 {path}")
+        raise BadUsage(f"{path} contains tokens and others may read it. Run: chmod 600 {path}")
     return config
 
 
@@ -115,7 +115,7 @@ def _config_of(data: Mapping[str, Any]) -> Config:
     if not isinstance(contexts, dict) or not all(
         isinstance(one, dict) for one in contexts.values()
     ):
-        raise ValueError("'contexts' does not hold tables alone")
+        raise ValueError("'contexts' must contain only tables")
     return Config(current, {name: _context_of(name, given) for name, given in contexts.items()})
 
 
@@ -127,5 +127,5 @@ def _context_of(name: str, given: Mapping[str, Any]) -> Context:
     urls = [urls] if isinstance(urls, str) else urls
     texts = [value for key, value in given.items() if key != "urls"]
     if not isinstance(urls, list) or not all(isinstance(each, str) for each in [*urls, *texts]):
-        raise ValueError(f"the context {name!r} holds something that is not a text")
+        raise ValueError(f"the context {name!r} has a value that is not a string")
     return Context(**{**given, "urls": tuple(urls)})

@@ -44,7 +44,7 @@ def lines_of(session: Session, instance: str) -> Iterator[str]:
 def end(session: Session, words: Sequence[str]) -> int:
     """End the earlier workers of the instance that ``words`` begin with, or those of some pids."""
     if not words or not all(word.isascii() and word.isdigit() for word in words[1:]):
-        raise BadUsage("Say: cyme delete earlier-workers INSTANCE [PID]...")
+        raise BadUsage("Use: cyme delete earlier-workers INSTANCE [PID]...")
     instance, *pids = words
     session.confirm(f"End earlier workers of {instance} and drop their tasks", 1)
     for pid in pids or [None]:  # type: ignore[list-item]

@@ -58,7 +58,7 @@ _REMEDIES = {
     "force": "say --force",
     "send-token": "'cyme login' keeps one, CYME_TOKEN has one for this once",
     "list-tokens": (
-        "'cyme context show' tells where it is from, 'cyme-branch token list' which are known"
+        "'cyme context show' shows where it is from, 'cyme-branch token list' which are known"
     ),
     "create-token": (
         "'cyme-branch token create' on the branch's machine makes one, 'cyme login' keeps it"

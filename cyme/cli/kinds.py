@@ -414,6 +414,8 @@ def split_types(
                 f"'{words[0]} {rest} -a {other}'."
             )
         if slash and kind_named(other) is not kind:
-            raise BadUsage(f"{word!r} is of another type than {words[0]!r}; one call a type.")
+            raise BadUsage(
+                f"{word!r} is of another type than {words[0]!r}; use one command for each type."
+            )
         names.append(rest if slash else word)
     return kind, names

@@ -112,5 +112,5 @@ def _unwritten(error: OSError) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):
         return Exit.BROKEN_PIPE
-    _say(f"What it prints cannot be written: {error.strerror}.")
+    _say(f"The output cannot be written: {error.strerror}.")
     return Exit.FAILED

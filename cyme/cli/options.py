@@ -147,7 +147,7 @@ def _at_a_time(text: str) -> int:
     if text == "all":
         return COUNT_MAX
     if not (text.isdecimal() and int(text)):
-        raise click.BadParameter("say how many, or all")
+        raise click.BadParameter("give a number, or all")
     return int(text)
 
 
@@ -255,7 +255,7 @@ def selector(text: str) -> Decorator:
         for part in ",".join(texts).split(","):
             name, equals, value = part.strip().partition("=")
             if name and not equals:
-                raise BadUsage(f"The label {name!r} has no value; say {name}=VALUE.")
+                raise BadUsage(f"The label {name!r} has no value; write {name}=VALUE.")
             if name:
                 labels[name] = value
         return labels

@@ -35,7 +35,7 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
                 session.warn(told(error))
             session.warn(f"run anew: {', '.join(done) or 'none'}")
             if asked:
-                session.warn(f"told to restart, but not seen to run yet: {', '.join(asked)}")
+                session.warn(f"restart requested, but not running yet: {', '.join(asked)}")
             left = [name for name in names[len(done) :] if name not in asked]
             session.warn(f"not restarted: {', '.join(left) or 'none'}")
             if error is None:
@@ -79,7 +79,7 @@ def _take(
         if row is not None and row.get("state") == "backoff":
             raise CommandFailed(
                 f"The instance {name} did not come back: {row.get('reason')}. 'cyme logs {name}' "
-                "shows what its worker said."
+                "shows its worker's log."
             )
         return anew(name, row)
 

@@ -66,7 +66,7 @@ class Root(click.Group):
                 return None, None, rest
             raise click.UsageError(f"There is no command {word!r}.{did_you_mean(word, NAMES)}", ctx)
         if dot and not isinstance(command, click.Group):
-            raise click.UsageError(f"{name!r} has no {action!r}; say 'cyme {name} ...'.", ctx)
+            raise click.UsageError(f"{name!r} has no {action!r}; use 'cyme {name} ...'.", ctx)
         return name, command, [action, *rest] if action else rest
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:

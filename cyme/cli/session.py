@@ -172,7 +172,8 @@ class Session:
                 raise CommandFailed("Nothing was done.", Exit.REFUSED)
         elif count >= MANY:
             raise CommandFailed(
-                f"{action}? Nobody can be asked here; add --yes if it is meant. Nothing was done.",
+                f"{action}? There is no terminal to ask on; add --yes to confirm. Nothing was "
+                "done.",
                 Exit.REFUSED,
             )
 

@@ -78,8 +78,8 @@ def is_running(name: str, row: Row | None) -> bool:
         raise CommandFailed(f"There is no instance named {name!r} any more.", Exit.NOT_FOUND)
     if row.get("state") == "disabled":
         raise CommandFailed(
-            f"The instance {name} does not run: {row.get('reason')}. 'cyme logs {name}' shows "
-            f"what its worker said, 'cyme start {name}' gives it another chance."
+            f"The instance {name} does not run: {row.get('reason')}. 'cyme logs {name}' shows its "
+            f"worker's log, 'cyme start {name}' gives it another chance."
         )
     check_taken_up(name, row)
     # One whose turn to take up a change has not come runs, but not with what it is to run with.
@@ -167,7 +167,7 @@ def _why_not(name: str, first: Row, last: Row) -> str:
     if restarts < 1:
         return told
     times = "once" if restarts == 1 else f"{restarts} times"
-    return f"{told} It was restarted {times} meanwhile; 'cyme describe instance {name}' tells why."
+    return f"{told} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
 
 
 def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | None]]:

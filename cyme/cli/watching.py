@@ -72,7 +72,9 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
         for event in stream:
             print_more([{**asdict(event), "at": event.at.isoformat(), "data": plain(event.data)}])
             if stream.dropped > told:
-                session.warn(f"{stream.dropped - told} events were too many to be told in time.")
+                session.warn(
+                    f"{stream.dropped - told} events were dropped because they came too fast."
+                )
                 told = stream.dropped
 
 

@@ -40,7 +40,7 @@ class ChunkDecoder:
             if len(self._buffer) < 2:  # noqa: PLR2004 - CR LF
                 return False
             if self._buffer[:2] != b"\r\n":
-                raise BadReply("The branch sent a chunk that is longer than it said.")
+                raise BadReply("The branch sent a chunk that is longer than its declared size.")
             del self._buffer[:2]
             self._after_data = False
         line, ending, rest = self._buffer.partition(b"\r\n")

@@ -120,7 +120,7 @@ class Connections:
             except Timeout:
                 if begins is deadline:
                     raise
-                silence = "%s said nothing for %g s; the next branch is asked"
+                silence = "%s did not answer for %g s; trying the next branch"
                 logger.warning(silence, address.url, begins.timeout_s)
             else:
                 self._good = index
@@ -259,7 +259,11 @@ class _BranchConnection(HTTPConnection):
         asked, url = self.request_served, self.address.url
         if isinstance(exc, TimeoutError):
             is_read = asked.method in {"GET", "HEAD"}
-            rest = "It is busy, or stands still." if is_read else "It may still do what was asked."
+            rest = (
+                "It is busy, or stands still."
+                if is_read
+                else "The branch may still carry out the request."
+            )
             within = f"within {self.deadline.timeout_s:g} s"
             return Timeout(f"{url} did not answer {asked} {within}. {rest}", **self._about())
         if isinstance(exc, OSError | IncompleteRead):

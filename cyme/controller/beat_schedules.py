@@ -256,7 +256,7 @@ class BeatSchedules(UseCases):
         before, self._refused[app.name] = self._refused.get(app.name, {}), refused
         new = [entry for entry, why in refused.items() if before.get(entry) != why]
         if new:
-            why = f"'cyme take-over {app.name} --dry-run' tells why"
+            why = f"'cyme take-over {app.name} --dry-run' shows why"
             what = f"{len(new)} entries of beat are not sent: {why}"
             if new == [""]:
                 what = f"changes of its schedules are not seen: {refused['']}"

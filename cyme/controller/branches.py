@@ -90,8 +90,8 @@ class Branches(UseCases):
     def check_unfenced(self) -> None:
         if self.is_fenced():
             raise Unavailable(
-                f"Branch {self.branch_id!r} has just started, or stood still, and asks the others "
-                "what it owns. Try again."
+                f"Branch {self.branch_id!r} has just started, or stood still, and is asking the "
+                "others which instances it owns. Try again."
             )
 
     # --- which one takes an instance -------------------------------------------------------------

@@ -328,7 +328,7 @@ class CancelRun:
     def _unread_report(self, search: CancelSearch) -> Cancelled:
         request, unread = self._request, self._unread.total()
         if undated := len(search.undated):
-            why = "Their messages do not say when they were sent; leave out since and until."
+            why = "Their messages do not record when they were sent; leave out since and until."
             self._reports.append(
                 shortfall(f"Not cancelled: {counted(undated, 'waiting task')}. {why}", undated)
             )

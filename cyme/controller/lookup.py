@@ -127,7 +127,7 @@ class Lookup:
         ):
             raise Conflict(
                 f"The instance {instance.name!r} uses another broker than its app {app!r}, so "
-                "what is sent to the app does not reach it. Use a queue of the app."
+                "tasks sent to the app do not reach it. Use a queue of the app."
             )
         application = self._records.said(record.spec)
         return declaration if application is None else application.declared(declaration)

@@ -280,7 +280,7 @@ def _way_out(instance: Instance | None) -> str:
     if instance is None or instance.deleted:
         return "Start it, and try again."
     if not instance.pinned:
-        return "Start it, or try again when another branch has taken over what it ran."
+        return "Start it, or try again when another branch has taken over its instances."
     return (
         f"The instance {instance.name!r} is pinned to it, so no other branch takes it over. Start "
         "that branch or, if its machine is gone for good, move the instance to another one."

@@ -291,8 +291,8 @@ def queue_missing(app: str) -> InvalidRequest:
     """Return the error for a task without a queue in an app that has no application to route it."""
     return InvalidRequest.of(
         "queue",
-        f"must be named: the app {app!r} runs no application of its own, which would say "
-        "where its tasks go",
+        f"must be named: the app {app!r} runs no application of its own, that could route its "
+        "tasks",
     )
 
 

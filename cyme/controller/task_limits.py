@@ -83,7 +83,7 @@ class TaskLimits(UseCases):
         require(caller, Role.OPERATOR, "change limits of tasks")
         self._find.app(app)
         if not self._nodes(app):
-            raise Conflict(f"The app {app!r} has no worker that could be told.")
+            raise Conflict(f"The app {app!r} has no worker to apply the limits to.")
         known = self._ask(app, timeout_s)
         if name not in known:
             raise NotFound.of("task", name, Remedy("list-task-names", app))

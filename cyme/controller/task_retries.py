@@ -67,7 +67,7 @@ class TaskRetries(UseCases):
         require(caller, Role.OPERATOR, "run tasks again")
         if uuid in self._controller.cancelled:
             raise Conflict(
-                f"The task {uuid!r} was cancelled, and workers discard it. Send it anew."
+                f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
             )
         wanted, other_state = TaskFilter(), ""
         try:
@@ -81,7 +81,9 @@ class TaskRetries(UseCases):
             # A task may be kept for longer than it is known.
         else:
             if seen.group in self._controller.cancelled:
-                raise Conflict(f"The group of the task {uuid!r} was cancelled. Send it anew.")
+                raise Conflict(
+                    f"The group of the task {uuid!r} was cancelled. Send it as a new task."
+                )
             wanted = TaskFilter(apps=None if seen.app is None else (seen.app,))
             if seen.state not in _FAILED:  # but perhaps since, while no branch listened
                 wanted, other_state = replace(wanted, since=seen.at), seen.state
@@ -96,8 +98,8 @@ class TaskRetries(UseCases):
         if other_state:
             raise Conflict(f"The task {uuid!r} has not failed: it is {other_state}.")
         raise Conflict(
-            f"Nothing was kept of the task {uuid!r}, so it cannot run again"
-            f"{'' if failure is None else f': {failure.reason}'}. Send it anew."
+            f"Nothing was kept of the task {uuid!r}, so it cannot run "
+            f"again{('' if failure is None else f': {failure.reason}')}. Send it as a new task."
         )
 
     def retry_all(

@@ -75,7 +75,7 @@ def _short_string_fault(value: str) -> str:
     if not value:
         return "is empty; leave it out for the queue's name"
     if not value.isprintable():
-        return "holds a control character or a line break"
+        return "contains a control character or a line break"
     if len(value.encode()) > SHORT_STRING_BYTES_MAX:
         return f"has more than {SHORT_STRING_BYTES_MAX} bytes"
     return ""

@@ -148,7 +148,7 @@ def uncontrolled(url: str) -> str:
     """Return why workers cannot be managed over a broker, empty if they can."""
     schemes = _schemes(url)
     if "memory" in schemes:
-        return "memory:// reaches nobody outside its own process; name a real broker"
+        return "memory:// works only inside one process; name a real broker"
     for scheme in sorted(UNCONTROLLED_BROKER_SCHEMES.intersection(schemes)):
         return (
             f"{scheme}:// has no remote control, by which Cyme manages workers; use RabbitMQ, "
@@ -174,7 +174,7 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
     if isinstance(backend, str):
         reasons += _unsafe_in_urls("result_backend", backend, SAFE_BACKEND_SCHEMES)
     if not reasons and changes.get("show_arguments"):
-        return Role.ADMIN, "show the arguments of tasks, which may hold secrets,"
+        return Role.ADMIN, "show the arguments of tasks, which may contain secrets,"
     if not reasons:
         return Role.OPERATOR, ""
     told = ", ".join(reasons)
@@ -215,7 +215,7 @@ def _text(value: object, chars_max: int) -> str:
         raise _fault(f"must be a text, not {type(value).__name__}")
     _check_length(value, chars_max)
     if not value.isprintable():
-        raise _fault("holds a control character or a line break")
+        raise _fault("contains a control character or a line break")
     return value
 
 
@@ -244,7 +244,7 @@ def _check_result_backend(value: object) -> None:
 def _check_urls(text: str, known: frozenset[str], what: str) -> None:
     """Check URLs of kinds that are known; several are a failover list."""
     if " " in text:
-        raise _fault("holds a space; write it as %20")
+        raise _fault("contains a space; write it as %20")
     try:
         check(text)
     except ValueError as exc:
@@ -292,7 +292,7 @@ def _check_env(value: object) -> None:
         if _VARIABLE.match(name) is None:
             raise _fault(f"{name!r} is not a name for a variable: use letters, digits and '_'")
         if any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
-            raise _fault(f"the value of {name} holds a character that no variable can hold")
+            raise _fault(f"the value of {name} contains a character that no variable can hold")
         if name.startswith("CYME_"):
             raise _fault(f"{name} cannot be set here: CYME_ is kept for Cyme itself")
 

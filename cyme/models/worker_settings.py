@@ -191,7 +191,7 @@ def _known(name: str) -> Option:
         raise _fault(f"{name} cannot be given here: {_MANAGED[name]}")
     if _SECRET.search(name):
         raise _fault(
-            f"{name} may hold a secret, and everybody on the machine can read a command line: "
+            f"{name} may contain a secret, and everybody on the machine can read a command line: "
             "read it from env in the application of celery_app"
         )
     raise _fault(
@@ -226,8 +226,8 @@ def _checked_json(name: str, value: str) -> str:
     # Routes name tasks, queues and routing keys, whatever words are in these.
     if name != "task_routes" and _SECRET.search(text.lower()):
         raise _fault(
-            f"the value of {name} seems to hold a secret, and everybody on the machine can read "
-            "a command line: set it in the application of celery_app"
+            f"the value of {name} seems to contain a secret, and everybody on the machine can "
+            "read a command line: set it in the application of celery_app"
         )
     return text
 

@@ -30,5 +30,5 @@ def test_a_token_that_was_made_elsewhere_stands_in_the_body(branch):
         assert (told.status_code, told.json["token"]) == (status, "a secret")
     refused = client.put(path, params={"secret": "a secret"}, headers=ADMIN)
     assert refused.status_code == 400
-    assert "must stand in the body" in refused.json["detail"]
+    assert "must be in the body" in refused.json["detail"]
     assert client.put(path, headers=ADMIN).status_code == 409

@@ -145,8 +145,8 @@ def test_a_file_that_others_can_read_is_refused(tmp_path, cli):
     for text, fault in (
         ("current = 3", "'current' is not a text"),
         ("[contexts.x]\nurl = 'http://x'", "'url' of the context 'x' is not known"),
-        ("[contexts.x]\nurls = 3", "the context 'x' holds something that is not a text"),
-        ("contexts = { x = 3 }", "'contexts' does not hold tables alone"),
+        ("[contexts.x]\nurls = 3", "the context 'x' has a value that is not a string"),
+        ("contexts = { x = 3 }", "'contexts' must contain only tables"),
         ("= =", "cannot be understood"),
     ):
         path.write_text(text)
@@ -204,8 +204,8 @@ def test_a_token_is_kept_for_the_url_that_it_was_asked_for(cli, monkeypatch):
 def test_login_takes_no_token_that_is_none(token, cli, monkeypatch):
     monkeypatch.setattr("sys.stdin", io.StringIO(token))
     cli("login http://x:1 --token-stdin", code=2)
-    assert "Nobody can be asked here" in cli("login http://x:1", code=2).err
-    assert "Which branch?" in cli("login", code=2).err
+    assert "There is no terminal to ask on" in cli("login http://x:1", code=2).err
+    assert "Name the branch." in cli("login", code=2).err
 
 
 def test_a_reader_who_leaves_early_is_told_nothing(url, branch):
@@ -236,7 +236,7 @@ def test_a_disk_that_is_full_is_told(full, why, url, branch, tmp_path):
     branch.client.simulate_put("/shop/")
     ran = in_shell(full, "get", "apps", "-o", "name", OUT=str(tmp_path / "out"))
     assert ran.returncode == Exit.FAILED
-    assert ran.stderr == f"cyme: What it prints cannot be written: {why}.\n"
+    assert ran.stderr == f"cyme: The output cannot be written: {why}.\n"
 
 
 def test_does_its_work_where_its_streams_are_closed(url, branch):

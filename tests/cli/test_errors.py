@@ -15,7 +15,7 @@ get i -o 'jsonpath={.a' | 2 | cannot be understood
 get i -o jsonpath | 2 | Say jsonpath=TEMPLATE.
 get | 2 | Missing argument
 get instance/w1 w2 | 2 | has no type
-get instance/w1 app/shop | 2 | one call a type
+get instance/w1 app/shop | 2 | one command for each type
 get queues -l zone=a | 2 | --selector is for apps, instances, consumers, branches
 get instances --search x | 2 | --search is for tasks
 get instances --sort name -w | 2 | leave --sort out
@@ -34,18 +34,18 @@ create instance w9 | 2 | Which app? Name it with -a APP
 create instance w9 -a shpo | 3 | 'cyme create app shpo' creates it. Did you mean 'shop'?
 create instance w9 -a shop -q nope | 2 | 'cyme create queue nope -a shop' declares it
 create consumer w1 | 2 | INSTANCE QUEUE
-create pool=solo | 2 | Create what?
-create app | 2 | What shall the app be called?
+create pool=solo | 2 | Name the type to create.
+create app | 2 | The app needs a name.
 create app x --wait | 2 | are for instances
 create app x Bad=1 | 2 | is not a parameter
 create app x nope=1 | 2 | nope: is not known
 create app x pool.a=1 | 2 | pool has no members
 create app x pool=solo pool=solo | 2 | is there twice
-set app x | 2 | Say: cyme set TYPE NAME PARAMETER=VALUE.
+set app x | 2 | Use: cyme set TYPE NAME PARAMETER=VALUE.
 set app shpo pool=solo | 3 | Did you mean 'shop'?
 set app shop userid=x | 2 | give its hostname
 set app shop password=@nope | 2 | cannot be read
-set app shop pool= --rolling | 2 | What is reset cannot be taken up in turn
+set app shop pool= --rolling | 2 | --rolling cannot reset a parameter
 set app shop labels.a=b --rolling | 2 | --rolling is not for labels, but for
 set instance w1 pool=solo --rolling | 2 | One app at a time
 create schedule x -a shop every=5x | 2 | every must be a duration, as 90s, 5m
@@ -53,20 +53,20 @@ create schedule x -a shop args=42 | 2 | must be a JSON list, as args='[42]' is o
 create schedule x -a shpo every=5m | 3 | 'cyme create app shpo' creates it.
 set schedule x -a shop every=5m | 3 | 'cyme create schedule x -a shop' creates it
 describe schedule x | 3 | No app has a schedule named 'x'
-pause schedule | 2 | One schedule a call
+pause schedule | 2 | Name only one schedule
 pause instance/w1 | 2 | cannot be done with instances, but with queues, schedules
 run nightly | 2 | Which app? Name it with -a APP
 delete queues --all | 2 | Which app? Name it with -a APP
 delete app shop --stop-timeout 0 | 2 | --stop-timeout is for instances
-delete instances | 2 | Name them, or say --all
+delete instances | 2 | Name them, or add --all
 delete instance w1 --all | 2 | Name what to delete, or
 delete branches --all --yes | 2 | Name them
 delete instances --all --yes -a '' | 2 | -a is empty
 cancel --state RECEIVED --yes -a '' | 2 | -a is empty
-delete apps --all --yes -a shop | 2 | Say 'cyme delete app shop'
+delete apps --all --yes -a shop | 2 | Use 'cyme delete app shop'
 start | 2 | Which instances?
 start w1 --all | 2 | Name instances, or choose
-restart w1 --at-a-time 0 | 2 | say how many, or all
+restart w1 --at-a-time 0 | 2 | give a number, or all
 drain branch2 | 3 | 'cyme get branches' lists those that are there. Did you mean 'branch1'?
 -a x queues.add q e direct k [1] | 2 | must be a JSON object
 -a x queues.add q e direct k { | 2 | are not JSON
@@ -74,9 +74,9 @@ queue shop orders shop.example/x | 2 | must begin with http:// or https://, as h
 queue shop orders http://t/ --eta 10m | 2 | is not a time such as
 queue shop orders http://t/ -d @nope | 2 | cannot be read
 purge nope -a shop | 3 | 'cyme create queue nope -a shop' declares it.
-purge a b c | 2 | One queue a call.
+purge a b c | 2 | Name only one queue.
 pause nope -a shop | 3 | 'cyme create queue nope -a shop' declares it.
-wait task a b -a shop | 2 | One task a call.
+wait task a b -a shop | 2 | Name only one task.
 wait instance w1 --wait-timeout nan | 2 | 'nan' is not a number of seconds, or a duration such as
 wait branch b | 2 | cannot be done with branches
 token create x --branch a --all-branches | 2 | not both

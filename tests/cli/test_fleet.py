@@ -77,7 +77,7 @@ def test_an_empty_file_deletes_nothing(cli, file, branch):
     for prune in ("", "--prune"):
         assert "Nothing changes" in cli(f"apply -f fleet.toml --yes {prune}").err
     ran = cli("apply -f fleet.toml --yes --prune all", code=Exit.USAGE)
-    assert "it is empty; a line [apps] says that there are to be no apps" in ran.err
+    assert "it is empty; a line [apps] declares that there are no apps" in ran.err
     assert shown(branch, "/") == ["shop"]
     file.write_text("[apps]")
     cli("apply -f fleet.toml --yes --prune all")

@@ -76,7 +76,7 @@ def test_marks_the_lines_of_several(cli):
 def test_some_logs_that_cannot_be_had_are_told(cli, branch):
     branch.give_away("w1", "gone")
     ran = cli("logs -a shop", code=Exit.PARTLY)
-    assert "1 of 2 logs could not be had." in ran.err
+    assert "1 of 2 logs could not be read." in ran.err
     assert len(ran.lines) == 2
 
 

@@ -199,7 +199,7 @@ def test_describes_an_instance_that_does_not_run_with_what_to_do(cli, branch):
     assert lines[1].split() == ["state", "disabled"]
     assert lines[2].split(maxsplit=1) == ["reason", "it failed five times"]
     assert any("to do" in line and "then 'cyme start w1'" in line for line in lines[3:5])
-    assert "'cyme describe instance NAME' tells" in cli("status", code=Exit.FAILED).err
+    assert "'cyme describe instance NAME' shows" in cli("status", code=Exit.FAILED).err
 
 
 def test_describes_what_instances_belong_to_with_the_instances(cli):
@@ -318,7 +318,7 @@ def test_all_is_not_well_where_alerts_are_not_known(cli, branch, monkeypatch):
     monkeypatch.setattr(branch.service.vitals, "cluster", fail)
     ran = cli("status", code=Exit.FAILED)
     assert "All is well." not in ran.out
-    assert f"are not known of: {BRANCH_ID}" in ran.out
+    assert f"of these branches are not known: {BRANCH_ID}" in ran.out
 
 
 def test_a_restart_that_was_asked_for_is_well_for_a_while(cli, branch):

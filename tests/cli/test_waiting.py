@@ -124,7 +124,7 @@ def test_says_that_a_worker_ended_again_and_again(cli, branch):
     soon(lambda: put_in_state(branch, "w1", "starting", "started", restarts=2), 0.3)
     ran = cli("wait instance w1 --wait-timeout 1", code=Exit.TIMED_OUT)
     assert "After 1 s w1 is not running: w1 is starting (started)." in ran.err
-    assert "It was restarted 2 times meanwhile; 'cyme describe instance w1' tells why." in ran.err
+    assert "It was restarted 2 times meanwhile; 'cyme describe instance w1' shows why." in ran.err
 
 
 def test_waits_for_other_states(cli, branch):
@@ -230,7 +230,7 @@ def test_several_restart_in_turn_until_one_does_not_come_back(cli, branch, on_re
     assert "Left stopped: w4." in ran.err
     assert "The instance w2 did not come back: it ended with code 1. 'cyme logs w2'" in ran.err
     assert ran.err.splitlines()[-3:] == [
-        "run anew: w1", "told to restart, but not seen to run yet: w2", "not restarted: w3",
+        "run anew: w1", "restart requested, but not running yet: w2", "not restarted: w3",
     ]  # fmt: skip
 
     ran = cli("restart w3 w1 --wait-timeout 0", code=Exit.TIMED_OUT)
@@ -274,7 +274,7 @@ def test_who_was_asked_twice_is_named_once(cli, monkeypatch):
 
     monkeypatch.setattr(actions, "restart", restart_over_a_break)
     ran = cli("restart w1 w2 --at-a-time 1 --wait-timeout 0", code=Exit.TIMED_OUT)
-    assert "told to restart, but not seen to run yet: w1\n" in ran.err
+    assert "restart requested, but not running yet: w1\n" in ran.err
 
 
 def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restart):

@@ -132,7 +132,7 @@ def test_a_script_that_deletes_many_must_mean_it(cli, branch):
     for name in ("w1", "w2", "w3"):
         cli("create", "instance", name, "-a", "shop")
     ran = cli("delete instances --all -a shop", code=Exit.REFUSED)
-    assert "Delete 3 instances? Nobody can be asked here; add --yes" in ran.err
+    assert "Delete 3 instances? There is no terminal to ask on; add --yes" in ran.err
     assert len(shown(branch, "/instances/")) == 3
     cli("delete instances w1 w2 --yes")
     assert shown(branch, "/instances/") == ["w3"]
@@ -209,7 +209,7 @@ def test_moves_drains_and_spreads(cli, branch):
     assert ran.err == "1 cannot move.\n"
     cli("set instance w1 pinned=true")
     ran = cli("drain branch1", code=1)
-    assert "'cyme move INSTANCE BRANCH' moves what is pinned" in ran.err
+    assert "'cyme move INSTANCE BRANCH' moves a pinned instance" in ran.err
     assert "takes no instances any more" in ran.err
     assert "w1" in ran.out
     cli("undrain branch1")

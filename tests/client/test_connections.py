@@ -32,9 +32,9 @@ def test_a_read_moves_on_from_a_branch_that_stands_still(monkeypatch, caplog):
         with Client(url, urls=[server.url], timeout_s=20) as client:
             assert client.all() == ["a"]
             assert client.url == server.url
-        assert f"{url} said nothing for 0.1 s; the next branch is asked" in caplog.messages
+        assert f"{url} did not answer for 0.1 s; trying the next branch" in caplog.messages
         with Client(url, urls=[server.url], timeout_s=0.2) as client:
-            with pytest.raises(Timeout, match="may still do what was asked"):
+            with pytest.raises(Timeout, match="may still carry out the request"):
                 client.add("shop")
             with pytest.raises(Timeout):
                 client.calls.ask("GET", "/", timeout_s=0.2)

@@ -117,7 +117,7 @@ def test_what_runs_away_from_its_home_is_pinned_where_it_runs(town, was_pinned):
     pin(town, pinned=was_pinned)
     lend(town, "b2")
     town["b2"].members.fenced = True
-    with pytest.raises(Unavailable, match="asks the others what it owns"):
+    with pytest.raises(Unavailable, match="asking the others which instances it owns"):
         pin(town)
     town["b2"].members.fenced = False
     record = pin(town)

@@ -71,7 +71,7 @@ def test_takes_what_is_right(name, value):
     ("name", "value", "told"),
     [
         ("broker", "amqp://h", "must be a broker"),
-        ("broker", Broker("memory://"), "nobody outside"),
+        ("broker", Broker("memory://"), "only inside one process"),
         ("broker", Broker("ampq://h"), "did you mean amqp?"),
         ("broker", Broker("os:system://h"), "must be a URL"),
         ("broker", Broker("h:5672"), "must be a URL"),
@@ -210,7 +210,7 @@ def test_an_operator_chooses_everything_but_code():
         ({"workdir": "/tmp"}, "workdir"),
         ({"python": "/bin/python3"}, "python"),
         ({"env": {}}, "env"),
-        ({"show_arguments": True}, "arguments of tasks, which may hold secrets"),
+        ({"show_arguments": True}, "arguments of tasks, which may contain secrets"),
         ({"arguments": "--include a"}, "--include in arguments"),
         ({"extra_config": "worker_consumer=a:B"}, "worker_consumer in extra_config"),
         ({"result_backend": "db+sqlite:////tmp/x"}, "a result_backend of the kind db"),

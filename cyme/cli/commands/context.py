@@ -68,7 +68,7 @@ def use(session: Session, name: str) -> None:
     config = read_config()
     chosen = config.context(name)
     write_config(config.with_context(name, chosen, use=True))
-    session.say(f"From now on it is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
+    session.say(f"The current context is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
 
 
 @command("set", "Create or change a context.", group=context)
@@ -94,7 +94,7 @@ def set_context(
     given = tuple(_address(url).url for url in urls)
     ca = _from_anywhere(ca)
     if not given and not before.urls:
-        raise BadUsage("Where are its branches? Say: cyme context set NAME URL.")
+        raise BadUsage("The context needs the URL of a branch. Use: cyme context set NAME URL.")
     after = Context(
         urls=given or before.urls,
         # A token belongs to the branches that it was given for.
@@ -170,12 +170,12 @@ def login(
     name = session.given.context or usual
     before = config.contexts.get(name, Context())
     if not url and not before.urls:
-        raise BadUsage("Which branch? Say: cyme login URL.")
+        raise BadUsage("Name the branch. Use: cyme login URL.")
     address = _address(url or before.urls[0])
     if not address.is_secure and address.host not in LOOPBACK:
         session.warn(
-            f"What is sent to {address.url} is not encrypted: whoever is in between can read the "
-            "token, and use it. Say https where the branch serves TLS."
+            f"The connection to {address.url} is not encrypted: anyone in between can read the "
+            "token and use it. Use https if the branch serves TLS."
         )
     ca = _from_anywhere(ca) or before.ca
     token = _asked_token(address, from_stdin=token_stdin)
@@ -211,7 +211,7 @@ def _asked_token(address: BranchAddress, *, from_stdin: bool) -> str:
     elif environment.may_ask():
         token = click.prompt(f"Token for {address.url}", hide_input=True, err=True).strip()
     else:
-        raise BadUsage("Nobody can be asked here; send the token to --token-stdin.")
+        raise BadUsage("There is no terminal to ask on; send the token to --token-stdin.")
     if not may_be_token(token):
         raise BadUsage("That is not a token.")
     return str(token)

@@ -52,7 +52,7 @@ def create(
 ) -> int:
     names_and_type, parameters = split_words(words)
     if not names_and_type:
-        raise BadUsage("Create what? Say: cyme create TYPE NAME.")
+        raise BadUsage("Name the type to create. Use: cyme create TYPE NAME.")
     kind, names = kinds.split_types(names_and_type, _CREATED)
     members = parameters_in(parameters) | present({"queues": queues, "branch": branch})
     if kind is not kinds.INSTANCES and (queues or branch or session.given.wait):
@@ -60,10 +60,10 @@ def create(
     things: Sequence[str | None] = names or (None,)
     if kind is kinds.CONSUMERS:
         if len(names) < 2:  # noqa: PLR2004 - an instance and a queue
-            raise BadUsage("Say: cyme create consumer INSTANCE QUEUE.")
+            raise BadUsage("Use: cyme create consumer INSTANCE QUEUE.")
         consumer, *things = names
     elif not names and kind is not kinds.INSTANCES:
-        raise BadUsage(f"What shall the {kind.singular} be called?")
+        raise BadUsage(f"The {kind.singular} needs a name.")
     elif kind is not kinds.APPS:
         session.need_app()
     written: list[Row] = []

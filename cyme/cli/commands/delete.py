@@ -106,10 +106,10 @@ def _chosen(
     if names:
         raise BadUsage("Name what to delete, or choose it with --all or --selector.")
     if not everything and not labels:
-        raise BadUsage(f"Which {kind.plural}? Name them, or say --all.")
+        raise BadUsage(f"Which {kind.plural}? Name them, or add --all.")
     session.check_app()
     if kind is kinds.APPS and session.given.app:
-        raise BadUsage(f"Say 'cyme delete app {session.given.app}', or leave out -a to delete all.")
+        raise BadUsage(f"Use 'cyme delete app {session.given.app}', or leave out -a to delete all.")
     return [str(row[kind.key]) for row in rows_of(session, kind, Wanted(labels=labels))]
 
 
@@ -123,9 +123,9 @@ def _delete_branch(session: Session, name: str, *, force: bool) -> None:
 
 def _delete_consumers(session: Session, names: Sequence[str], *, missing_ok: bool) -> int:
     if len(names) < 2:  # noqa: PLR2004 - an instance and a queue
-        raise BadUsage("Say: cyme delete consumer INSTANCE QUEUE.")
+        raise BadUsage("Use: cyme delete consumer INSTANCE QUEUE.")
     instance, *queues = names
-    session.confirm(f"Have {instance} consume from {', '.join(queues)} no more", len(queues))
+    session.confirm(f"Stop {instance} from consuming from {', '.join(queues)}", len(queues))
     return actions.each_of(
         session,
         queues,

@@ -38,29 +38,28 @@ _FIRST = ("state", "reason", "since", "trouble", "when")
 #: What to do about a state, by kind.
 _ADVICE: Mapping[kinds.ResourceKind, Mapping[str, str]] = {
     kinds.INSTANCES: {
-        "disabled": "'cyme logs {0}' shows what its worker said; mend the cause, then "
-        "'cyme start {0}'",
-        "backoff": "it is tried again automatically; 'cyme logs {0}' shows what its worker said, "
+        "disabled": "'cyme logs {0}' shows its worker's log; fix the cause, then 'cyme start {0}'",
+        "backoff": "it is tried again automatically; 'cyme logs {0}' shows its worker's log, "
         "'cyme start {0}' tries it now",
         "unresponsive": "it is restarted automatically if it hangs; 'cyme restart {0}' does it now",
-        "unknown": "nothing is restarted while its broker or its branch does not answer; "
-        "'cyme status' tells which. Where its branch has failed, 'cyme move {0}' has another one "
-        "run it",
+        "unknown": "nothing is restarted while its broker or its branch does not answer; 'cyme "
+        "status' shows which. If its branch has failed, 'cyme move {0}' moves it to "
+        "another one",
         "stopped": "'cyme start {0}' starts it",
     },
     kinds.BRANCHES: {
         "suspect": "wait some seconds, until it answers or counts as failed",
-        "failed": "start it on its machine, which takes its workers over; 'cyme get instances "
-        "--branch {0}' lists what waits for it. If the machine is gone for good: "
-        "'cyme delete branch {0}'",
+        "failed": "start it on its machine, and it adopts its workers; 'cyme get instances "
+        "--branch {0}' lists its instances. If the machine is gone for good: 'cyme "
+        "delete branch {0}'",
     },
 }
 #: What to do about a queue, by the kind of its alert.
 _OF_QUEUES = {
-    "queue-unconsumed": "'cyme create consumer INSTANCE {0}' has an instance consume from it, "
-    "'cyme purge {0} -a {1}' throws away what waits",
-    "queue-deep": "'cyme why {0}' tells why; 'cyme scale {1} N' has more instances, "
-    "'cyme autoscale INSTANCE MAX' has one do more at a time",
+    "queue-unconsumed": "'cyme create consumer INSTANCE {0}' makes an instance consume from it, "
+    "'cyme purge {0} -a {1}' deletes its messages",
+    "queue-deep": "'cyme why {0}' shows why; 'cyme scale {1} N' adds instances, 'cyme autoscale "
+    "INSTANCE MAX' lets one run more tasks at a time",
 }
 #: What instances belong to, which are listed with it.
 _WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})

@@ -163,7 +163,10 @@ def export(session: Session, apps: Sequence[str], file: str | None, env_file: st
             for name, value in exported.variables.items()
         ]
         _write(Path(env_file), "\n".join(lines) + "\n", mode=0o600)
-        session.say(f"{env_file} holds the variables that it refers to; only you can read it.")
+        session.say(
+            f"{env_file} contains the variables that the fleet file refers to; only you can read "
+            "it."
+        )
     else:
         session.warn(
             f"It refers to the variables {', '.join(exported.variables)}; --env-file FILE writes "

@@ -101,7 +101,9 @@ def get(
     wanted = Wanted(names=names, with_vitals=session.given.output != "name", **filters)
     if watch:
         if sort:
-            raise BadUsage("What is watched comes as it changes; leave --sort out.")
+            raise BadUsage(
+                "--watch prints changes in the order in which they happen; leave --sort out."
+            )
         from cyme.cli.watching import watch_rows  # noqa: PLC0415 - on request
 
         watch_rows(session, kind, wanted)

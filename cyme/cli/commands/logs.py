@@ -163,7 +163,7 @@ def _show(
         session.warn(f"{source.name}: {error.detail}")
     if failed:
         code = Exit.PARTLY if len(failed) < len(logs) else Exit.FAILED
-        raise CommandFailed(f"{len(failed)} of {len(logs)} logs could not be had.", code)
+        raise CommandFailed(f"{len(failed)} of {len(logs)} logs could not be read.", code)
 
 
 def in_order(logs: Sequence[tuple[Source, Sequence[str]]]) -> list[tuple[Source, str]]:

@@ -104,7 +104,7 @@ def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
         session.say(f"{len(stuck)} cannot move.")
     if any("pinned" in str(move.get("reason")) for move in stuck):
         session.say(
-            "'cyme move INSTANCE BRANCH' moves what is pinned; 'cyme set instance INSTANCE "
-            "pinned=false' lets it go by itself."
+            "'cyme move INSTANCE BRANCH' moves a pinned instance; 'cyme set instance INSTANCE "
+            "pinned=false' lets Cyme move it."
         )
     return 1 if stuck else 0

@@ -212,7 +212,7 @@ def _named(
     else:
         kind, found, apps = kinds.QUEUES, [words[-1]], words[:-1]
     if len(found) != 1 or len(apps) > 1:
-        raise BadUsage(f"One {kind.singular} a call.")
+        raise BadUsage(f"Name only one {kind.singular}.")
     return kind, apps[0] if apps else session.need_app(), found[0]
 
 

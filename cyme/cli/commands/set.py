@@ -42,7 +42,7 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
 def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int:
     names_and_type, parameters = split_words(words)
     if not names_and_type or not parameters:
-        raise BadUsage("Say: cyme set TYPE NAME PARAMETER=VALUE.")
+        raise BadUsage("Use: cyme set TYPE NAME PARAMETER=VALUE.")
     kind, names = kinds.split_types(names_and_type, _CHANGED)
     if not names:
         raise BadUsage(f"Which {kind.singular}?")
@@ -67,7 +67,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
 def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     members = parameters_in(parameters, row_of(session, kinds.APPS, app))
     if None in members.values():
-        raise BadUsage("What is reset cannot be taken up in turn; use 'cyme deploy' for that.")
+        raise BadUsage("--rolling cannot reset a parameter; use 'cyme deploy' for that.")
     others = sorted(set(members) - releases.ROLLED)
     if others:
         rolled = ", ".join(sorted(releases.ROLLED))

@@ -139,7 +139,10 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
         yield f"... and {len(findings) - _FINDINGS_MAX} more: 'cyme why' lists all."
     if found["not_heard"]:
         branches = ", ".join(found["not_heard"])
-        yield f"Alerts and queues are not known of: {branches}. Ask again in a moment."
+        yield (
+            f"The alerts and queues of these branches are not known: {branches}. Ask again in a "
+            "moment."
+        )
     elif found["unknown"]:
         yield f"Not known: {one_line('; '.join(found['unknown']))}."
     not_well = found["not_well"]
@@ -152,7 +155,7 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
             yield ""
             yield from table(session, columns, rows)
     if not_well["instances"]:
-        session.say("'cyme describe instance NAME' tells what happened, and what to do.")
+        session.say("'cyme describe instance NAME' shows what happened, and what to do.")
 
 
 def _counted(session: Session, states: Mapping[str, int]) -> str:

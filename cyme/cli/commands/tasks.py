@@ -39,7 +39,7 @@ from cyme.client.tasks import AppTasks
 #: A retry reports its progress this often, in seconds.
 PROGRESS_S = 2.0
 
-_CHORD = "The callback of a chord that has failed will not run; send the chord anew for that."
+_CHORD = "The callback of a chord that has failed will not run; send the chord again for that."
 _LEFT_OUT = (
     ("not_kept", "cannot run again, as nothing was kept of them"),
     ("refused", "have no queue any more"),

@@ -107,6 +107,6 @@ def _branches(session: Session, branch: str | None, *, all_branches: bool) -> li
     if not all_branches:
         return [branch or here(session)]
     if branch is not None:
-        raise BadUsage("Say --branch or --all-branches, not both.")
+        raise BadUsage("Use --branch or --all-branches, not both.")
     asked = here(session)
     return [asked, *(name for name in session.get("branches") if name != asked)]

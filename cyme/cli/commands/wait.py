@@ -50,7 +50,7 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
         raise BadUsage(f"Which {kind.singular}?")
     if kind is kinds.TASKS:
         if len(names) > 1:
-            raise BadUsage("One task a call.")
+            raise BadUsage("Name only one task.")
         return finish(session, app_of_task(session, names[0]), names[0])
     if kind is kinds.QUEUES:
         _wait_for_queues(session, names)

@@ -254,7 +254,7 @@ class _Reader:
                 return value
             case float() if value - value == 0:
                 return value
-        self._fault(table, key, "must be something that JSON can hold")
+        self._fault(table, key, "must be a JSON value")
         return None
 
     def _text(self, table: str, key: str, value: str) -> str | None:
@@ -276,7 +276,7 @@ class _Reader:
             lambda found: "$" if found[1] else self._environ[found[2] or found[3]], value
         )
         if _UNWRITABLE.search(text):
-            self._fault(table, key, "holds a zero byte, or a variable that is not text in UTF-8")
+            self._fault(table, key, "contains a zero byte, or a variable that is not text in UTF-8")
             return None
         return text
 

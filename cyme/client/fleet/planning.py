@@ -56,7 +56,7 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
     """Return what there is to do so that a cluster becomes what is wanted."""
     if wanted.is_of_empty_file and prune == Prune.ALL:
         # An export that failed leaves such a file.
-        detail = "it is empty; a line [apps] says that there are to be no apps"
+        detail = "it is empty; a line [apps] declares that there are no apps"
         raise InvalidFleet([FleetFault("the fleet file", "", "", detail)])
     now, then = _things(current), _things(wanted)
     changes = [

@@ -52,8 +52,8 @@ WRONG = """\
 [apps.x.queues.r] options: must be a table, or a JSON object in quotes
 [apps.x.queues.r] queues: is not known here; \
 there are exchange, exchange_type, options, routing_key
-[apps.x.queues.s] options.when: must be something that JSON can hold
-[apps.x.queues.s] options.inf: must be something that JSON can hold
+[apps.x.queues.s] options.when: must be a JSON value
+[apps.x.queues.s] options.inf: must be a JSON value
 [apps.x.instances.w] queues: must be a list of names, as ["one", "two"]
 [apps.x.instances.w] broker.host: is not known; did you mean hostname?
 [apps.x.instances.w] broker.hostname: is missing; or give the broker as a URL

@@ -49,7 +49,7 @@ def test_every_setting_of_celery_is_accounted_for():
     for name in _CELERYS:
         if name in SETTINGS or name.startswith(_OF_BACKENDS):
             continue
-        with pytest.raises(InvalidRequest, match=r"cannot be given here|may hold a secret"):
+        with pytest.raises(InvalidRequest, match=r"cannot be given here|may contain a secret"):
             read_settings(f"{name}=1")
 
 
