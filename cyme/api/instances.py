@@ -108,8 +108,8 @@ class InstancesResource(Resource):
         takes=NewInstanceParameters,
         statuses=(200, 201),
         headers={
-            "Idempotency-Key": "With the same key, a retry returns the instance that the first attempt "
-            "created.",
+            "Idempotency-Key": "With the same key, a retry returns the instance that the first "
+            "attempt created.",
             **_PREFER,
         },
     )

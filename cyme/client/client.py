@@ -41,7 +41,7 @@ class Client(Apps):
         ca: A file with the certificates to trust instead of the system's.
         retries: How many times to retry a call that is safe to repeat.
         transport: Carries the requests in place of HTTP; the URLs, tokens and ``ca`` are then
-                ignored.
+            ignored.
     """
 
     def __init__(

@@ -84,7 +84,7 @@ token create x --branch a --all-branches | 2 | not both
 --url ftp://a get apps | 2 | is no URL of a branch
 --url http://me:pw@a get apps | 2 | use token= or 'cyme login'
 context use prd | 3 | There is no context named 'prd'
-login | 2 | Which branch?
+login | 2 | Name the branch.
 diff -f nope.toml | 2 | cannot be read: no such file
 """
 

@@ -240,8 +240,8 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
     )
     assert "to do" not in cli("describe queue orders").out
     for alert, hint in (
-        (AlertKind.QUEUE_UNCONSUMED, "'cyme create consumer INSTANCE orders' has"),
-        (AlertKind.QUEUE_DEEP, "'cyme scale shop N' has more"),
+        (AlertKind.QUEUE_UNCONSUMED, "'cyme create consumer INSTANCE orders' makes"),
+        (AlertKind.QUEUE_DEEP, "'cyme scale shop N' adds instances"),
     ):
         branch.alerts = (
             Alert(id="a1", kind=alert, subject="orders", app="shop", reason="so many", since=1.0),

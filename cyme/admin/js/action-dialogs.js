@@ -78,11 +78,11 @@ async function asked(context, name, rows, isSure) {
 
 const WARNINGS = {
   stop: [
-    "Its worker finishes what it does and ends. It stays stopped until it is started again.",
-    "Their workers finish what they do and end; they stay stopped until they are started again.",
+    "Its worker finishes its tasks and ends. It stays stopped until it is started again.",
+    "Their workers finish their tasks and end; they stay stopped until they are started again.",
   ],
   restart: [
-    "Its worker finishes what it does, ends, and is started again.",
+    "Its worker finishes its tasks, ends, and is started again.",
     "Their workers restart one after the other, and finish their tasks. It ends if one does not come back.",
   ],
 };
@@ -98,9 +98,9 @@ function confirmRemoval(rows) {
         "p",
         {},
         isOne
-          ? "Its worker finishes what it does and ends. Its settings and its history are gone; " +
+          ? "Its worker finishes its tasks and ends. Its settings and its history are gone; " +
               "its queues and their messages stay."
-          : "Their workers finish what they do and end. Their settings and histories are gone; " +
+          : "Their workers finish their tasks and end. Their settings and histories are gone; " +
               "their queues and the messages stay.",
       ),
       isOne ? null : h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),

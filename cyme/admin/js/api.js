@@ -88,7 +88,7 @@ class Api {
       if (clock.signal.aborted) {
         throw new Problem({
           title: "No answer",
-          detail: "The branch did not answer in time. What was asked may still happen; look before trying again.",
+          detail: "The branch did not answer in time. The request may still take effect; check before trying again.",
         });
       }
       throw error;

@@ -30,7 +30,7 @@ export function createApp({ api, live, session }) {
     title: "Create an app",
     size: "large",
     body: [
-      h("p", { class: "lead" }, "What you say here is the default of its instances. All but the name may stay empty."),
+      h("p", { class: "lead" }, "These values are the defaults of the app's instances. Only the name is required."),
       form.element,
     ],
     actions: [

@@ -167,7 +167,7 @@ async function performRun(row) {
 }
 
 async function performPause(row, isPaused) {
-  const body = "Nothing is sent until it is resumed, and what is due meanwhile is not made up for.";
+  const body = "Nothing is sent until it is resumed, and it does not catch up on missed runs.";
   if (isPaused && !(await confirm({ title: `Pause ${row.name}?`, body, action: "Pause" }))) return;
   await setPaused({ api, live }, row, isPaused);
 }

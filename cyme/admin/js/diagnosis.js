@@ -81,7 +81,7 @@ function findingView(finding, context, done) {
       "p",
       { class: "finding-reason" },
       finding.reason,
-      finding.is_certain ? null : [" ", badge("likely", "warn", "Concluded from what is seen, and not seen itself")],
+      finding.is_certain ? null : [" ", badge("likely", "warn", "Inferred from the evidence, not observed directly")],
     ),
     finding.evidence.length
       ? h(

@@ -38,7 +38,7 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
     title: "Create an instance",
     size: "large",
     body: [
-      h("p", { class: "lead" }, "One Celery worker that Cyme keeps running. What you leave empty is as its app says."),
+      h("p", { class: "lead" }, "One Celery worker that Cyme keeps running. Empty fields use the app's values."),
       form.element,
     ],
     actions: [

@@ -92,7 +92,7 @@ export function loginView(root, { done, back, canGoBack }) {
             h("code", {}, "admin.token"),
             " in the branch's directory.",
           ),
-          h("p", {}, "Whoever looks after the branch makes others:"),
+          h("p", {}, "The branch's administrator can create more:"),
           h("pre", {}, h("code", {}, "cyme-branch token create NAME --role operator")),
           h("p", {}, "Roles: viewer looks, operator changes, admin also chooses what code runs and makes tokens."),
         ),

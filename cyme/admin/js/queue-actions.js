@@ -39,7 +39,7 @@ export async function declareQueue({ api, live }, { app = "", before = null, tag
         { class: "lead" },
         before
           ? "Workers that consume from it restart to take a change: " +
-              "a worker keeps to the first declaration that it was told."
+              "a worker keeps to the first declaration that it received."
           : "For most queues the name is enough: exchange, type and routing key follow from it.",
       ),
       h(
@@ -128,7 +128,7 @@ export async function purgeQueue({ api }, { app, name }) {
   if (!now.depth) {
     toast(`No message waits in ${name}`, {
       kind: "info",
-      detail: "There is nothing to purge. What workers have taken already is theirs.",
+      detail: "There is nothing to purge. Workers keep the tasks that they have already taken.",
     });
     return undefined;
   }
@@ -143,7 +143,7 @@ export async function purgeQueue({ api }, { app, name }) {
         h("strong", {}, plural(now.depth, "message")),
         ` ${now.depth === 1 ? "waits" : "wait"} in it at this moment`,
         now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
-        "They are gone for good. What workers have taken already goes on.",
+        "They are gone for good. Tasks that workers have already taken still run.",
       ),
     ),
     action: `Purge ${count(now.depth)}`,

@@ -37,7 +37,7 @@ export async function removeSchedule({ api, live }, row) {
     body: h(
       "div",
       {},
-      h("p", {}, `${row.task} is not sent any more. What was sent already goes on.`),
+      h("p", {}, `${row.task} is not sent any more. Tasks that were already sent still run.`),
       row.source
         ? h(
             "p",

@@ -171,7 +171,7 @@ function followerForm(before) {
       { class: "form" },
       notice({
         title: `It follows ${followed(before)}`,
-        body: "When it runs, and what, is changed there. This stands here alone:",
+        body: "Change its task and its times there. Here you can change only this:",
       }),
       h(
         "div",
@@ -209,7 +209,7 @@ function runFields(before) {
       name: "expires",
       label: "Given up after, in seconds",
       value: before?.expires ?? "",
-      hint: "What no worker took by then is dropped.",
+      hint: "The task is dropped if no worker has taken it by then.",
       attributes: { inputmode: "decimal" },
     }),
   };

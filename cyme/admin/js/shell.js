@@ -94,7 +94,7 @@ export class Shell {
           "span",
           {
             class: "where-branch",
-            title: "The branch that serves this page; what is made here is placed on it by default",
+            title: "The branch that serves this page; new instances are placed on it by default",
           },
           session.branch,
         ),
@@ -351,7 +351,7 @@ export class Shell {
           "p",
           {},
           h("strong", {}, `Branch ${session.branch} does not answer. `),
-          "What you see is as old as that. The workers run on without it; " +
+          "The data on this page is from that time. The workers run on without it; " +
             "this page goes on by itself once the branch is back.",
         ),
         this.#others(),

@@ -13,7 +13,7 @@ import { argumentFields, readArguments, taskField } from "./task-fields.js";
 import { toast } from "./toast.js";
 import { waiting } from "./waiting.js";
 
-export const IN_CHORD = "The callback of a chord that has failed does not run. Send the chord anew for that.";
+export const IN_CHORD = "The callback of a chord that has failed does not run. Send the chord again to run it.";
 
 const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
 

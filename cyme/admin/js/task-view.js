@@ -52,7 +52,7 @@ function failureView(result, traceback) {
   return h(
     "div",
     { class: "task-result" },
-    h("p", { class: "problem-text" }, told || "It failed and did not say why."),
+    h("p", { class: "problem-text" }, told || "The task failed without an error message."),
     traceback ? codeBlock("Traceback", traceback) : null,
   );
 }

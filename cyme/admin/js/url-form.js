@@ -13,7 +13,7 @@ const WITHOUT_BODY = new Set(["GET", "HEAD"]);
 
 const OPTIONS = [
   ["X-Cyme-Countdown", "Not before, in seconds", "A worker waits so long from now."],
-  ["X-Cyme-Expires", "Given up after, in seconds", "What no worker took by then is dropped."],
+  ["X-Cyme-Expires", "Given up after, in seconds", "The task is dropped if no worker has taken it by then."],
   ["X-Cyme-Priority", "Priority, 0 to 9", "Where the queue has priorities."],
   ["X-Cyme-Retries", "Tries after a failure", "0 to 100."],
   ["X-Cyme-Timeout", "Time for an answer, in seconds", "Up to 3600."],
@@ -122,5 +122,5 @@ function lackOf(app, href) {
 
 function urlFault(text) {
   if (!/^https?:\/\/[^/\s]+/i.test(text.trim())) return "A whole URL: it begins with http:// or https://.";
-  return text.includes("#") ? "What follows # never leaves a browser: leave it out." : "";
+  return text.includes("#") ? "The part after # is never sent to a server: leave it out." : "";
 }

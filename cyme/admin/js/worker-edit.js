@@ -91,7 +91,7 @@ async function settle(edit, changes, mine) {
       h("p", {}, `While you edited, ${edit.name} was changed by somebody else. Nothing of yours is written yet.`),
       theirs.length
         ? conflictTable(mine, theirs)
-        : h("p", {}, "What they changed is none of these settings; yours can be applied as it stands."),
+        : h("p", {}, "The other change affects none of these settings, so yours can be applied."),
     ],
     actions: [
       { label: "Back to the form" },

@@ -68,7 +68,7 @@ export class WorkerForm {
         h(
           "p",
           { class: "worker-form-note" },
-          "What code runs is chosen with an admin token only: log in with one to change this.",
+          "Only an admin token can choose the code that runs: log in with one to change this.",
         ),
       lead,
       fields.map((each) => this.fields[each.name].node),

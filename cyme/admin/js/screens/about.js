@@ -8,7 +8,7 @@ export function mount(root, { session, href }) {
   root.append(
     screenHead({
       title: "About and keys",
-      lead: "Cyme runs Celery workers: it keeps them running as you said, on every machine of the cluster.",
+      lead: "Cyme runs Celery workers: it keeps them running as configured, on every machine of the cluster.",
     }),
     h(
       "div",
@@ -41,8 +41,8 @@ export function mount(root, { session, href }) {
           h(
             "p",
             { class: "footnote" },
-            `This is the page of ${session.branch}. What you create is placed on it unless you choose another ` +
-              "branch; what you see is the whole cluster's. Every branch serves the same page.",
+            `This is the page of ${session.branch}. New instances are placed on it unless you choose another ` +
+              "branch; the page shows the whole cluster. Every branch serves the same page.",
           ),
         ),
         panel(

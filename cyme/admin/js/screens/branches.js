@@ -154,7 +154,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     h(
       "p",
       { class: "footnote" },
-      `This is the page of ${session.branch}: what you create here is placed on it unless you choose another ` +
+      `This is the page of ${session.branch}: new instances are placed on it unless you choose another ` +
         "branch, and everything that is shown is the whole cluster's.",
     ),
   );
@@ -400,7 +400,7 @@ async function remove(branch, api, live) {
         `For a machine that is gone for good: its ${plural(branch.instances, "instance")} run on other branches ` +
           "from now on. Instances that are pinned to it wait until they are moved.",
       ),
-      h("p", {}, "Should it come back all the same, it joins as a new branch, and its old workers end."),
+      h("p", {}, "If the branch does come back, it joins as a new branch, and its old workers end."),
     ),
     action: "Delete",
     danger: true,
@@ -415,7 +415,7 @@ async function undrain(branch, api, live) {
   await api.put(api.path("branches", branch.id, "undrain"));
   live.branches.put({ ...branch, drained: false });
   toast(`${branch.id} takes instances again`, {
-    detail: "What moved away stays where it is; Rebalance spreads it anew.",
+    detail: "Instances that moved away stay there; Rebalance spreads them again.",
   });
 }
 

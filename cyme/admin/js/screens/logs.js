@@ -37,7 +37,7 @@ export async function mount(root, context) {
     h(
       "div",
       { class: "logs-screen" },
-      screenHead({ title: "Logs", lead: "What the workers write, as they write it." }),
+      screenHead({ title: "Logs", lead: "The logs of the workers, live." }),
       waiting(),
     ),
   );
@@ -117,7 +117,7 @@ class Logs {
         : this.names.join(", ");
     return screenHead({
       title: "Logs",
-      lead: this.names.length ? many : "What the workers write, as they write it.",
+      lead: this.names.length ? many : "The logs of the workers, live.",
       actions: [
         button("Choose instances", {
           icon: "instances",
@@ -178,7 +178,7 @@ class Logs {
         icon: "logs",
         title: "No instance, no log",
         body: [
-          h("p", {}, "Create an instance, and what its worker writes stands here."),
+          h("p", {}, "Create an instance, and its worker's log appears here."),
           code(`cyme create instance w1 -a ${anApp(live)}`, { copy: true }),
         ],
         actions: [button("Create an instance", { kind: "primary", run: () => this.context.go("instances?create=1") })],

@@ -15,7 +15,7 @@ export function mount(root) {
       body: h(
         "p",
         {},
-        "The address leads nowhere. Perhaps it was mistyped, or what it names has another name by now. ",
+        "The address leads nowhere. Perhaps it was mistyped, or the object has another name by now. ",
         SCREENS.slice(0, 4).map((screen, index) => [
           index > 0 && ", ",
           link(screen.label, href(screen.name === "overview" ? "" : screen.name)),

@@ -126,7 +126,7 @@ function silent({ live }) {
             kind: "warn",
             title: `No figures came from ${names.join(", ")}`,
             body:
-              "What their workers do is not counted below, and queues that they look after may be left out. " +
+              "The tasks of their workers are not counted below, and queues that they look after may be left out. " +
               "The others go on.",
           }),
       );
@@ -355,9 +355,7 @@ function queues({ live, href, go }) {
       h(
         "p",
         { class: "table-none" },
-        live.queues.size
-          ? "What waits in the queues is asked for every few seconds; it appears here."
-          : "No queue is declared yet.",
+        live.queues.size ? "Queue depths are read every few seconds and appear here." : "No queue is declared yet.",
       ),
   });
   const node = panel(

@@ -19,7 +19,7 @@ export async function mount(root, context) {
   const { live, session, signal } = context;
   if (!session.may("admin")) {
     root.append(
-      screenHead({ title: "Tokens", lead: "Who may use a branch, and for what." }),
+      screenHead({ title: "Tokens", lead: "Tokens control access to a branch." }),
       empty({
         icon: "tokens",
         title: "Tokens are made by administrators",
@@ -122,7 +122,7 @@ class TokensScreen {
       screenHead({
         title: "Tokens",
         lead:
-          "Who may use a branch, and for what. A token counts at the branch that it was made on. " +
+          "Tokens control access to a branch. A token counts at the branch that it was made on. " +
           "Once it is revoked, all that goes on with it ends.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
@@ -229,7 +229,7 @@ class TokensScreen {
         h(
           "p",
           {},
-          "Whoever uses it is turned away from this moment on, and streams that were opened with it end. " +
+          "Requests with this token are refused from now on, and streams that were opened with it end. " +
             "It cannot be brought back.",
         ),
         isMine && h("p", {}, h("strong", {}, "It is the token that you are logged in with: you will be logged out.")),

@@ -163,7 +163,7 @@ function nothingYet(refusal, create) {
       h(
         "p",
         {},
-        "An app says how a group of workers is run: their broker, their pool, their code. " +
+        "An app defines how a group of workers is run: their broker, their pool, their code. " +
           "Its instances and queues live in it. Make one here, or with:",
       ),
       code("cyme create app shop", { copy: true }),

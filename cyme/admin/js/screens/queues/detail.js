@@ -283,7 +283,7 @@ class QueueScreen {
             "p",
             { class: "quiet-note" },
             led.length
-              ? `No instance is told to. What the application names is taken by ${led.join(", ")}.`
+              ? `No instance is assigned to it. The application's queues are consumed by ${led.join(", ")}.`
               : "Nobody consumes from it.",
           ),
       this.#adder(others, refusal),

@@ -106,7 +106,7 @@ class ScheduleScreen {
         !isOver(row) &&
         notice({
           title: "It is paused",
-          body: "Nothing is sent until it is resumed, and what is due meanwhile is not made up for.",
+          body: "Nothing is sent until it is resumed, and it does not catch up on missed runs.",
           actions:
             this.mayChange && isPausedHere(row)
               ? [button("Resume", { small: true, run: () => this.#pause(false) })]

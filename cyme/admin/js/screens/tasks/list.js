@@ -157,7 +157,7 @@ class TaskList {
       this.root,
       screenHead({
         title: "Tasks",
-        lead: "What the workers do, and what became of it.",
+        lead: "The tasks of the workers, and their outcomes.",
         actions: [
           button("Queue a URL", { icon: "link", run: () => this.#send(queueUrl), ...guarded }),
           button("Send a task", { kind: "primary", icon: "plus", run: () => this.#send(sendTask), ...guarded }),
