@@ -167,7 +167,7 @@ def test_what_is_exported_reads_back_as_it_was_and_holds_no_secret(fleet):
 
 
 def test_a_variable_in_another_encoding_is_told_where_it_stands():
-    with pytest.raises(InvalidFleet, match=r"\[apps.a\] env.X: holds .* not text in UTF-8"):
+    with pytest.raises(InvalidFleet, match=r"\[apps.a\] env.X: contains .* not text in UTF-8"):
         parse('[apps.a]\nenv = { X = "$Y" }', environ={"Y": "p\udce4ss"})
 
 
