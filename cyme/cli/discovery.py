@@ -63,6 +63,8 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     text = said[source] if source in said else read_config().current
     if state_dir is not None and url is None and context is None:
         text = None  # an option takes precedence over variables and the current context
+    if url is not None and not url.strip():
+        text = None  # as from a script whose variable is not set: the branch of this machine
     kept, name = Context(), None
     nearby: Mapping[str, RunningBranch] = {}
     if text is None:

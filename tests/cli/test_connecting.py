@@ -46,7 +46,8 @@ def test_guesses_no_address_and_says_how_to_name_a_branch(cli, monkeypatch):
     ran = cli("status", code=Exit.UNREACHABLE)
     assert "no branch of this user runs with the state directory" in ran.err
     assert "give the same --state-dir" in ran.err
-    assert "There is no URL in --url" in cli("--url", "", "status", code=Exit.USAGE).err
+    assert "no branch of this user" in cli("--url", "", "status", code=Exit.UNREACHABLE).err
+    assert "There is no URL in --url" in cli("--url", ",", "status", code=Exit.USAGE).err
 
 
 def test_says_in_one_line_that_a_branch_cannot_be_reached(cli):
