@@ -59,7 +59,8 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
     q: Text | None = None
     arguments: Flag | None = None
     cursor: (
-        Annotated[int, msgspec.Meta(ge=0, description="what the link to the next page has")] | None
+        Annotated[int, msgspec.Meta(ge=0, description="the cursor from the link to the next page")]
+        | None
     ) = None
     limit: Annotated[int, whole(1, LIMIT_MAX)] = 50
 
@@ -191,9 +192,7 @@ class TasksResource(Resource):
             traceback=outcome.traceback and masked_text(outcome.traceback, secrets),
         )
 
-    @operation(
-        "List the tasks that were seen lately", "GET /cluster/tasks", takes=SeenTaskParameters
-    )
+    @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
         """List the tasks that workers told of, the newest first; ``Link`` has the next page."""
         wanted = wanted_tasks(req, self._service)
@@ -203,15 +202,13 @@ class TasksResource(Resource):
             req.resp.append_link(f"/cluster/tasks/{query}", "next")
         return [reply(SeenTaskReply, each) for each in page.tasks]
 
-    @operation(
-        "Count the tasks that were seen", "GET /cluster/tasks/count", takes=TaskFilterParameters
-    )
+    @operation("Count the recorded tasks", "GET /cluster/tasks/count", takes=TaskFilterParameters)
     def count_seen(self, req: ApiRequest) -> TaskCountReply:
         return reply(
             TaskCountReply, self._service.task_reports.count(wanted_tasks(req, self._service))
         )
 
-    @operation("Show a task that was seen lately", "GET /cluster/tasks/{task}")
+    @operation("Show a recent task", "GET /cluster/tasks/{task}")
     def show_seen(self, req: ApiRequest, task: str) -> TaskDetailsReply:
         seen = self._service.task_reports.find(task)
         relatives = self._service.task_reports.relatives(seen)

@@ -55,7 +55,7 @@ _REMEDIES = {
     "create-app": "'cyme create app {app}' creates it",
     "declare-queue": "'cyme create queue {name} -a {app}' declares it",
     "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
-    "force": "say --force",
+    "force": "add --force",
     "send-token": "'cyme login' keeps one, CYME_TOKEN has one for this once",
     "list-tokens": (
         "'cyme context show' shows where it is from, 'cyme-branch token list' which are known"

@@ -50,7 +50,7 @@ def form_of(session: Session) -> Form:
         except BadTemplate as exc:
             raise BadUsage(f"The template {template!r} cannot be understood: {exc}.") from exc
     if name not in FORMS or name == "jsonpath" or equals:
-        hint = "Say jsonpath=TEMPLATE." if name == "jsonpath" else did_you_mean(name, FORMS).strip()
+        hint = "Use jsonpath=TEMPLATE." if name == "jsonpath" else did_you_mean(name, FORMS).strip()
         raise BadUsage(
             f"There is no output {text!r}. {hint or 'There are ' + ', '.join(FORMS) + '.'}"
         )

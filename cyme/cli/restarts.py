@@ -33,7 +33,7 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
             error = None if isinstance(exc, KeyboardInterrupt) else exc
             if error is not None:
                 session.warn(told(error))
-            session.warn(f"run anew: {', '.join(done) or 'none'}")
+            session.warn(f"restarted: {', '.join(done) or 'none'}")
             if asked:
                 session.warn(f"restart requested, but not running yet: {', '.join(asked)}")
             left = [name for name in names[len(done) :] if name not in asked]
@@ -44,7 +44,7 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
                 return Exit.PARTLY
             raise CommandFailed("None was seen to run again.", exit_of(error)) from exc
         done += turn
-    session.say(f"{len(done)} {'instance runs' if len(done) == 1 else 'instances run'} anew.")
+    session.say(f"{len(done)} {'instance was' if len(done) == 1 else 'instances were'} restarted.")
     return Exit.OK
 
 

@@ -12,7 +12,7 @@ get instnces | 2 | Did you mean 'instances'?
 get instances --outptu json | 2 | Did you mean '--output'?
 get instances -o jsn | 2 | Did you mean 'json'?
 get i -o 'jsonpath={.a' | 2 | cannot be understood
-get i -o jsonpath | 2 | Say jsonpath=TEMPLATE.
+get i -o jsonpath | 2 | Use jsonpath=TEMPLATE.
 get | 2 | Missing argument
 get instance/w1 w2 | 2 | has no type
 get instance/w1 app/shop | 2 | one command for each type

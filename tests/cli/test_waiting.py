@@ -230,12 +230,12 @@ def test_several_restart_in_turn_until_one_does_not_come_back(cli, branch, on_re
     assert "Left stopped: w4." in ran.err
     assert "The instance w2 did not come back: it ended with code 1. 'cyme logs w2'" in ran.err
     assert ran.err.splitlines()[-3:] == [
-        "run anew: w1", "restart requested, but not running yet: w2", "not restarted: w3",
+        "restarted: w1", "restart requested, but not running yet: w2", "not restarted: w3",
     ]  # fmt: skip
 
     ran = cli("restart w3 w1 --wait-timeout 0", code=Exit.TIMED_OUT)
     assert restarted[2:] == ["w3"]
-    assert "run anew: none" in ran.err
+    assert "restarted: none" in ran.err
     cli("restart w1 w3 --at-a-time all")
     assert restarted[3:] == ["w1", "w3"]
     cli("restart w1 --at-a-time 0", code=Exit.USAGE)
@@ -250,7 +250,7 @@ def test_whoever_is_refused_a_restart_is_not_told_to_be_restarting(cli, branch, 
     monkeypatch.setattr(branch.supervisor, "restart", refuse)
     ran = cli("restart w1 w2 --at-a-time 1", code=Exit.CONFLICT)
     assert "stripe" in ran.err
-    assert ran.err.splitlines()[-3:-1] == ["run anew: none", "not restarted: w1, w2"]
+    assert ran.err.splitlines()[-3:-1] == ["restarted: none", "not restarted: w1, w2"]
 
 
 def test_a_branch_that_knows_no_stop_is_told_in_older_words(cli, branch, monkeypatch):
@@ -283,4 +283,4 @@ def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restar
     branch.supervisor.runs("w2", 1)
     on_restart["w1"] = lambda: soon(lambda: branch.supervisor.runs("w1", 2), 0.1)
     on_restart["w2"] = lambda: branch.supervisor.runs("w2", 2)
-    assert "2 instances run anew." in cli("restart w1 w2 --at-a-time 1").err
+    assert "2 instances were restarted." in cli("restart w1 w2 --at-a-time 1").err

@@ -45,7 +45,7 @@ def test_creates_changes_and_deletes(cli, branch):
     cli("create consumer w1 mail")
     assert shown(branch, "/shop/instances/w1/queues/") == ["mail", "orders"]
     cli("delete consumer w1 mail")
-    assert "say --force to" in cli("delete queue orders -a shop", code=5).err
+    assert "add --force to" in cli("delete queue orders -a shop", code=5).err
     cli("delete instance w1")
     cli("delete queue orders -a shop")
     names = [
