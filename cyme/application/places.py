@@ -45,6 +45,8 @@ def _resolved(directory: str, links: Links) -> str:
 
 
 def _interpreter(python: str, place: CodePlace) -> str:
+    if not Path(python).is_absolute():
+        return python  # the start refuses it, and names it as the user did
     return str(Path(place.environment or "", *Path(python).parts[1:][-2:]))
 
 
