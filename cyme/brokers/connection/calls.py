@@ -38,6 +38,10 @@ CONNECT_FACTOR = 2.0
 _LOGIN_REFUSED = re.compile(
     "Login was refused|WRONGPASS|NOAUTH|Authentication required|invalid username|invalid password"
 )
+_REFUSES_LOGIN = "it refuses the login"
+
+#: How RabbitMQ says that a virtual host is missing, or that the user has no permissions in it.
+_VHOST_REFUSED = re.compile(r"NOT_ALLOWED - .*vhost")
 
 #: How a Redis that runs refuses to be written to.
 _WRITE_REFUSED = re.compile("not allowed when used memory|MISCONF|read only replica")
@@ -171,12 +175,14 @@ def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUna
     """Return the error for what is away; ``what`` it is begins a sentence."""
     told = reason_of(reason, url).rstrip(".")
     if missing_permission(reason) or _WRITE_REFUSED.search(told):
-        return BrokerUnavailable(f"{what} {Broker(url).masked_url} refuses: {told}.", reason=told)
-    return BrokerUnavailable(
-        f"{what} {Broker(url).masked_url} cannot be reached: {told}. "
-        "Check that it runs, and its URL.",
-        reason=told,
-    )
+        fault = f"refuses: {told}."
+    elif _VHOST_REFUSED.search(told):
+        fault = f"refuses: {told}. Check the virtual host in its URL, and the user's permissions."
+    elif told == BLOCKED or told.startswith(_REFUSES_LOGIN):
+        fault = f"runs, but {told}."
+    else:
+        fault = f"cannot be reached: {told}. Check that it runs, and its URL."
+    return BrokerUnavailable(f"{what} {Broker(url).masked_url} {fault}", reason=told)
 
 
 def reason_of(failure: object, url: str) -> str:
@@ -192,7 +198,7 @@ def reason_of(failure: object, url: str) -> str:
         told = missing
     elif _LOGIN_REFUSED.search(told):
         user = Broker(url).userid
-        told = f"it refuses the login{f' of the user {user!r}' if user else ''}; check the password"
+        told = f"{_REFUSES_LOGIN}{f' of the user {user!r}' if user else ''}; check the password"
     for secret in secrets_in(url):
         told = told.replace(secret, MASK)
     return told

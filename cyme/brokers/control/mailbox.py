@@ -20,6 +20,7 @@ from uuid import uuid4
 from kombu import Connection, Consumer, Exchange, Producer, Queue
 from kombu.message import Message
 
+from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
 from cyme.models.records import BrokerOptions
@@ -95,6 +96,7 @@ class Mailbox:
             # The broker may still hold the queue for a connection that was lost. On Redis the name
             # stays, so that the next connection removes answers that came too late.
             name = f"{name}.{uuid4().hex}"
+            connection.transport_options.setdefault("on_blocked", self._on_blocked)
         self._replies = Queue(
             f"{name}.reply.{options.control_exchange}.pidbox",
             durable=False,
@@ -104,6 +106,7 @@ class Mailbox:
             message_ttl=REPLY_TTL_S,
         )
         self._asked: dict[str, PendingCommand] = {}
+        self._is_blocked = False  # whether RabbitMQ has reported an alarm since the last echo
 
     def open(self) -> None:
         channel = open_channel(self.connection)
@@ -158,7 +161,12 @@ class Mailbox:
         # Answers may be large, as those of a thousand workers are.
         self._asked = {each: its for each, its in self._asked.items() if not its.is_answered}
         if not echo.is_answered:
-            raise TimeoutError("it accepts messages and delivers none")
+            silence = "it accepts messages and delivers none"
+            raise TimeoutError(BLOCKED if self._is_blocked else silence)
+        self._is_blocked = False
+
+    def _on_blocked(self, _reason: str) -> None:
+        self._is_blocked = True
 
     def _broadcast(self, ticket: str, pending: PendingCommand) -> None:
         # A destination that is empty would mean all workers of the broker.

@@ -8,6 +8,7 @@ import pytest
 from gevent.event import Event
 
 from cyme.brokers.connection.calls import (
+    BLOCKED,
     BrokerCalls,
     RunningTimeout,
     answering,
@@ -145,6 +146,21 @@ def test_a_redis_that_refuses_writes_is_not_called_unreachable(refusal):
     assert (
         unavailable("redis://r/0", failure).detail == f"The broker redis://r/0 refuses: {refusal}."
     )
+
+
+@pytest.mark.parametrize(
+    ("refusal", "named"),
+    [
+        ("(403) ACCESS_REFUSED - Login was refused using PLAIN", "check the password"),
+        ("Connection.open: (530) NOT_ALLOWED - vhost shop not found", "Check the virtual host"),
+        ("(530) NOT_ALLOWED - access to vhost 'shop' refused for user 'u'", "permissions"),
+        (BLOCKED, "short of memory or disk"),
+    ],
+)
+def test_a_broker_that_answers_with_a_refusal_is_not_called_unreachable(refusal, named):
+    detail = unavailable(BROKER.url, OSError(refusal)).detail
+    assert named in detail
+    assert "cannot be reached" not in detail
 
 
 # --- time ---------------------------------------------------------------------------------------

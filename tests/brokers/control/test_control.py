@@ -247,6 +247,18 @@ def test_a_hung_broker_is_away_by_the_deadline(proxy, control_of, call, is_conne
     ping(control)
 
 
+def test_a_memory_alarm_is_named_as_the_reason_for_the_silence(proxy, control_of):
+    if not Broker(proxy.url).is_amqp:
+        pytest.skip("only RabbitMQ blocks connections")
+    control = control_of(proxy.url, wait_s=1.0)
+    ping(control)
+    # RabbitMQ sends connection.blocked, and reads nothing more.
+    control._line.connection.connection.on_blocked("low on memory")
+    proxy.freeze()
+    with pytest.raises(BrokerUnavailable, match=r"runs, but .* short of memory or disk"):
+        control.poll([], with_limits=False, timeout_s=1.0)
+
+
 def test_a_broker_that_answers_late_is_not_away(proxy, control_of):
     control = control_of(proxy.url)
     ping(control)
