@@ -27,7 +27,7 @@ from cyme.monitoring.leader import brokers_in_use, rank_of
 from cyme.scheduler.application_sender import Applications, ApplicationSender
 from cyme.scheduler.broker_schedules import BrokerSchedules
 from cyme.scheduler.run_sender import ScheduledApp, SenderParts
-from cyme.scheduler.timetable import Run
+from cyme.scheduler.timetable import LATE_S_MAX, Run
 from cyme.scheduler.unsent import UnsentRuns, UnsentSchedule
 from cyme.store.records import RecordStore
 
@@ -89,6 +89,7 @@ class Scheduler(PeriodicTask):
         self._brokers: dict[Access, BrokerSchedules] = {}
         self._apps: Mapping[AppName, Access] = {}
         self._moved_at: dict[AppName, float] = {}
+        self._accompanied_at = float("-inf")
         self._without_lease: Sequence[UnsentSchedule] = ()
 
     def start(self) -> None:
@@ -107,12 +108,20 @@ class Scheduler(PeriodicTask):
 
     def unsent(self) -> Sequence[UnsentSchedule]:
         """Return the schedules that this branch knows are not being sent; never waits."""
-        members = (self._members.info(branch) for branch in self._members.ids())
-        is_alone = sum(info is not None and not info.is_absent for info in members) <= 1
+        # The lease of a branch that has just failed or left is free only a moment later.
+        is_alone = self._alone_s() > LATE_S_MAX
         blocked = (
             row for each in self._brokers.values() for row in each.blocked(is_alone=is_alone)
         )
         return [*blocked, *self._without_lease, *self._parts.unsent.schedules()]
+
+    def _alone_s(self) -> float:
+        """Return the seconds since this branch last saw another one in the cluster."""
+        now = self._parts.clock.monotonic()
+        members = (self._members.info(branch) for branch in self._members.ids())
+        if sum(info is not None and not info.is_absent for info in members) > 1:
+            self._accompanied_at = now
+        return now - self._accompanied_at
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         for record in records:

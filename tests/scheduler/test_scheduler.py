@@ -8,7 +8,7 @@ import pytest
 
 from cyme.errors import NotSupported
 from cyme.events.log import Journal
-from cyme.models.branches import BranchInfo
+from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, AppName, BranchId, Broker, Stamp, WorkerSpec
 from cyme.scheduler import broker_schedules, scheduler
 from cyme.scheduler.scheduler import Scheduler
@@ -43,9 +43,10 @@ class Ground:
         self.brokers = beside.brokers if beside else defaultdict(FakeBroker)
         self.records = RecordStore(MemoryStore(), self.clock, "b1")
         self.loaded = set()
+        self.members = FakeMembers(BranchInfo(id=BranchId("b1")))
         self.scheduler = Scheduler(
             records=self.records,
-            members=FakeMembers(BranchInfo(id=BranchId("b1"))),
+            members=self.members,
             lease_of=self.lease_of,
             clock=self.clock,
             journal=Journal(self.clock),
@@ -124,6 +125,21 @@ def test_a_lease_that_is_never_shared_is_reported_once_runs_are_missed(ground):
     assert "outside this cluster holds the lease" in unsent.reason
     ground.brokers[OLD].holder = None
     eventually(lambda: ground.scheduler.unsent() == [])
+
+
+def test_the_lease_of_a_branch_that_has_just_failed_is_not_reported(ground):
+    ground.brokers[OLD].holder = "b2"
+    ground.members.change("b2")
+    ground.records.apply([app(OLD), schedule()])
+    ground.scheduler.start()
+    eventually(lambda: ground.brokers[OLD].asked_in_vain)
+    ground.clock.advance(60.0)
+    assert ground.scheduler.unsent() == []
+    ground.members.change("b2", state=BranchState.FAILED)
+    ground.clock.advance(5.0)
+    assert ground.scheduler.unsent() == []
+    ground.clock.advance(11.0)
+    assert len(ground.scheduler.unsent()) == 1
 
 
 def test_an_app_on_a_broker_without_a_lease_is_reported(ground):
