@@ -226,7 +226,8 @@ class TaskRetries(UseCases):
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
         everywhere = broker_plans(self._records, self._default_broker)
-        plans = [each for each in everywhere if shares_queues(each.broker, broker)]
+        place_of = self._records.place_of
+        plans = [each for each in everywhere if shares_queues(each.broker, broker, place_of)]
         run = self._running[retry.id] = RetryRun(
             self._gateway,
             broker,

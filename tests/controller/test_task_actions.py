@@ -197,6 +197,22 @@ def test_kept_tasks_without_events_run_again_if_their_messages_match(town):
     eventually(lambda: kept.resent == ["known", "unheard"])
 
 
+def test_kept_tasks_without_events_run_again_under_any_host_name_of_the_broker(town):
+    alias = Broker(BROKER.url.replace("127.0.0.1", "localhost"))
+    town["b1"].admin.apps.put("tours", {"broker": alias})
+    town["b1"].declare("orders", app="shop")
+    town["b1"].declare("bookings", app="tours")
+    town.gossip()
+    kept = FakeFailedTasks("unheard")
+    kept.described = {"unheard": KeptDetails(name="tours.book", queue="bookings")}
+    for house in town:
+        house.records.place_of = lambda key: key.replace("localhost", "127.0.0.1")
+        house.tasks.failed[alias.url] = kept
+    wanted = TaskFilter(apps=("tours",), limit=SELECTED_MAX)
+    (dry,) = town["b1"].operator.task_retries.retry_all(wanted, rate=1e4, dry_run=True)
+    assert dry.kept == 1
+
+
 def test_a_retry_says_that_its_limit_left_tasks_out(town):
     tell(town, *((uuid, TaskEventKind.FAILED) for uuid in "abc"))
     keep(town, *"abc")
