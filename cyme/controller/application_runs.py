@@ -222,6 +222,10 @@ class ApplicationRuns(UseCases):
         """Return the id of a run's task, which a hook may choose; empty where it declined."""
         return self._noted.get(run, run)
 
+    def chosen_ids(self) -> frozenset[str]:
+        """Return the ids that hooks have chosen for the tasks of recent runs."""
+        return frozenset(self._noted.values())
+
 
 def _request(schedule: Schedule, task_id: str, due: float, now: float) -> RunRequest:
     plan = plan_of(schedule.message)

@@ -16,6 +16,7 @@ from cyme.monitoring.alerts.rules import AlertKind
 from cyme.monitoring.diagnosis.findings import Cause
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
+from tests.scheduler.test_broker_schedules import schedule
 
 TASK = str(uuid4())
 
@@ -239,6 +240,23 @@ def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):
         found = house.service.diagnoses.why("mail")
         assert found.summary == "mail fails every time: 4 of 4 tasks lately."
         assert "hush" not in repr(found)
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+def test_runs_under_ids_that_a_hook_chose_are_not_taken_for_those_of_a_beat(town, is_own):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    leader.records.apply([schedule(every_s=60.0)])
+    for number in range(4):
+        uuid, now = str(uuid4()), leader.clock.wall()
+        if is_own:
+            leader.service.application_runs.note_run_here(f"run-{number}", uuid)
+        for kind in (TaskEventKind.RECEIVED, TaskEventKind.SUCCEEDED):
+            leader.listeners.tell(BROKER, TaskEvent(kind, uuid, "w1@b2", now, name="tick"))
+        leader.clock.advance(60.0)
+    causes = {each.cause for each in leader.service.diagnoses.why().findings}
+    assert (Cause.BEAT_DOUBLED in causes) is not is_own
 
 
 def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):

@@ -89,8 +89,9 @@ class OutcomeFactFinder(UseCases):
         """Yield the schedules of some apps whose tasks another sender sends too."""
         now, concerns = self._clock.wall(), _filter(asked)
         by_name: dict[str, list[SeenTask]] = {}
+        own = self._controller.application_runs.chosen_ids()  # they look like those of a beat
         for task in tasks:
-            if concerns(task.worker.partition("@")[0], task.queue):
+            if task.uuid not in own and concerns(task.worker.partition("@")[0], task.queue):
                 by_name.setdefault(task.name, []).append(task)
         schedules = (each for app in sorted(apps) for each in self._records.schedules_of(app))
         heard = (each for each in schedules if each.is_enabled and each.task in by_name)
