@@ -15,6 +15,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.controller.broker_plans import BrokerPlan
+from cyme.controller.task_reports import SELECTED_MAX
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher
@@ -35,7 +36,8 @@ class CancelRequest:
     @property
     def lasting_id(self) -> str | None:
         """The id by which workers recognize all of the tasks, also those that are not found."""
-        is_group = self.wanted == TaskFilter(group=self.wanted.group, limit=self.wanted.limit)
+        # A smaller limit means some of a group's tasks, and its id would cancel them all.
+        is_group = self.wanted == TaskFilter(group=self.wanted.group, limit=SELECTED_MAX)
         return self.uuid or (self.wanted.group if is_group else None)
 
     @property

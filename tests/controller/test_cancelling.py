@@ -111,6 +111,13 @@ def test_ids_that_still_matter_do_not_make_room_for_new_ones(town, monkeypatch):
     assert cancelled(town) == set("abd")
 
 
+def test_a_limit_cancels_only_that_many_tasks_of_a_group(town):
+    town["b2"].browser.tasks = list(mails(*"abcde", groups=("g",)))
+    town["b2"].surveys.held[W1] = Holdings()
+    done = cancel(town, group="g", limit=2)
+    assert (done.count, done.out_of_reach, cancelled(town)) == (2, 3, {"a", "b"})
+
+
 def test_the_id_of_a_group_stands_for_any_number_of_tasks(town, monkeypatch):
     monkeypatch.setattr(cancelled_tasks, "COUNT_MAX", 3)
     town["b2"].browser.tasks = [*mails(*"abcde", groups=("g",)), *mails("x")]
