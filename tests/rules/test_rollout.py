@@ -162,6 +162,15 @@ def test_another_worker_is_first_when_the_branch_of_the_first_is_gone():
     assert next_step(first(), fleet(older={"b1", "b2"})).state is DONE
 
 
+def test_a_release_goes_on_when_its_first_instance_stops_and_the_others_were_failing():
+    everyone = fleet(w1={"is_failing": True}, w3={"is_failing": True})
+    others = replace(everyone, instances=[each for each in everyone.instances if each.name != "w2"])
+    step = next_step(first(excused=("w1", "w3")), others)
+    assert next_step(step, others).first == "w1"
+    _, release = change(state=FIRST, first="w2", excused=("w1", "w3"))
+    assert next_step(release, others).state is DONE
+
+
 def test_a_change_of_the_app_is_watched_briefly_and_only_where_tasks_run():
     _, release = change(state=FIRST, first="w2")
     young, quiet = {**UP, "up_s": 1.0}, Comparison(has_baseline=True)

@@ -260,8 +260,11 @@ class _Rollout:
         """The first instance was stopped or deleted, or its branch is gone."""
         if self.workers:
             return self._with_first(self.release)
-        is_away = any(owner not in self.fleet.older for owner in self.owners.values())
-        return self.release if is_away else self._done("no running worker could try it")
+        if self._absentees():
+            return self.release
+        if self.is_deploy and self.release.excused:
+            return replace(self.release, excused=())  # as when all were failing at its start
+        return self._done("no running worker could try it")
 
     def _without_gate(self, gate: GateRun) -> Release:
         release, error, hung = self.release, gate.error, ""
