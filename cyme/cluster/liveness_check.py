@@ -14,6 +14,7 @@ from gevent.lock import Semaphore
 
 from cyme.application.known import LoadedApplications, SpecInUse
 from cyme.application.launch import WorkerDefaults, broker_of, source_of, told_spec
+from cyme.application.released import wanted_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict
@@ -82,10 +83,10 @@ class LivenessCheck:
         app = self._records.app(instance.app)
         if app is None:
             return Verdict.UNFIT, f"its app {instance.app!r} is not known here"
-        told = told_spec(instance, app)
-        if why := self._why_unfit(told):
+        wanted = wanted_spec(self._records, instance, app)
+        if why := self._why_unfit(wanted):
             last_good = self._spec_in_use(instance, app)
-            if last_good == told or self._why_unfit(last_good):
+            if last_good == wanted or self._why_unfit(last_good):
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
         broker = broker_of(in_use, None, self._default_broker, self._records.said)

@@ -1,22 +1,25 @@
 """Whether an instance whose owner is gone may be run here, as its broker and this machine say."""
 
 from dataclasses import replace
+from functools import partial
 
 import gevent
 import pytest
 
 from cyme.application.launch import WorkerDefaults
+from cyme.application.released import wanted_spec
 from cyme.brokers import monitor as brokers_module
 from cyme.brokers.monitor import Brokers
 from cyme.cluster import liveness_check as examiner_module
 from cyme.cluster.liveness_check import POLLS, LivenessCheck
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.events.log import Journal
-from cyme.models.records import EPOCH_STAMP, App, Broker, Instance
+from cyme.models.records import EPOCH_STAMP, App, Broker, Instance, ReleaseState
 from cyme.models.records import WorkerSpec as Spec
 from cyme.models.workers import Launch
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, FakeControls, FakeMachine, FakeWorkers, MemoryStore
+from tests.rules.releases import NEW, deploy
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")
@@ -45,6 +48,7 @@ class Scene:
             machine=self.machine,
             defaults=WorkerDefaults(branch="b1", python=PYTHON),
             default_broker=BROKER,
+            spec_in_use=partial(wanted_spec, self.records),
             wait_after_revived_s=REVIVAL_S,
         )
 
@@ -208,6 +212,14 @@ def test_a_machine_that_lacks_something_is_unfit(scene, missing, spec):
     assert verdict is Verdict.UNFIT
     assert missing in why
     assert scene.questions() == []
+
+
+def test_a_machine_needs_the_directory_that_a_release_gives_to_the_instance(scene):
+    scene.records.merge([deploy(app=APP, state=ReleaseState.FIRST, first="w1")], 5)
+    scene.machine.missing.add(NEW.workdir)
+    verdict, why = scene.examiner.examine(instance("w1"))
+    assert (verdict, NEW.workdir in why) == (Verdict.UNFIT, True)
+    assert scene.examiner.examine(instance("w2"))[0] is Verdict.FREE
 
 
 def test_an_app_that_is_not_known_cannot_be_run(scene):
