@@ -60,6 +60,8 @@ class ApplicationLoader:
         #: Answers that are newer than the known ones, and the same as they are written.
         self._checked: dict[ApplicationSource, tuple[Application, str]] = {}
         self._unknown: set[ApplicationSource] = set()
+        #: An earlier version kept the known answers of these, and asked fewer questions.
+        self._incomplete: set[ApplicationSource] = set()
         self._loading: dict[ApplicationSource, gevent.Greenlet] = {}
 
     def known(self, source: ApplicationSource) -> Application | None:
@@ -74,6 +76,7 @@ class ApplicationLoader:
         application = self.check(source)
         if (checked := self._checked.pop(source, None)) is not None:
             self._keep_in_mind(source, checked[0])
+            self._incomplete.discard(source)
             self._write(source, ".said", checked[1])
         return application
 
@@ -104,7 +107,8 @@ class ApplicationLoader:
 
     def _load(self, source: ApplicationSource) -> Application:
         known = self._checked[source][0] if source in self._checked else self.known(source)
-        if known is not None and in_thread(lambda: _is_current(known)):
+        is_complete = source in self._checked or source not in self._incomplete
+        if known is not None and is_complete and in_thread(lambda: _is_current(known)):
             return known
         try:
             told = self._ask(source)
@@ -171,7 +175,10 @@ class ApplicationLoader:
 
     def _kept(self, source: ApplicationSource) -> Application | None:
         try:
-            return application_of(ast.literal_eval(self._file(source, ".said").read_text("utf-8")))
+            answers = ast.literal_eval(self._file(source, ".said").read_text("utf-8"))
+            if "lifecycle_hooks" not in answers:
+                self._incomplete.add(source)
+            return application_of(answers)
         except FileNotFoundError:
             return None
         except (OSError, KeyError, TypeError, ValueError, SyntaxError):

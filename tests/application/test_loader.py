@@ -254,6 +254,17 @@ def test_is_known_after_a_restart_without_being_loaded(project):
     assert applications(project).known(source(project)) is None
 
 
+def test_the_answers_that_an_earlier_version_kept_are_known_and_not_current(project):
+    said = applications(project).load(source(project))
+    (kept,) = (project / "kept").glob("*.said")
+    kept.write_text(kept.read_text().replace("'lifecycle_hooks'", "'unknown'"))
+    upgraded = applications(project)
+    assert upgraded.known(source(project)) == said
+    upgraded.load(source(project))
+    upgraded.load(source(project))
+    assert len(loads(project)) == 2
+
+
 def test_a_bounded_number_of_files_is_kept(project, monkeypatch):
     monkeypatch.setattr(loader, "FILES_MAX", 2)
     here = applications(project)
