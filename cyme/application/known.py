@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
-from cyme.application.launch import source_of
+from cyme.application.launch import source_of, told_spec
 from cyme.application.released import is_held, next_spec, wanted_spec
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
@@ -113,21 +113,30 @@ class KnownApplications:
                 self._want((record.app, record.name), record)
 
     def _want(self, user: User, instance: Instance | None) -> None:
-        told = wanted_spec(self._records, instance, self._records.app(user[0]))
-        source = self._source(told)
-        self._code.want(user, told, None if source is None else self.known(source))
+        app = self._records.app(user[0])
+        wanted = wanted_spec(self._records, instance, app)
+        source, named = self._source(wanted), self._source(told_spec(instance, app))
+        self._code.want(user, wanted, None if source is None else self.known(source))
+        self._code.name(user, None if named == source else named)
 
     # --- answers --------------------------------------------------------------------------------
 
     def __call__(self, told: WorkerSpec) -> Application | None:
         if told.celery_app is None or (source := self._source(told)) is None:
             return None
-        good = self._code.answering_for(source)
+        good = self._answering_for(source)
         if good is None:
             # Most options change no answer, and those that are new can be checked at once.
             is_new = source.options and self.known(source) is None
             return self(replace(told, arguments=None)) if is_new else self.known(source)
         return self.known(self._source(good.spec) or source) or good.application
+
+    def _answering_for(self, source: ApplicationSource) -> LastGood | None:
+        good = self._code.answering_for(source)
+        if good is None and self.known(source) is None:
+            # Without any answers, callers would look for the workers on the default broker.
+            return self._code.released_for(source)
+        return good
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """See ``SpecInUse``."""
@@ -149,7 +158,7 @@ class KnownApplications:
     def is_stand_in(self, told: WorkerSpec) -> bool:
         """Return whether the answers for a spec are those of earlier code."""
         source = self._source(told)
-        good = None if source is None else self._code.answering_for(source)
+        good = None if source is None else self._answering_for(source)
         return good is not None and self._source(good.spec) != source
 
     def is_here(self, told: WorkerSpec) -> bool:

@@ -59,6 +59,8 @@ class LastGoodCode:
         self._source_of = source_of
         self._wanted: dict[User, WorkerSpec] = {}
         self._by_source: dict[ApplicationSource | None, LastGood] | None = None
+        self._named: dict[User, ApplicationSource] = {}  # where it differs from the wanted code
+        self._by_named: dict[ApplicationSource, list[User]] | None = None
         self.good: dict[User, LastGood] = {}
         self.version = 0
 
@@ -82,7 +84,15 @@ class LastGoodCode:
         elif application := known or (good.application if good else None):
             self._set(user, LastGood(spec=code, application=application))
 
+    def name(self, user: User, source: ApplicationSource | None) -> None:
+        """Note the code that the records of a user name, if a release gives it other code."""
+        if self._named.pop(user, None) != source:
+            self._by_named = None
+        if source is not None:
+            self._named[user] = source
+
     def forget(self, user: User) -> None:
+        self.name(user, None)
         self._wanted.pop(user, None)
         if self.good.pop(user, None) is not None:
             self._by_source = None
@@ -120,6 +130,15 @@ class LastGoodCode:
                 **{self._source_of(good.spec): good for good in self.good.values()},
             }
         return self._by_source.get(source)
+
+    def released_for(self, source: ApplicationSource) -> LastGood | None:
+        """Return the good code that a release gives to users whose records name other code."""
+        if self._by_named is None:
+            self._by_named = {}
+            for user, named in self._named.items():
+                self._by_named.setdefault(named, []).append(user)
+        users = self._by_named.get(source, ())
+        return next((self.good[user] for user in users if user in self.good), None)
 
     def _set(self, user: User, good: LastGood) -> None:
         before = self.good.get(user)

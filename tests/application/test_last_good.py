@@ -13,11 +13,13 @@ from cyme.application.last_good import LastGood
 from cyme.application.last_good_file import LastGoodFile
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
+from cyme.models import releases
 from cyme.models.application import Application
-from cyme.models.records import App, Broker, Instance, Stamp, WorkerSpec
+from cyme.models.records import App, Broker, Instance, ReleaseKind, ReleaseState, Stamp, WorkerSpec
 from cyme.store.records import RecordStore
 from cyme.testing.clock import FakeClock
 from cyme.testing.store import MemoryStore
+from tests.rules.releases import deploy, started
 
 OLD, NEW = (Application(broker_url=f"redis://{name}", consumed=(name,)) for name in ("old", "new"))
 
@@ -107,6 +109,32 @@ def test_the_last_good_code_is_in_use_until_the_new_code_has_loaded(branch):
     branch.disk.releases["/newer"] = NEW
     branch.load("w1")
     assert (branch.workdir("w1"), branch.known(branch.app.spec)) == ("/newer", NEW)
+
+
+def test_an_instance_keeps_its_answers_while_a_release_holds_back_broken_code(branch):
+    branch.set_instance("w2", env=(("ROLE", "mail"),))
+    branch.load("w2")
+    running = releases.current(branch.app, None)
+    branch.set_app(workdir="/new")
+    revisions = releases.changed(running, branch.app)
+    blocked = started(branch.app, revisions, ReleaseKind.CHANGE, state=ReleaseState.FAILED)
+    branch.records.merge([blocked], 5)
+    named = branch.records.instance("w2").spec.over(branch.app.spec)
+    assert (branch.known(named), branch.known.is_stand_in(named)) == (OLD, True)
+    branch.set_instance("w2", deleted=True)
+    assert branch.known(named) is None
+
+
+def test_a_link_that_a_release_avoids_has_the_answers_of_the_earlier_directory(branch, tmp_path):
+    old, new, link = (tmp_path.resolve() / name for name in ("old", "new", "current"))
+    old.mkdir(), new.mkdir(), link.symlink_to(new)
+    branch.set_app(workdir=str(link))
+    moved = releases.Places(links=((str(new), str(old)),))
+    rejected = deploy(branch.app.spec, moved, app=branch.app, state=ReleaseState.FAILED)
+    branch.records.merge([rejected], 5)
+    branch.disk.releases[str(old)] = NEW
+    branch.known.load_for(replace(branch.app.spec, workdir=str(old)))
+    assert branch.known(branch.app.spec) == NEW
 
 
 def test_code_that_loaded_long_ago_has_to_load_again(branch):
