@@ -32,11 +32,17 @@ def test_the_introduction_works_as_it_is_written(start_branch, broker_arguments,
     broker = created.members["broker"]
     assert isinstance(broker, dict)
     assert {"hostname", "port", "userid", "password", "virtual_host"} <= broker.keys()
-    edited = curl("-X", "POST", f"{url}/bar/", "-d", "hostname=w1&userid=me&password=me&vhost=/")
+    edited = curl(
+        "-X",
+        "POST",
+        f"{url}/bar/",
+        "-d",
+        "hostname=127.0.0.1&port=5673&userid=me&password=me&vhost=/",
+    )
     assert edited.status == 201
     own = edited.members["broker"]
     assert isinstance(own, dict)
-    assert (own["hostname"], own["userid"], own["virtual_host"]) == ("w1", "me", "/")
+    assert (own["hostname"], own["userid"], own["virtual_host"]) == ("127.0.0.1", "me", "/")
     # Only a caller with a token reads the password.
     assert own["password"] == "********"
     shown = curl("-H", f"Authorization: Bearer {branch.admin_token}", f"{url}/bar/")
