@@ -190,7 +190,7 @@ def is_blocked(release: Release) -> bool:
 def is_overtaken(app: App, release: Release) -> bool:
     """Return whether the app was changed without a release since this one."""
     expected = release.after if release.is_declared else release.before
-    return app.stamp > release.app_stamp and restarts_workers(expected.spec, app.spec)
+    return app.stamp >= release.app_stamp and restarts_workers(expected.spec, app.spec)
 
 
 def restarts_workers(before: WorkerSpec, after: WorkerSpec) -> bool:

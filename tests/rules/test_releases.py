@@ -217,3 +217,10 @@ def test_other_parts_are_refused(given):
 
 def test_the_first_release_of_an_app_is_one_record():
     assert releases.starting(APP, None, deploy(), WRITER) == [deploy()]
+
+
+def test_a_change_without_a_release_is_still_noticed_after_the_release_was_taken_back():
+    app, release = change(state=FIRST)
+    app = replace(app, spec=WorkerSpec(workdir="/srv/44"), stamp=Stamp(30, 0, "older"))
+    [step] = releases.stepping(app, release, releases.taken_back(release, "bob", "1"), WRITER)
+    assert releases.is_overtaken(app, step)
