@@ -49,9 +49,8 @@ class AppScreen {
     this.context = context;
     this.name = name;
     const { live } = context;
-    this.releases = releaseList(context, name);
     this.unsubscribe = [
-      this.releases.close,
+      () => this.releases?.close(),
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
       live.instances.subscribe(() => this.panels && this.#drawInstances()),
       live.queues.subscribe(() => this.panels && this.#drawQueues()),
@@ -93,6 +92,8 @@ class AppScreen {
   #drawGone() {
     const { context, name } = this;
     this.panels = null;
+    this.releases?.close();
+    this.releases = null;
     const error = context.live.failures.apps;
     fill(
       this.root,
@@ -116,6 +117,7 @@ class AppScreen {
     const refusal = roleRefusal(context.session);
     const guarded = { disabled: Boolean(refusal), title: refusal };
     this.panels = { settings: h("div"), instances: h("div"), queues: h("div"), schedules: h("div") };
+    this.releases = releaseList(context, name);
     fill(
       this.root,
       screenHead({
