@@ -28,6 +28,9 @@ settings.load_profile("cyme")
 
 # Where a shell runs the tests in its background they ignore Ctrl-C, and so would what they start.
 signal.signal(signal.SIGINT, signal.default_int_handler)
+# Under nohup, branches would ignore SIGHUP too. A handler, unlike SIG_IGN, is not inherited.
+if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
+    signal.signal(signal.SIGHUP, lambda *_: None)
 
 
 @pytest.fixture(scope="session")
