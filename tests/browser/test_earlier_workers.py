@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from tests.browser.actions import dialog, press, told
+from tests.browser.actions import WORKER_MS, dialog, press, told
 from tests.browser.chromium import violations
 from tests.system.branches import lives
 from tests.waiting import eventually
@@ -11,6 +11,7 @@ APPLICATION = """
 import pathlib, time
 from celery import Celery
 app = Celery("slow")
+app.conf.task_default_queue = "slow"  # workers of other tests consume from "celery"
 
 @app.task(name="slow.hang")
 def hang():
@@ -24,16 +25,16 @@ def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path
     workshop.put("/slow/", celery_app="slow", workdir=str(tmp_path))
     workshop.put("/slow/instances/slow1/", max_concurrency=2)
     old = workshop.running("slow", "slow1")["pids"][0]
-    workshop.post("/slow/tasks/?name=slow.hang")
+    assert workshop.post("/slow/tasks/?name=slow.hang").status == 202
     eventually((tmp_path / "begun").exists, 30)
     page = open_page(workshop, "/admin/instances/slow1")
     panel = page.locator(".earlier-workers")
     expect(panel).to_be_hidden()
 
     workshop.post("/slow/instances/slow1/restart/")
-    expect(panel).to_contain_text(f"slow1, process {old} on branch1")
+    expect(panel).to_contain_text(f"slow1, process {old} on branch1", timeout=WORKER_MS)
     expect(panel.get_by_role("link", name="slow.hang")).to_be_visible()
-    expect(page.locator("#main")).to_contain_text("with 1 earlier worker")
+    expect(page.locator("#main")).to_contain_text("with 1 earlier worker", timeout=WORKER_MS)
     assert not violations(page, axe)
 
     press(panel, "End now")
