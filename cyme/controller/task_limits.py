@@ -23,6 +23,9 @@ ASKED_MAX: Final = 32
 
 ANSWER_S: Final = 2.0
 
+#: Celery's answer from a worker that does not have the task.
+_UNKNOWN_TASK: Final = "unknown task"
+
 _TOLD = re.compile(r"(?P<name>.*?)(?: \[(?P<limits>[^\]]*)\])?", re.DOTALL)
 
 
@@ -35,6 +38,7 @@ class TaskType:
     #: Those that are not the same in all workers; ``limits`` has one of the values.
     differing: tuple[str, ...] = ()
     workers: int = 0
+    lacking: int = 0  # the workers that answered and do not have it
     silent: int = 0  # after a change: the workers that were asked and did not confirm it
 
 
@@ -51,20 +55,25 @@ class TaskLimits(UseCases):
 
     def _ask(self, app: str, timeout_s: float) -> dict[str, TaskType]:
         """Return the tasks that workers know, by name."""
+        return {task.name: task for task in chain(*self._ask_leaders(app, timeout_s))}
+
+    def _ask_leaders(self, app: str, timeout_s: float) -> Sequence[Sequence[TaskType]]:
         leaders = sorted({self._owners.leader_of(broker) for broker in self._nodes(app)})
         told = self._owners.gather(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
-        return {task.name: task for task in chain(*told.values())}
+        return tuple(told.values())
 
     @remote(writes=False)
     def task_types_here(self, app: str, *, timeout_s: float) -> tuple[TaskType, ...]:
         """Return what workers tell of their tasks on the brokers whose events this branch reads."""
         told: dict[str, list[Mapping[str, str]]] = {}
         asked = {"taskinfoitems": list(LIMITS)}
-        for answer in self._answers(app, "registered", asked, timeout_s, ASKED_MAX):
-            for line in answer if isinstance(answer, list) else ():
+        answers = self._answers(app, "registered", asked, timeout_s, ASKED_MAX)
+        lists = [answer for answer in answers if isinstance(answer, list)]
+        for lines in lists:
+            for line in lines:
                 name, limits = _read(str(line))
                 told.setdefault(name, []).append(limits)
-        return tuple(_task_type(name, limits) for name, limits in sorted(told.items()))
+        return tuple(_task_type(name, limits, len(lists)) for name, limits in sorted(told.items()))
 
     def change(
         self,
@@ -106,9 +115,14 @@ class TaskLimits(UseCases):
             )
         told = ", ".join(f"{limit} {value or 'none'}" for limit, value in changes.items())
         self._writes.record("tasks.limited", caller, f"{name}: {told}, set", app=app, task=name)
-        task = self._ask(app, timeout_s).get(name, replace(known[name], workers=0))
+        parts = self._ask_leaders(app, timeout_s)
+        found = {task.name: task for task in chain(*parts)}
+        task = found.get(name, replace(known[name], workers=0))
+        answered = sum(
+            max((its.workers + its.lacking for its in part), default=0) for part in parts
+        )
         asked = sum(min(len(nodes), ASKED_MAX) for nodes in self._nodes(app).values())
-        return replace(task, silent=max(0, asked - task.workers))
+        return replace(task, silent=max(0, asked - answered))
 
     @remote(writes=True)
     def limit_task_here(
@@ -125,8 +139,9 @@ class TaskLimits(UseCases):
             if command not in LIMITS:
                 raise InvalidRequest.of("command", f"{command!r} changes no limit")
             for answer in self._answers(app, command, arguments, timeout_s):
-                if isinstance(answer, dict) and "error" in answer:
-                    raise InvalidRequest.of(command, str(answer["error"]))
+                error = answer.get("error") if isinstance(answer, dict) else None
+                if error is not None and error != _UNKNOWN_TASK:
+                    raise InvalidRequest.of(command, str(error))
 
     def _answers(
         self,
@@ -161,9 +176,15 @@ def _read(line: str) -> tuple[str, Mapping[str, str]]:
     return found["name"], {name: value for name, _, value in pairs if name in LIMITS}
 
 
-def _task_type(name: str, told: Sequence[Mapping[str, str]]) -> TaskType:
+def _task_type(name: str, told: Sequence[Mapping[str, str]], answered: int) -> TaskType:
     differing = [limit for limit in LIMITS if len({each.get(limit) for each in told}) > 1]
-    return TaskType(name=name, limits=told[0], differing=tuple(differing), workers=len(told))
+    return TaskType(
+        name=name,
+        limits=told[0],
+        differing=tuple(differing),
+        workers=len(told),
+        lacking=answered - len(told),
+    )
 
 
 def _seconds(value: object) -> float | None:
