@@ -10,7 +10,7 @@ Laws:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
@@ -86,7 +86,8 @@ class RetryRun:
 
     Args:
         wanted: The ids of the tasks that are to run again.
-        unreported: Returns those of some kept tasks whose failure no event has reported.
+        unreported: Returns those of some kept tasks whose failure no event has reported, each with
+            whether it is certain that the task has not run since. The others are ``in_doubt``.
         is_wanted: Decides by its message whether such a task is to run again too.
         since: Those that failed before are left alone, seconds since 1970 UTC.
         has_succeeded: Tells whether a task that is not wanted has succeeded since it failed.
@@ -101,7 +102,7 @@ class RetryRun:
         clock: Clock,
         *,
         wanted: Collection[str],
-        unreported: Callable[[Sequence[FailedTask]], Container[str]] | None = None,
+        unreported: Callable[[Sequence[FailedTask]], Mapping[str, bool]] | None = None,
         is_wanted: Callable[[FailedTask, KeptDetails], bool] = lambda _task, _details: False,
         since: float = 0.0,
         has_succeeded: Callable[[str], bool],
@@ -129,6 +130,7 @@ class RetryRun:
         self.refused: set[str] = set()
         self.unsure: set[str] = set()
         self.in_chord: set[str] = set()
+        self.in_doubt: set[str] = set()
 
     @property
     def kept(self) -> int:
@@ -194,10 +196,10 @@ class RetryRun:
         tasks = iter(kept)
         while some := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
             others = [each for each in some if each.id not in self.wanted]
-            unreported = self._unreported(others) if self._unreported and others else ()
+            unreported = self._unreported(others) if self._unreported and others else {}
             for task in some:
                 if task.id in unreported and self._is_wanted(task, kept.details(task)):
-                    self.wanted.add(task.id)
+                    (self.wanted if unreported[task.id] else self.in_doubt).add(task.id)
                 yield task
 
     def _deal_with(self, task: FailedTask, kept: FailedTasks) -> None:

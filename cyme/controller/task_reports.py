@@ -224,6 +224,18 @@ class TaskReports(UseCases):
     def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
         return next(iter(self._telemetry.find((uuid,), timeout_s=timeout_s)), None)
 
+    def without_news(self, since: Mapping[str, float]) -> set[str]:
+        """Return the tasks of which every branch confirms that it saw nothing after given times."""
+        parts = list(self._ask_all(self.tasks_without_news_here, since=since))
+        is_complete = len(parts) == len(self._members.ids())
+        return set(since).intersection(*parts) if is_complete else set()
+
+    @remote(writes=False)
+    def tasks_without_news_here(
+        self, since: Mapping[str, float], *, timeout_s: float
+    ) -> tuple[str, ...]:
+        return tuple(self._telemetry.history.without_news(since, timeout_s=timeout_s))
+
     def relatives(self, task: TaskSighting) -> Relatives:
         """Return the tasks that belong to the same workflow or group as a task."""
         workflow = self.recent(TaskFilter(root=task.root or task.uuid, limit=LIMIT_MAX))

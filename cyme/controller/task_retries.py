@@ -7,7 +7,7 @@ through that, one retry at a time, and knows of its tasks by their events.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import cache, partial
 from itertools import chain
@@ -49,6 +49,20 @@ RATE_DEFAULT: Final = 50.0
 #: What may run again; of those that are lost nothing is kept.
 _FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
 _UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final)
+
+#: A retry names this many of the tasks that may have run again.
+NAMED_MAX: Final = 10
+
+
+def _in_doubt(uuids: Sequence[str]) -> str:
+    if not uuids:
+        return ""
+    named = ", ".join(uuids[:NAMED_MAX]) + (", ..." if uuids[NAMED_MAX:] else "")
+    return (
+        f"Kept tasks that are left out, because they may have succeeded since: {len(uuids)}. A "
+        "branch did not answer, or its task history does not reach back to their failure. A retry "
+        f"by id sends such a task anyway: {named}"
+    )
 
 
 class TaskRetries(UseCases):
@@ -248,7 +262,8 @@ class TaskRetries(UseCases):
             if not run.wanted:
                 reason = self._select(retry, run, wanted)
             run.run()
-            state = RetryState.DONE
+            in_doubt = _in_doubt(sorted(run.in_doubt - run.wanted))
+            state, reason = RetryState.DONE, f"{reason} {in_doubt}".strip()
         except CymeError as exc:
             state, reason = RetryState.FAILED, exc.detail
         except Exception:  # the top of a greenlet
@@ -299,16 +314,22 @@ class TaskRetries(UseCases):
     def _is_cancelled(self, uuid: str, group: str | None) -> bool:
         return uuid in self._controller.cancelled or group in self._controller.cancelled
 
-    def _unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Collection[str]:
-        """Return the kept tasks that failed while no branch listened, or whose event was lost."""
+    def _unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Mapping[str, bool]:
+        """Return the kept tasks whose failure no event reports, and whether they are still failed.
+
+        False means that the task may have run again since: a branch is silent, or its history does
+        not reach back to the failure.
+        """
         earlier = [each for each in tasks if each.failed_at < began_at]
         known = self._controller.task_reports.sightings([each.id for each in earlier])
-        return {
-            each.id
+        failed_at = {
+            each.id: each.failed_at
             for each in earlier
             if (seen := known.get(each.id)) is None
             or (seen.state in _UNDER_WAY and seen.at <= each.failed_at)
         }
+        certain = self._controller.task_reports.without_news(failed_at) if failed_at else set()
+        return {uuid: uuid in certain for uuid in failed_at}
 
     def _is_wanted(
         self,

@@ -17,6 +17,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing import WALL_S
@@ -26,6 +27,7 @@ from tests.controller.town import put, running_application
 from tests.waiting import eventually
 
 PYTHON = "/srv/venv/bin/python"
+DAY_S = 86_400.0
 
 
 @pytest.fixture
@@ -34,6 +36,24 @@ def town():
         for house in town:
             house.code.there["shop"] = Application(tasks=("shop.add", "shop.charge"))
         yield town
+
+
+@pytest.fixture
+def remembering(tmp_path):
+    """A town whose branches keep the history of a day."""
+
+    def history(branch):
+        return HistoryWriter(tmp_path / branch, kept_s=DAY_S, bytes_max=2**30)
+
+    with running_application("shop", history, python=PYTHON, workdir="/srv") as town:
+        for house in town:
+            house.code.there["shop"] = Application(tasks=("shop.add", "shop.charge"))
+            house.service.telemetry.history.start()
+        yield town
+
+
+def failed_ago(kept, seconds):
+    kept.kept = [replace(each, failed_at=WALL_S - seconds) for each in kept.kept]
 
 
 def tell(town, *events):
@@ -55,7 +75,7 @@ def keep(town, *ids):
 def retry_all(house, **wanted):
     more = {name: wanted.pop(name) for name in ("dry_run", "rate") if name in wanted}
     (retry,) = house.operator.task_retries.retry_all(
-        TaskFilter(limit=1000, **wanted), **{"rate": 10_000.0, "dry_run": False, **more}
+        TaskFilter(**{"limit": 1000, **wanted}), **{"rate": 10_000.0, "dry_run": False, **more}
     )
 
     def ended():
@@ -178,11 +198,13 @@ def test_a_task_that_failed_while_no_branch_listened_runs_again(town):
     assert kept.resent == ["a"]
 
 
-def test_kept_tasks_without_events_run_again_if_their_messages_match(town):
+def test_kept_tasks_without_events_run_again_if_their_messages_match(remembering):
+    town = remembering
     town["b1"].declare("orders", app="shop")
     town.gossip()
     tell(town, ("known", TaskEventKind.FAILED), ("done", TaskEventKind.SUCCEEDED))
     kept = keep(town, "known", "done", "unheard", "other-name", "other-cluster")
+    failed_ago(kept, 60)
     details = KeptDetails(name="shop.charge", queue="orders")
     kept.described = {
         "done": details,
@@ -197,13 +219,15 @@ def test_kept_tasks_without_events_run_again_if_their_messages_match(town):
     eventually(lambda: kept.resent == ["known", "unheard"])
 
 
-def test_kept_tasks_without_events_run_again_under_any_host_name_of_the_broker(town):
+def test_kept_tasks_without_events_run_again_under_any_host_name_of_the_broker(remembering):
+    town = remembering
     alias = Broker(BROKER.url.replace("127.0.0.1", "localhost"))
     town["b1"].admin.apps.put("tours", {"broker": alias})
     town["b1"].declare("orders", app="shop")
     town["b1"].declare("bookings", app="tours")
     town.gossip()
     kept = FakeFailedTasks("unheard")
+    failed_ago(kept, 60)
     kept.described = {"unheard": KeptDetails(name="tours.book", queue="bookings")}
     for house in town:
         house.records.place_of = lambda key: key.replace("localhost", "127.0.0.1")
@@ -211,6 +235,43 @@ def test_kept_tasks_without_events_run_again_under_any_host_name_of_the_broker(t
     wanted = TaskFilter(apps=("tours",), limit=SELECTED_MAX)
     (dry,) = town["b1"].operator.task_retries.retry_all(wanted, rate=1e4, dry_run=True)
     assert dry.kept == 1
+
+
+def retry_unheard(town, *, ago_s=60.0):
+    """Retry by filter where one task is kept that no event reports; return the ended retry."""
+    if not town["b1"].records.queues_of("shop"):
+        town["b1"].declare("orders", app="shop")
+        town.gossip()
+    kept = keep(town, "unheard")
+    kept.described = {"unheard": KeptDetails(name="shop.charge", queue="orders")}
+    failed_ago(kept, ago_s)
+    leader = town[town["b1"].service.owners.leader_of(BROKER)]
+    return retry_all(leader, limit=SELECTED_MAX)
+
+
+@pytest.mark.parametrize("doubt", ["silent", "too old", "full", "unreadable"])
+def test_a_task_that_may_have_run_again_is_not_sent_on_a_guess(remembering, doubt, monkeypatch):
+    town = remembering
+    leader = town["b1"].service.owners.leader_of(BROKER)
+    (other,) = (house for house in town if house.records.branch_id != leader)
+    history = other.service.telemetry.history
+    history.write(whole=True)
+    assert retry_unheard(town).sent == 1
+    if doubt == "silent":
+        town.slow.add(other.records.branch_id)
+    elif doubt == "full":
+        monkeypatch.setattr(other.service.parts.task_history, "_bytes_max", 1)
+    elif doubt == "unreadable":
+        history.stop(5.0)
+    ended = retry_unheard(town, ago_s=2 * DAY_S if doubt == "too old" else 60.0)
+    assert (ended.state, ended.sent) == (RetryState.DONE, 0)
+    assert "may have succeeded since: 1." in ended.reason
+
+
+def test_without_a_history_a_task_without_events_is_retried_only_by_its_id(town):
+    ended = retry_unheard(town)
+    assert (ended.sent, ended.reason.endswith(": unheard")) == (0, True)
+    assert [each.sent for each in town["b1"].operator.task_retries.retry("unheard")] == [1]
 
 
 def test_a_retry_says_that_its_limit_left_tasks_out(town):
@@ -390,3 +451,8 @@ def test_limits_are_those_that_workers_tell_and_take(town):
     put(town, "w2")
     town.gossip()
     assert limits.change("shop", "shop.charge", {"rate_limit": None}).silent == 1
+    for house in town:
+        house.controls.answers["registered"]["w2@b2"] = ["shop.add"]
+        house.controls.answers["rate_limit"]["w2@b2"] = {"error": "unknown task"}
+    changed = limits.change("shop", "shop.charge", {"rate_limit": None})
+    assert (changed.workers, changed.silent) == (1, 0), "w2 has answered, and lacks the task"

@@ -83,9 +83,9 @@ class Town:
 
 
 @contextmanager
-def running_application(celery_app, **changes):
+def running_application(celery_app, histories=lambda _: None, **changes):
     """Yield two branches; ``b2`` runs the worker of an application, whose events both read."""
-    town = Town()
+    town = Town(histories=histories)
     town["b1"].admin.apps.put("shop", {"celery_app": celery_app, **changes})
     town.gossip()
     put(town)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 import sqlite3
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar
 
@@ -23,6 +23,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
 from cyme.models.task_events import TaskEvent
+from cyme.models.tasks import TaskState
 from cyme.monitoring.history import charts, search
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.periods import Minutes, PeriodFigures
@@ -205,6 +206,33 @@ class TaskHistory:
         if written:
             found += self._read(search.find, written, timeout_s=timeout_s, otherwise=[])
         return found
+
+    def without_news(self, since: Mapping[str, float], *, timeout_s: float) -> list[str]:
+        """Return the tasks that certainly had no end and no other event here after given times.
+
+        A task is left out if the history may have forgotten such an event, or cannot be read.
+        """
+        if self._writer is None or not self.is_well:
+            return []
+        # Before the file is read, since a task may move there meanwhile.
+        waiting = [self._row(self._unwritten[uuid]) for uuid in since if uuid in self._unwritten]
+        read: tuple[list[TaskSighting], float] | None = ([], 0.0)
+        if self._writer.path.exists():
+            read = self._read(
+                search.find_with_oldest, [*since], timeout_s=timeout_s, otherwise=None
+            )
+        if read is None:
+            return []
+        written, oldest = read
+        complete_since = self._writer.complete_since(self._clock.wall(), oldest)
+        with_news = {
+            task.uuid
+            for task in (*written, *waiting)
+            if TaskState(task.state).is_final or task.at > since[task.uuid]
+        }
+        return [
+            uuid for uuid, at in since.items() if at >= complete_since and uuid not in with_news
+        ]
 
     def chart(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
         now = self._clock.wall()

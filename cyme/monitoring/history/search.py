@@ -18,6 +18,7 @@ from typing import Final
 
 from cyme.monitoring.history import schema
 from cyme.monitoring.history.schema import COLUMNS, DETAILS, packed_id, sighting
+from cyme.monitoring.positions import moment_at
 from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
 from cyme.monitoring.vitals import TaskSighting
 
@@ -61,6 +62,16 @@ def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSightin
     with reading(path, timeout_s) as db:
         rows = [db.execute(query, (packed_id(uuid),)).fetchone() for uuid in uuids]
     return [sighting(row) for row in rows if row is not None]
+
+
+def find_with_oldest(
+    path: Path, uuids: Sequence[str], timeout_s: float
+) -> tuple[list[TaskSighting], float]:
+    """Return the same, and the time of the oldest task in the file; infinity if it has none."""
+    found = find(path, uuids, timeout_s / 2)
+    with reading(path, timeout_s / 2) as db:
+        (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
+    return found, float("inf") if oldest is None else moment_at(oldest)
 
 
 def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list[TaskSighting]:

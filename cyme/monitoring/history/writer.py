@@ -51,6 +51,9 @@ PAGES_FREED: Final = 256
 #: What no task has any more is looked for so often, in seconds.
 SWEEP_S: Final = 3600.0
 
+#: A file with this part of its greatest size may have lost tasks to make room.
+FULL_PART: Final = 0.5
+
 #: So much of the disk is left to others, in bytes.
 DISK_LEFT: Final = 64 * 1024 * 1024
 
@@ -143,6 +146,14 @@ class HistoryWriter:
                 self.close()
                 schema.set_aside(self.path, str(exc))
             raise
+
+    def complete_since(self, now: float, oldest: float) -> float:
+        """Return the time after which no task was removed; ``oldest`` is that of the first one."""
+        try:
+            is_full = self.path.stat().st_size >= FULL_PART * self._bytes_max
+        except OSError:
+            is_full = False
+        return max(now - self._kept_s, oldest if is_full else 0.0)
 
     def close(self) -> None:
         db, self._db = self._db, None
