@@ -193,28 +193,33 @@ class Diagnoses(UseCases):
             found = replace(_shortened(found), state=found.state if task else "")
         return for_any_release(found)
 
-    def of_brokers_led(self, *, is_thorough: bool) -> Diagnosis:
-        """Return the diagnosis of the brokers whose events this branch reads."""
+    def of_brokers_led(self, *, is_thorough: bool) -> Mapping[object, Diagnosis]:
+        """Return the diagnosis of each broker whose events this branch reads, by an opaque key."""
         here = self._records.branch_id
         led = (each for each in self._places(None) if self._owners.leader_of(each.broker) == here)
-        return self._diagnose(
+        return self._diagnose_each(
             [replace(each, is_thorough=is_thorough) for each in led], "", TIMEOUT_S
         )
 
     def _diagnose(self, asked: Iterable[Asked], task: str, timeout_s: float) -> Diagnosis:
+        return together(self._diagnose_each(asked, task, timeout_s).values())
+
+    def _diagnose_each(
+        self, asked: Iterable[Asked], task: str, timeout_s: float
+    ) -> dict[object, Diagnosis]:
         """Diagnose on this branch; apps that share queues are diagnosed together."""
         places: dict[object, list[Asked]] = {}
         for each in asked:
             places.setdefault(queues_at((each.key, each.broker.options)), []).append(each)
-        questions = [each for each in map(joined, places.values()) if each.queues != frozenset()]
-        found = dict.fromkeys(range(len(questions)), _LATE)
+        questions = {place: joined(its) for place, its in places.items()}
+        found = {place: _LATE for place, each in questions.items() if each.queues != frozenset()}
 
-        def ask(number: int) -> None:
-            facts = self._controller.facts.gather(questions[number], timeout_s=timeout_s)
-            found[number] = diagnose(replace(facts, task=task))
+        def ask(place: object) -> None:
+            facts = self._controller.facts.gather(questions[place], timeout_s=timeout_s)
+            found[place] = diagnose(replace(facts, task=task))
 
         for_all(list(found), ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
-        return together(found.values())
+        return found
 
     def _ask(self, asked: Iterable[Asked], timeout_s: float, *, task: str = "") -> Diagnosis:
         by_key: dict[str, list[Asked]] = {}

@@ -13,7 +13,7 @@ from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.alerts.rules import AlertKind
-from cyme.monitoring.diagnosis.findings import Cause
+from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding
 from tests.controller.house import BROKER, RESULTS
 from tests.controller.town import put
 from tests.scheduler.test_broker_schedules import schedule
@@ -275,6 +275,35 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     leader.clock.advance(IDLE_PERIOD_S)
     watch.look()
     assert len(leader.inspections.asked) == 3
+
+
+def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    watch = DiagnosisWatch(leader.service)
+    watch.look()
+    (before,) = watch.conditions()
+    leader.watching.depths = {}
+    leader.inspections.failure = "Connection refused"
+    watch.look()
+    assert watch.conditions() == [before]
+    assert not leader.service.diagnoses.why("orders").is_whole
+    leader.inspections.failure = ""
+    watch.look()
+    assert watch.conditions() == []
+
+
+def test_a_broker_that_is_away_keeps_no_alert_of_another_one_open(town, monkeypatch):
+    service = town["b1"].service
+    stuck = Diagnosis(findings=(Finding(cause=Cause.NO_CONSUMER, queue="lonely", reason="r"),))
+    found = {"away": Diagnosis(is_whole=False), "well": stuck}
+    monkeypatch.setattr(service.diagnoses, "of_brokers_led", lambda **_: found)
+    watch = DiagnosisWatch(service)
+    watch.look()
+    assert len(watch.conditions()) == 1
+    found["well"] = Diagnosis()
+    watch.look()
+    assert watch.conditions() == []
 
 
 def test_an_app_chooses_among_queues_of_one_name(town):

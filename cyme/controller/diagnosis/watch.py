@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.monitoring.alerts.rules import Condition
+from cyme.monitoring.alerts.rules import AlertKey, Condition
 from cyme.monitoring.diagnosis.alerting import conditions_of
 
 if TYPE_CHECKING:
@@ -26,6 +26,7 @@ class DiagnosisWatch(PeriodicTask):
         super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
         self._controller = controller
         self._conditions: list[Condition] | None = None
+        self._by_broker: dict[object, dict[AlertKey, Condition]] = {}
         self._thorough_at = 0.0
 
     def conditions(self) -> list[Condition] | None:
@@ -41,9 +42,14 @@ class DiagnosisWatch(PeriodicTask):
         elif not self._conditions and self._is_idle():
             return
         found = self._controller.diagnoses.of_brokers_led(is_thorough=is_thorough)
-        # An incomplete diagnosis resolves no alert.
-        before = [] if found.is_whole else self._conditions or []
-        latest = {each.key: each for each in (*before, *conditions_of(found.findings))}
+        before, self._by_broker = self._by_broker, {}
+        for broker, its in found.items():
+            # An incomplete diagnosis resolves no alert of its broker.
+            kept = {} if its.is_whole else before.get(broker, {})
+            self._by_broker[broker] = kept | {
+                each.key: each for each in conditions_of(its.findings)
+            }
+        latest = {key: each for its in self._by_broker.values() for key, each in its.items()}
         self._conditions = list(latest.values())
 
     def _is_idle(self) -> bool:

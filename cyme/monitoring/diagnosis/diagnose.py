@@ -100,7 +100,8 @@ _OVER: Final = {
 def diagnose(facts: Facts) -> Diagnosis:
     trouble = broker_trouble(facts)
     if trouble is not None:
-        return Diagnosis(findings=(trouble,), unknown=facts.gaps)
+        gap = f"the queues and workers on {facts.broker}: the broker cannot be used"
+        return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
     queues = together(_of_queue(Case.of(facts, queue)) for queue in facts.queues)
     told = {name for found in queues.findings for name in found.instances}
     names = {queue.name for queue in facts.queues}
