@@ -52,7 +52,8 @@ def backend_fault(url: str, timeout_s: float) -> str:
 def _fault_of_redis(url: str) -> str:
     client: Any = redis.Redis.from_url(url.partition("?")[0], retry=None)
     try:
-        client.ping()
+        with suppress(redis.exceptions.NoPermissionError):  # Celery needs no PING
+            client.ping()
         with suppress(redis.ResponseError):  # this user may not ask
             return _fault_in(client.info())
     except redis.AuthenticationError:

@@ -140,6 +140,14 @@ def test_a_result_backend_that_asks_for_a_password_is_reported(tmp_path):
         assert fault(f"redis://127.0.0.1:{port}/0?password=new") == ""
 
 
+def test_a_result_backend_whose_user_may_not_ping_is_well(tmp_path):
+    port = free_port()
+    url = f"redis://shop:word@127.0.0.1:{port}/0"
+    user = ("--user", "shop", "on", ">word", "~*", "+@all", "-ping")
+    with redis_server(tmp_path, *user, port=port):
+        eventually(lambda: CeleryInspections("test").backend_fault(url, timeout_s=5.0) == "")
+
+
 @pytest.mark.rabbitmq
 def test_tasks_are_found_in_the_default_virtual_host(rabbitmq_url):
     queue = unique("q")
