@@ -50,6 +50,11 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
     cli("retry --stop")
 
 
+@pytest.mark.parametrize("command", ["retry", "cancel"])
+def test_a_search_says_that_it_skips_arguments(cli, failed, command):
+    assert "does not search arguments" in cli(f"{command} -a foo -q 4711 --dry-run").err
+
+
 def test_cancels_tasks(cli, branch, failed):
     branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
     assert cli("cancel -a foo --dry-run").err == (

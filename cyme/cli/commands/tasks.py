@@ -40,6 +40,10 @@ from cyme.client.tasks import AppTasks
 PROGRESS_S = 2.0
 
 _CHORD = "The callback of a chord that has failed will not run; send the chord again for that."
+_NO_ARGUMENTS = (
+    "-q does not search arguments here, unlike in 'cyme get tasks'. To choose tasks by an "
+    "argument, list them there and name their ids."
+)
 _LEFT_OUT = (
     ("not_kept", "cannot run again, as nothing was kept of them"),
     ("refused", "have no queue any more"),
@@ -148,7 +152,11 @@ _FILTERS = together(
     option("--queue NAME", "Choose tasks of this queue.", type=QUEUE),
     option("--name NAME", "Choose tasks of this name."),
     option("--group ID", "Choose the tasks of this group."),
-    option("-q, --search TEXT", "Choose tasks that contain this text.", name="q"),
+    option(
+        "-q, --search TEXT",
+        "Choose tasks with this in their name or error, not arguments.",
+        name="q",
+    ),
     since("tasks"),
     until("tasks"),
     option("--dry-run", "Only count the tasks."),
@@ -169,6 +177,8 @@ def _chosen(
         raise BadUsage("Which tasks? Name them, choose them by options, or add --all.")
     if not uuids:
         session.check_app()
+    if chosen.get("q"):
+        session.warn(_NO_ARGUMENTS)
     return present({"app": session.app, **chosen})
 
 
