@@ -1,126 +1,26 @@
 """What trouble is told, and by which branch."""
 
-import json
 from dataclasses import replace
-from types import SimpleNamespace
 
 import pytest
 
 from cyme.brokers.monitor import BrokerView
-from cyme.cluster.codec import calls
-from cyme.controller.controller import CALLS
 from cyme.errors import ProtocolError, StorageUnavailable
-from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.branches import BranchState
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker
-from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.status import InstanceState
 from cyme.monitoring.alerts import monitor
-from cyme.monitoring.alerts.conditions import AlertSources, Thresholds
-from cyme.monitoring.alerts.copies import AWAY_S
-from cyme.monitoring.alerts.monitor import AlertMonitor
-from cyme.monitoring.alerts.rules import Alert, AlertKey, AlertKind, Condition
-from cyme.monitoring.deliveries.targets import AlertTargets
+from cyme.monitoring.alerts.conditions import Thresholds
+from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition
 from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
-from tests.controller.house import BROKER, House
+from tests.controller.house import BROKER
+from tests.monitoring.alerts.lookout import Lookout
 from tests.waiting import eventually
 
 URL = "redis://:********@127.0.0.1:7000/0"
 LATE = AlertKey(AlertKind.SCHEDULE_LATE, "nightly", "shop")
-
-
-class Target:
-    """Takes everything."""
-
-    name = "http://target"
-
-    def __init__(self):
-        self.told = []
-
-    def send(self, body, *, delivery):
-        told = json.loads(body)
-        assert delivery == f"{told['id']}-{told['state']}"
-        self.told.append(told)
-
-
-class Lookout:
-    """A branch of several, with an app, and what looks for its trouble; ``b1`` has a worker."""
-
-    def __init__(self, branches=2, here="b1"):
-        infos = [BranchInfo(id=BranchId(f"b{n}"), instances_max=9) for n in range(1, branches + 1)]
-        self.house = House(*sorted(infos, key=lambda info: info.id != here))
-        self.house.members.answer = lambda *_: ()
-        self.house.declare("tasks")
-        if here == "b1":
-            self.put("w1")
-        self.views = []
-        self.rows = []
-        self.schedules = []
-        self.load_failures = []
-        self.diagnosed = []
-        self.is_schedule_known = True
-        self.clock_fault = ""
-        self.growth = ""
-        self.target = Target()
-        self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}))
-
-    def of(self, thresholds):
-        house = self.house
-        sources = AlertSources(
-            records=house.records,
-            members=house.members,
-            status_of=house.supervisor.status,
-            trouble_of=house.supervisor.trouble,
-            brokers=SimpleNamespace(views=lambda: self.views),
-            queues=self.read_rows,
-            leads=lambda broker: (
-                house.service.telemetry.collecting.leader(broker) == house.records.branch_id
-            ),
-            clock=house.clock,
-            default_broker=BROKER,
-            thresholds=thresholds,
-            schedules=lambda: self.schedules,
-            load_failures=lambda: self.load_failures,
-            diagnosed=lambda: self.diagnosed,
-            is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
-            clock_fault=lambda: self.clock_fault,
-            memory_growth_of=lambda _instance: self.growth,
-        )
-        self.targets = AlertTargets(
-            None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
-            members=house.members, here=house.records.branch_id, clock=house.clock,
-        )  # fmt: skip
-        return AlertMonitor(sources, cluster="test", journal=house.journal, targets=self.targets)
-
-    def status(self, state, reason=""):
-        self.house.supervisor.statuses["w1"] = InstanceStatus(
-            state=state, reason=reason, since=1_000.0
-        )
-
-    def read_rows(self):
-        return self.rows
-
-    def holds(self, *rows):
-        self.rows = rows
-
-    def lose_broker(self, **view):
-        """Have the broker be away, or what else is known of it."""
-        told = {"up": False, "since": self.house.clock.monotonic(), "reason": "refused", **view}
-        self.views = [(BROKER, BrokerView(**told))]
-
-    def put(self, name, **changes):
-        self.house.admin.instances.put("shop", name, changes, branch="b1")
-
-    def put_schedule(self):
-        changes = {"task": "report", "queue": "tasks", "every_s": 60.0}
-        self.house.admin.schedules.put("shop", "nightly", changes)
-
-    def wait(self, seconds=100.0):
-        """Let time pass in steps; return the kinds of trouble that there is then."""
-        for _ in range(int(seconds / 5)):
-            self.house.clock.advance(5.0)
-            self.watch.poll()
-        return [alert.kind for alert in self.watch.firing()]
 
 
 @pytest.fixture
@@ -448,94 +348,3 @@ def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lo
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
     assert events[-1].kind == "alert.resolved"
     assert {each.data["id"] for each in events} == {told.id}
-
-
-@pytest.fixture
-def three():
-    """Three branches that give each other their alerts, as bytes."""
-    lookouts = {here: Lookout(3, here) for here in ("b1", "b2", "b3")}
-
-    def carry(branch, call, arguments):
-        assert call == "keep_alerts_here"
-        types, required = CALLS[call].arguments, CALLS[call].required
-        given = calls.decode_arguments(calls.encode(arguments), types, required)
-        return lookouts[branch].watch.keep(**given)
-
-    for lookout in lookouts.values():
-        lookout.house.members.answer = carry
-    yield lookouts
-    for lookout in lookouts.values():
-        lookout.house.stop()
-
-
-def told_by(*lookouts):
-    """Return what branches told of the worker: the state and the id of its alert."""
-    events = [event for it in lookouts for event in it.house.journal.recent(99)]
-    return [
-        (event.kind.removeprefix("alert."), event.data["id"])
-        for event in events
-        if event.instance == "w1" and "alert" in event.data
-    ]
-
-
-def restart(branch):
-    branch.watch = branch.of(Thresholds())
-    branch.watch.resume()
-
-
-def cut_off(branch):
-    for state in (BranchState.FAILED, BranchState.ALIVE):
-        for other in ("b2", "b3"):
-            branch.house.members.change(other, state=state)
-        branch.wait(5)
-
-
-def stand_still(branch):
-    branch.house.members.change("b1", incarnation=1)
-
-
-@pytest.mark.parametrize("come_back", [restart, cut_off, stand_still])
-def test_an_alert_of_a_branch_that_is_away_is_ended_by_one_of_the_others(three, come_back):
-    away, *others = three.values()
-    away.status(InstanceState.DISABLED)
-    away.wait(5)
-    ((_, alert_id),) = told_by(away)
-    for heard_s, ended in ((AWAY_S - 1, []), (AWAY_S, [("resolved", alert_id)])):
-        for other in others:
-            other.house.members.change("b1", state=BranchState.FAILED, heard_s=heard_s)
-            other.wait(50)
-        assert told_by(*others) == ended
-    come_back(away)  # and its worker is no better
-    away.wait(50)
-    _, ended, (state, next_id) = told_by(away)
-    assert (ended, state) == (("resolved", alert_id), "firing")
-    assert next_id != alert_id
-
-
-def test_a_branch_that_came_later_leaves_the_alerts_to_those_that_know_them(three):
-    """Of so many newcomers one would be first to speak for the branch that is away."""
-    away, *others = three.values()
-    away.status(InstanceState.DISABLED)
-    away.wait(5)
-    for other in others:
-        for number in range(4, 40):
-            other.house.members.change(f"b{number}")
-        other.house.members.change("b1", state=BranchState.LEFT, heard_s=AWAY_S)
-        other.wait(5)
-    assert len(told_by(*others)) == 1
-
-
-@pytest.mark.parametrize("state", [BranchState.FAILED, BranchState.ALIVE])
-def test_that_a_branch_failed_is_not_over_because_another_one_went(state):
-    """Whoever tells of it from now on does that by the same id."""
-    lookout = Lookout(2, "b2")
-    failed = Alert(
-        id="x", kind=AlertKind.BRANCH_FAILED, subject="b3", app=None, reason="", since=1.0
-    )
-    lookout.watch.keep(BranchId("b1"), (failed,))
-    lookout.house.members.change("b3", state=state)
-    lookout.house.members.delete("b1")
-    lookout.wait(5)
-    ended = [event.data["id"] for event in lookout.house.journal.recent(99) if event.reason == ""]
-    assert ended == (["x"] if state is BranchState.ALIVE else [])
-    lookout.house.stop()
