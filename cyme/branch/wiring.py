@@ -244,6 +244,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         surveys=CelerySurveys(branch_id, serialize),
         browser=KombuBrowser(branch_id),
         read_stacks=read_stacks,
+        on_run_by_hand=lambda *its: scheduler.note_run_by_hand(*its),  # noqa: PLW0108 - as above
     )
     controller = Controller(parts)
     base.lifetimes.at_end(partial(controller.stop, PART_STOP_TIMEOUT_S))

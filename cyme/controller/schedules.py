@@ -22,7 +22,7 @@ from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
 from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
-from cyme.models.records import App, Record, Schedule, ScheduleName
+from cyme.models.records import App, AppName, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
 from cyme.scheduler.stored_messages import with_message
 
@@ -37,6 +37,9 @@ _SENT: Final = ("task", "arguments", "queue", "priority")
 
 #: An application may take so long to say how it sends a task, in seconds.
 PREPARE_S: Final = 30.0
+
+#: The branches have this long to note a run that was sent by request, in seconds.
+NOTE_S: Final = 1.0
 
 
 class Schedules(UseCases):
@@ -201,7 +204,17 @@ class Schedules(UseCases):
         )
         action = f"schedule {name!r} run once more"
         self._writes.record("tasks.sent", caller, action, app=app, schedule=name, uuid=uuid)
+        # Any branch may have held the lease when a run was refused.
+        branches = [self._records.branch_id, *self._owners.others()]
+        self._owners.gather(
+            branches, self.note_run_by_hand_here, timeout_s=NOTE_S, app=app, name=name
+        )
         return uuid
+
+    @remote(writes=False)
+    def note_run_by_hand_here(self, app: str, name: str) -> None:
+        """Note that the task of a schedule was sent by request."""
+        self._parts.on_run_by_hand(AppName(app), ScheduleName(name))
 
 
 def _request(schedule: Schedule) -> TaskRequest:

@@ -23,7 +23,7 @@ from cyme.events.log import Journal
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import AppName, BranchId, Broker, ScheduleName
 from cyme.monitoring.alerts.rules import Alert
 from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import HistoryWriter
@@ -86,6 +86,8 @@ class ControllerParts:
     browser: QueueBrowser | None = None  # None where no queue is read
     #: Reads the stacks of the workers of this branch; None where it runs none.
     read_stacks: ReadStacks | None = None
+    #: Is called on every branch when the task of a schedule was sent by request.
+    on_run_by_hand: Callable[[AppName, ScheduleName], None] = lambda *_: None
 
 
 class UseCases:

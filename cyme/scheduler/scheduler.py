@@ -22,7 +22,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.moments import Moments, app_key
-from cyme.models.records import App, AppName, Broker, Record, Schedule
+from cyme.models.records import App, AppName, Broker, Record, Schedule, ScheduleName
 from cyme.monitoring.leader import brokers_in_use, rank_of
 from cyme.scheduler.application_sender import Applications, ApplicationSender
 from cyme.scheduler.broker_schedules import BrokerSchedules
@@ -114,6 +114,10 @@ class Scheduler(PeriodicTask):
             row for each in self._brokers.values() for row in each.blocked(is_alone=is_alone)
         )
         return [*blocked, *self._without_lease, *self._parts.unsent.schedules()]
+
+    def note_run_by_hand(self, app: AppName, name: ScheduleName) -> None:
+        """Stop reporting the refused run of a schedule whose task was sent by request."""
+        self._parts.unsent.forget_refusal((app, name))
 
     def _alone_s(self) -> float:
         """Return the seconds since this branch last saw another one in the cluster."""

@@ -19,6 +19,9 @@ EVENTS_PER_S: Final = 0.1
 #: Schedules that are remembered as not sent.
 UNSENT_MAX: Final = 1_000
 
+#: A refused run is reported for this long, in seconds: the next run may be far off, or never come.
+REFUSED_S: Final = 3 * 86_400.0
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class UnsentSchedule:
@@ -38,13 +41,20 @@ class UnsentRuns:
         self._clock = clock
         self._rate_limit = RateLimit(EVENTS_AT_ONCE, EVENTS_PER_S)
         self._unsent: dict[Key, UnsentSchedule] = {}
+        self._refused_at: dict[Key, float] = {}
 
     def schedules(self) -> Sequence[UnsentSchedule]:
+        oldest = self._clock.monotonic() - REFUSED_S
+        for key, at in list(self._refused_at.items()):
+            if at < oldest or key not in self._unsent:
+                self.forget_refusal(key)
         return list(self._unsent.values())
 
     def refused(self, run: Run, reason: str) -> None:
         """Record a run that could not be sent."""
         self._remember(run.schedule, reason, run.due)
+        if key_of(run.schedule) in self._unsent:
+            self._refused_at[key_of(run.schedule)] = self._clock.monotonic()
         self._record(run.schedule, "schedule.refused", f"was not sent: {reason}", due=run.due)
 
     def skipped(self, run: Run, reason: str) -> None:
@@ -54,11 +64,17 @@ class UnsentRuns:
     def unusable(self, schedule: Schedule, reason: str) -> None:
         """Record a schedule whose times this branch cannot work out."""
         self._remember(schedule, reason, self._clock.wall())
+        self._refused_at.pop(key_of(schedule), None)
         self._record(schedule, "schedule.refused", f"is not sent from this branch: {reason}")
 
     def forget(self, schedule: Schedule) -> None:
         """Forget a schedule, because a run was sent or the schedule has changed."""
         self._unsent.pop(key_of(schedule), None)
+
+    def forget_refusal(self, key: Key) -> None:
+        """Forget a refused run. A schedule whose times cannot be worked out stays unsent."""
+        if self._refused_at.pop(key, None) is not None:
+            self._unsent.pop(key, None)
 
     def forget_apps(self, apps: Collection[str]) -> None:
         """Forget the schedules of apps that another branch or broker sends."""

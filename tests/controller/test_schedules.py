@@ -17,6 +17,7 @@ from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.scheduler.timetable import Run
 from tests.controller.house import BROKER, OPERATOR, House
+from tests.controller.town import Town
 
 EACH_MINUTE = {"task": "report", "queue": "tasks", "every_s": 60.0}
 
@@ -92,6 +93,17 @@ def test_a_run_by_hand_is_sent_as_the_others_are(house):
     [task] = house.tasks.prepared
     assert (task.id, task.body) == (uuid, prepared_task_of(made.message).body)
     assert task.headers["expires"]
+
+
+def test_every_branch_learns_of_a_run_by_hand():
+    town, noted = Town(), []
+    town["b1"].declare("tasks")
+    put(town["b1"], EACH_MINUTE)
+    for house in town:
+        house.service.parts.on_run_by_hand = lambda *its: noted.append(its)
+    town["b1"].operator.schedules.run_now("shop", "s")
+    town.close()
+    assert noted == [("shop", "s")] * 2
 
 
 def test_schedules_go_with_their_app(house):

@@ -98,6 +98,7 @@ def test_an_alert_is_a_finding_while_it_holds(kind, command):
 def test_unsent_schedules_are_those_of_a_name_or_all_of_an_app(subject, command):
     (found,) = verdict(alerts=(alert(AlertKind.SCHEDULE_NOT_SENT, subject),)).findings
     assert (found.cause, found.command) == (Cause.SCHEDULE_NOT_SENT, command)
+    assert ("'cyme run nightly -a shop'" in found.advice) == (subject == "nightly")
 
 
 def test_an_alert_that_a_finding_raised_does_not_outlast_the_finding():

@@ -200,6 +200,7 @@ def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
 
 def _of_alert(alert: Alert, now: float) -> Finding:
     meaning, subject = _MEANINGS[alert.kind], alert.subject
+    advice = meaning.advice
     remedy = Remedy(
         meaning.action or "",
         app=alert.app or "",
@@ -210,6 +211,11 @@ def _of_alert(alert: Alert, now: float) -> Finding:
     )
     if alert.kind is AlertKind.SCHEDULE_NOT_SENT and subject == alert.app:  # all its schedules
         remedy = Remedy(Action.DESCRIBE_APP, app=subject)
+    elif alert.kind is AlertKind.SCHEDULE_NOT_SENT:
+        advice = (
+            f"Correct the cause. If a run was refused, 'cyme run {subject} -a {alert.app}' sends "
+            "the task now and clears this finding."
+        )
     return Finding(
         cause=meaning.cause,
         app=remedy.app,
@@ -219,5 +225,5 @@ def _of_alert(alert: Alert, now: float) -> Finding:
         reason=meaning.sentence.format(subject, alert.reason.rstrip(".")),
         evidence=(Evidence(f"the alert {alert.kind} began {duration(now - alert.since)} ago"),),
         remedy=remedy if meaning.action else None,
-        advice=meaning.advice,
+        advice=advice,
     )
