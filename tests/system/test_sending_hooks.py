@@ -121,12 +121,13 @@ def test_a_serializer_of_the_project_serves_for_all(start_branch, room, broker, 
     (room / "cellar.py").write_text(CELLAR)
     branch, env = start_branch(), {"CELLAR_BROKER": broker, "CELLAR_RESULTS": redis_url}
     branch.put("/cellar/", celery_app="cellar", workdir=str(room), env=env)
-    branch.put("/cellar/instances/w1/")
-    branch.running("cellar", "w1")
+    # Other tests leave JSON messages in the queues of this virtual host, so the names are its own.
+    branch.put("/cellar/instances/cooper/")
+    branch.running("cellar", "cooper")
 
-    branch.put("/cellar/queues/urls/")
-    branch.put("/cellar/instances/w1/queues/urls/")
-    queued = branch.ask("GET", f"/cellar/queue/urls/{target.url}/page").member("uuid")
+    branch.put("/cellar/queues/cellar-urls/")
+    branch.put("/cellar/instances/cooper/queues/cellar-urls/")
+    queued = branch.ask("GET", f"/cellar/queue/cellar-urls/{target.url}/page").member("uuid")
     assert branch.get(f"/cellar/query/{queued}/wait/")["result"]["status_code"] == 200
 
     task = post(branch, "/cellar/tasks/", name="cellar.double", args=[21]).member("uuid")
@@ -140,8 +141,8 @@ def test_a_serializer_of_the_project_serves_for_all(start_branch, room, broker, 
     path = "/cellar/schedules/often/"
     eventually(lambda: "SUCCESS" in {it["state"] for it in branch.member(path, "last_runs")}, 30)
 
-    assert branch.get("/cellar/instances/w1/stats/")["total"]
-    log = (branch.workers_directory / "w1" / "worker.log").read_text()
+    assert branch.get("/cellar/instances/cooper/stats/")["total"]
+    log = (branch.workers_directory / "cooper" / "worker.log").read_text()
     assert "ContentDisallowed" not in log
     assert not events(branch, "broker.unavailable")
     ping = [sys.executable, "-m", "celery", "-A", "cellar", "inspect", "ping", "-t", "3"]
