@@ -210,6 +210,9 @@ class QueueMonitor(PeriodicTask):
         It is watched by one of the URLs that it goes by; who has another one uses that.
         """
         key = broker_key(broker)
+        if self.is_running and (key, broker.options) not in self._watched:
+            # An application may just have named it. A visit knows no consumers or broadcasts.
+            self.judge()
         watched = self._watched.get((key, broker.options))
         if watched is not None and watched.broker == broker:
             yield watched

@@ -4,7 +4,6 @@ import os
 import sys
 from collections import Counter
 from itertools import count
-from operator import itemgetter
 
 import pytest
 from celery import Celery
@@ -94,8 +93,8 @@ def test_each_worker_runs_a_broadcast_once(request, branches, tmp_path, broker):
     assert room.queues_of(nodes[1]) == ["all", f"dq.{named}", "mail"]
     branch.put(f"/{app}/instances/{late}/queues/all/")
     hear_once(*nodes)
-    figures = itemgetter("depth", "error")
-    eventually(lambda: figures(branch.get(f"/{app}/queues/all/stats/")) == (0, ""), WAIT_S)
+    stats = branch.get(f"/{app}/queues/all/stats/")
+    assert (stats["depth"], stats["error"]) == (0, "")
     sent = branch.post(f"/{app}/tasks/?name=hear&queue=all&args=%5B%22cyme%22%5D")
     assert sent.status in {200, 201, 202}, sent.body
     eventually(lambda: room.hearers("cyme") == dict.fromkeys(nodes, 1), WAIT_S)
