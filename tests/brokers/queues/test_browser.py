@@ -81,6 +81,8 @@ def test_a_quorum_queue_drops_no_message_however_often_it_is_read(rabbitmq_url):
 def test_tasks_that_wait_for_their_eta_in_celerys_delay_queues_are_found(rabbitmq_url):
     line = Line(rabbitmq_url)
     with kombu.Connection(rabbitmq_url, transport_options={"confirm_publish": True}) as connection:
+        for queue in browser.DELAY_QUEUES:  # workers of other tests declare them as quorum queues
+            connection.default_channel.queue_delete(queue)
         delays.declare_native_delayed_delivery_exchanges_and_queues(connection, "classic")
         for queue in (line.queue.name, "other"):
             connection.Producer().publish(
