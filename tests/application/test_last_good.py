@@ -211,7 +211,7 @@ def test_the_watch_reports_code_that_breaks_in_place_and_leaves_the_answers_alon
     assert (look(5), branch.disk.attempts) == ([], attempts)
     write(2, None)
     assert look(3) == ["app.code-broken"]
-    assert "no worker can start: ImportError" in events[0].reason
+    assert "no worker can start with this code: ImportError" in events[0].reason
     assert look(6) == ["app.code-broken"]
     write(2, NEW)  # as when a missing file is added, which changes none that is watched
     assert look(5) == ["app.code-broken", "app.code-mended"]

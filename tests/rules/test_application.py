@@ -299,7 +299,7 @@ def test_a_worker_without_any_broker_gets_no_variable_for_one():
 
 @pytest.mark.parametrize(
     ("has_fallback", "consequence"),
-    [(True, "stay on the last code that loaded"), (False, "no worker can start")],
+    [(True, "stay on the last code that loaded"), (False, "no worker can start with this code")],
 )
 def test_a_load_failure_names_its_consequence(has_fallback, consequence):
     failure = LoadFailure(
