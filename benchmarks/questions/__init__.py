@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from benchmarks.questions import api, branch, cluster, releases, workers
+from benchmarks.questions import api, branch, cluster, memory, releases, workers
 from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
@@ -47,6 +47,7 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "releases that stayed": "max <= 0",
         "workers restarted": "max <= 1",
     },
+    memory.leak: {"the largest worker, % of its limit": "max <= 110", "tasks lost": "max <= 0"},
     workers.overload: {
         "paused until its successor answers, s": "max <= 100",
         "killed until its successor answers, s": "max <= 10",

@@ -46,7 +46,7 @@ _BROKEN = {
 
 
 @contextmanager
-def _paced(per_s: float, send: Callable[[int], object]) -> Iterator[list[int]]:
+def paced(per_s: float, send: Callable[[int], object]) -> Iterator[list[int]]:
     """Call ``send`` with a growing number at a fixed rate; the list has the numbers."""
     is_over, began = Event(), time.monotonic()
     sent: list[int] = []
@@ -89,7 +89,7 @@ def releases(run: Run) -> None:
         for queue in ("naps", "plain"):
             celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
 
-    with _paced(50.0, send) as sent:
+    with paced(50.0, send) as sent:
         for number in range(1, rounds + 1):
             began = time.monotonic()
             try:
@@ -122,7 +122,7 @@ def broken(run: Run) -> None:
     for name, branch in (("w1", "one"), ("w2", "two"), ("w3", "one")):
         app.instances.add(name, branch=branch, wait_s=60)
     celery = Celery(broker=run.broker, set_as_current=False)
-    with _paced(10.0, lambda number: celery.send_task("shop.charge", (number,), queue="shop")):
+    with paced(10.0, lambda number: celery.send_task("shop.charge", (number,), queue="shop")):
         time.sleep(5.0)  # releases are compared with the tasks before them
         for is_killed in run.either((False, True), (False,)):
             for kind in _BROKEN:
