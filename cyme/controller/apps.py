@@ -127,7 +127,8 @@ class Apps(UseCases):
             queues = map(tombstone, self._records.queues_of(name))
             schedules = map(tombstone, self._records.schedules_of(name))
             releases = map(tombstone, self._records.releases_of(name))
-            rest: list[Record] = [*queues, *schedules, *releases, tombstone(app)]
+            policies = map(tombstone, self._records.policies_of(name))
+            rest: list[Record] = [*queues, *schedules, *releases, *policies, tombstone(app)]
             self._delete(instances, rest, caller, deadline)
             self._writes.record("app.deleted", caller, "deleted", app=name)
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from cyme.models.records import App, Instance, Queue, Schedule
+from cyme.models.records import App, Instance, Policy, Queue, Schedule
 from cyme.models.status import InstanceStatus
 
 #: The ``if_match`` of what must not exist yet; records count their versions from 1.
 MUST_BE_NEW = 0
 
-R = TypeVar("R", App, Queue, Schedule, Instance)
+R = TypeVar("R", App, Queue, Schedule, Instance, Policy)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,11 +12,12 @@ from cyme.events.log import Journal
 from cyme.models import changes
 from cyme.models.access import Caller
 from cyme.models.clock import Clock
-from cyme.models.records import App, Instance, Queue, Record, Release, Schedule
+from cyme.models.policies import content_of
+from cyme.models.records import App, Instance, Policy, Queue, Record, Release, Schedule
 from cyme.store.locks import Locks
 from cyme.store.records import RecordStore
 
-R = TypeVar("R", App, Queue, Schedule, Instance, Release)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 
 
 class Deadlines:
@@ -82,6 +83,14 @@ class Writes:
         stamp = self._records.next_stamp()
         return changes.next_version(record, stamp, self._clock.wall(), **changed)
 
+    def policy_with(self, app: App, name: str, value: object) -> Policy:
+        """Return the next version of an app's policy, or its first one, with this value."""
+        if before := self._records.policy(app.name, name):
+            return self.next_version(before, content=content_of(value, before))
+        first = self.first_version(self._records.policy_or_tombstone(app.name, name))
+        content, since = content_of(value), app.created_at
+        return Policy(app=app.name, name=name, content=content, app_created_at=since, **first)
+
     def without_queue(self, instance: Instance, queue: str) -> Instance:
         queues = tuple(name for name in instance.queues if name != queue)
         return self.next_version(instance, queues=queues)
@@ -108,7 +117,7 @@ class Writes:
 
 
 def check_match(
-    kind: str, record: App | Queue | Schedule | Instance | None, if_match: int | None
+    kind: str, record: App | Queue | Schedule | Instance | Policy | None, if_match: int | None
 ) -> None:
     """Check that a record is at the version that the caller has read."""
     if if_match is None or (if_match == MUST_BE_NEW and record is None):

@@ -7,15 +7,26 @@ from dataclasses import fields, replace
 from typing import TypeVar
 
 from cyme.models.labels import read_labels
-from cyme.models.records import App, Instance, Queue, Release, Revision, Schedule, Stamp, WorkerSpec
+from cyme.models.records import (
+    App,
+    Instance,
+    Policy,
+    Queue,
+    Release,
+    Revision,
+    Schedule,
+    Stamp,
+    WorkerSpec,
+)
 
-R = TypeVar("R", App, Queue, Schedule, Instance, Release)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 #: What a tombstone has in place of what may hold secrets.
 _EMPTIED: Mapping[str, object] = {
     "spec": WorkerSpec(),
     "queues": (),
     "arguments": "[[], {}]",
     "message": None,
+    "content": "{}",
     "before": Revision(spec=WorkerSpec()),
     "after": Revision(spec=WorkerSpec()),
 }

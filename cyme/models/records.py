@@ -1,4 +1,4 @@
-"""The records that Cyme keeps: apps, brokers, instances, queues, schedules and releases.
+"""The records that Cyme keeps: apps, brokers, instances, queues, schedules, releases and policies.
 
 All of them are values: frozen, comparable, free of behaviour that needs the world. A change is
 a new record with a higher version. A deleted record stays as a tombstone, so that a branch that
@@ -6,7 +6,7 @@ was away cannot bring it back.
 
 Three ways of settling a disagreement between branches are built into the records:
 
-* apps, queues and schedules are declarations known to all; the last writer wins, ordered by
+* apps, queues, schedules and policies are declarations; the last writer wins, ordered by
   ``Stamp`` (a hybrid logical clock: Kulkarni and others, "Logical Physical Clocks", 2014);
 * an instance is two registers: who runs it, where the greater ``(epoch, owner)`` wins, and what
   it is, where the last writer wins. They merge apart, so that a branch that takes an instance
@@ -288,6 +288,25 @@ class Release:
         return int(self.name)
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Policy:
+    """A rule of an app that any branch applies; ``cyme.models.policies`` explains it."""
+
+    app: AppName
+    name: str  # its kind, and a hash of its subject if an app can have several
+    content: str  # a JSON object
+    app_created_at: float  # distinguishes its app from a deleted one of the same name
+    stamp: Stamp
+    version: int = 1
+    created_at: float = 0.0
+    updated_at: float = 0.0
+    deleted: bool = False
+
+    @property
+    def kind(self) -> str:
+        return self.name.partition(".")[0]
+
+
 #: The parameters of each kind of record, by name.
 PARAMETERS: Mapping[str, Mapping[str, Parameter]] = {
     "app": parameters_of(WorkerSpec),
@@ -303,7 +322,7 @@ def parameters_of_kind(*kinds: Kind) -> frozenset[str]:
     return frozenset(each.name for each in every if each.kind in kinds)
 
 
-Record = App | Queue | Schedule | Instance | Release
+Record = App | Queue | Schedule | Instance | Release | Policy
 
 
 def merged(mine: Record | None, theirs: Record) -> Record:
@@ -319,7 +338,7 @@ def merged(mine: Record | None, theirs: Record) -> Record:
             return _merged_instance(mine, theirs)
         case Release(), Release():
             return theirs if _progress(theirs) > _progress(mine) else mine
-        case ((App() | Queue() | Schedule()), (App() | Queue() | Schedule())):
+        case _ if type(mine) is type(theirs):
             # One stamp for two contents takes a copied directory; they must settle all the same.
             return theirs if (theirs.stamp, theirs.deleted) > (mine.stamp, mine.deleted) else mine
     raise AssertionError("records of different kinds share a key")

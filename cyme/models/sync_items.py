@@ -16,7 +16,9 @@ from cyme.models.records import (
     BranchId,
     Instance,
     InstanceName,
+    Policy,
     Queue,
+    Record,
     Release,
     Schedule,
     merged,
@@ -49,12 +51,12 @@ class StatusUpdate:
 PIDS_MAX = 64
 REASON_CHARS_MAX = 500
 
-Item = App | Queue | Schedule | Instance | Release | StatusUpdate | Statement
+Item = Record | StatusUpdate | Statement
 
-#: The kind of an item and its name; a queue, a schedule or a release has its app's name first.
+#: The kind of an item and its name; an item inside an app has the app's name first.
 Key = tuple[str, ...]
 
-_KINDS_IN_APPS = {Queue: "queue", Schedule: "schedule", Release: "release"}
+_KINDS_IN_APPS = {Queue: "queue", Schedule: "schedule", Release: "release", Policy: "policy"}
 
 
 def key_of(item: Item) -> Key:
@@ -62,7 +64,7 @@ def key_of(item: Item) -> Key:
     match item:
         case App():
             return ("app", item.name)
-        case Queue() | Schedule() | Release():
+        case Queue() | Schedule() | Release() | Policy():
             return (_KINDS_IN_APPS[type(item)], item.app, item.name)
         case Instance():
             return ("instance", item.name)
@@ -80,18 +82,15 @@ def joined(mine: Item | None, theirs: Item) -> Item:
             return theirs if theirs.order > mine.order else mine
         case Statement(), Statement():
             return theirs if theirs.order > mine.order else mine
-        case (
-            (App() | Queue() | Schedule() | Instance() | Release()),
-            (App() | Queue() | Schedule() | Instance() | Release()),
-        ):
-            return merged(mine, theirs)
+    if isinstance(mine, Record) and isinstance(theirs, Record):
+        return merged(mine, theirs)
     raise AssertionError("items of different kinds share a key")
 
 
 def tag_of(item: Item) -> int:
     """Return 64 bits that are the same on all branches that know the same of an item."""
     match item:
-        case App() | Queue() | Schedule() | Release():
+        case App() | Queue() | Schedule() | Release() | Policy():
             identity: tuple[object, ...] = (item.stamp, item.deleted)
         case Instance():
             identity = (item.generation, item.deleted, item.stamp, item.epoch, item.owner)
@@ -107,14 +106,15 @@ BUCKETS = 64
 NEWER_BUCKETS = 64
 NEWER_KINDS = frozenset({"schedule"})
 
-#: Buckets behind all those, for releases: some branches know schedules and no releases.
+#: Buckets behind all those, for releases and policies: some branches know only schedules.
 RELEASE_BUCKETS = 64
+RELEASE_KINDS = frozenset({"release", "policy"})
 ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS
 
 
 @lru_cache(maxsize=65_536)
 def bucket_of(key: Key) -> int:
-    if key[0] == "release":
+    if key[0] in RELEASE_KINDS:
         return BUCKETS + NEWER_BUCKETS + _hash64(repr(key)) % RELEASE_BUCKETS
     if key[0] in NEWER_KINDS:
         return BUCKETS + _hash64(repr(key)) % NEWER_BUCKETS

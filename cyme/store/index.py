@@ -9,9 +9,9 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, TypeVar
 
-from cyme.models.records import App, BranchId, Instance, Queue, Record, Release, Schedule
+from cyme.models.records import App, BranchId, Instance, Policy, Queue, Record, Release, Schedule
 
-R = TypeVar("R", App, Queue, Schedule, Instance, Release)
+R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 
 #: What the names of records are unique in: their kind, and for some kinds their app.
 _Room = tuple[type[Record], str]
@@ -95,6 +95,21 @@ class RecordIndex:
         """Return the releases under the name of an app, the latest first."""
         return sorted(_living(self._all(Release, app)), key=lambda each: -each.number)
 
+    def policies_of(self, app: str, kind: str | None = None) -> list[Policy]:
+        """Return the policies of an app, or only those of one kind."""
+        found = (self.policy(app, name) for name in sorted(self._all(Policy, app)))
+        return [each for each in found if each is not None and kind in (None, each.kind)]
+
+    def policy(self, app: str, name: str) -> Policy | None:
+        # An earlier Cyme deletes an app without its policies.
+        record, policy = self.app(app), self.policy_or_tombstone(app, name)
+        if record is None or policy is None or policy.app_created_at != record.created_at:
+            return None
+        return _alive(policy)
+
+    def policy_or_tombstone(self, app: str, name: str) -> Policy | None:
+        return self._all(Policy, app).get(name)
+
     def queues_consumed(self, instance: Instance) -> list[Queue]:
         """Return the declarations of the queues that an instance is to consume from."""
         found = (self.queue(instance.app, name) for name in instance.queues)
@@ -149,7 +164,7 @@ class RecordIndex:
 
 
 def _room_of(record: Record) -> _Room:
-    return type(record), record.app if isinstance(record, Queue | Schedule | Release) else ""
+    return type(record), "" if isinstance(record, App | Instance) else record.app
 
 
 def _alive(record: R | None) -> R | None:

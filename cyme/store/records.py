@@ -29,6 +29,7 @@ from cyme.models.records import (
     EPOCH_STAMP,
     App,
     Instance,
+    Policy,
     Queue,
     Record,
     Release,
@@ -54,6 +55,7 @@ HELD_MAX: Mapping[type[Record], int] = {
     Queue: 100_000,
     Schedule: 100_000,
     Release: 500_000,
+    Policy: 100_000,
 }
 
 #: Records are stamped with a clock that may be ahead of this one's by so much, in seconds.
@@ -98,7 +100,7 @@ class RecordStore(RecordIndex):
         self.apply(self._store.load())
         self.loaded = True
         logger.info(
-            "Read %d apps, %d instances, %d queues, %d schedules and %d releases",
+            "Read %d apps, %d instances, %d queues, %d schedules, %d releases and %d policies",
             *(self.count(kind, deleted=False) for kind in HELD_MAX),
         )
 

@@ -13,7 +13,7 @@ from msgspec.structs import fields
 from cyme.cluster.codec import messages as rows
 from cyme.cluster.protocol.messages import Gossip, Heartbeat, Items, Message, Sender
 from cyme.models.member import Statement
-from cyme.models.records import Broker, Release, Schedule
+from cyme.models.records import Broker, Policy, Release, Schedule
 from cyme.models.sync_items import Item, key_of
 
 #: Machines differ, and the figure counts for each of several kinds of messages.
@@ -85,10 +85,11 @@ apps, queues, schedules, instances, status_updates = map(
 )
 every(rows.REVISION)
 releases = every(rows.RELEASE)
+policies = every(rows.POLICY)
 every(rows.PROFILE)
 statements = _MADE[rows.TYPES[Statement]] = every(rows.STATEMENT)
 items: st.SearchStrategy[Item] = st.one_of(
-    apps, queues, schedules, instances, releases, status_updates, statements
+    apps, queues, schedules, instances, releases, policies, status_updates, statements
 )
 _MADE[rows.ITEM] = items
 _MADE[rows.KEY] = items.map(key_of)
@@ -97,7 +98,9 @@ gossip_items = every(rows.GOSSIP_ITEM)
 
 def _age(item):
     """Return what grows with items that fewer older branches know: they come last on the wire."""
-    return 2 if rows._is_oddly_named(item) else {Schedule: 1, Release: 3}.get(type(item), 0)
+    return (
+        2 if rows._is_oddly_named(item) else {Schedule: 1, Release: 3, Policy: 3}.get(type(item), 0)
+    )
 
 
 _told_items = tuples_of(gossip_items).map(

@@ -85,6 +85,7 @@ ORDER = {
         "watch_s start_timeout_s state reason is_in_place first reached excused tried has_passed "
         "hung stamp version created_at updated_at deleted"
     ),
+    "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
     "Revision": "spec code links",
     "StatusUpdate": "instance branch epoch boot seq state reason pids restarts since",
     "Statement": "branch boot incarnation state by profile",
@@ -121,7 +122,7 @@ def test_gossip_holds_nothing_that_older_branches_cannot_read():
         gossip_items=tuple(
             GossipItem("b", 1, number, item)
             for number, item in enumerate(
-                [known.release(), known.schedule("s"), known.app("a"), *ODDLY_NAMED]
+                [known.release(), known.policy(), known.schedule("s"), known.app("a"), *ODDLY_NAMED]
             )
         ),
     )
@@ -130,7 +131,7 @@ def test_gossip_holds_nothing_that_older_branches_cannot_read():
         ["a"],
         ["c"],
         ["i", "a", "c"],
-        ["r"],
+        ["r", "p"],
     ]
     again = unpack(pack(gossip, cluster=TAG), cluster=TAG, published=True)
     assert set(again.gossip_items) == set(gossip.gossip_items)

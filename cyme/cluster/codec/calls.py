@@ -32,6 +32,7 @@ from cyme import errors
 from cyme.cluster.codec.messages import (
     APP,
     INSTANCE,
+    POLICY,
     QUEUE,
     RELEASE,
     SCHEDULE,
@@ -89,7 +90,7 @@ _NAMES = {"PlannedMove": "Move", "TaskOutcome": "Outcome"}
 
 #: What is read within the limits of the wire, as it may be stored like what arrives by itself.
 _RECORDS: Mapping[object, RowFormat[object]] = {
-    row.cls: row for row in (APP, QUEUE, SCHEDULE, INSTANCE, RELEASE, SPEC, STAMP)
+    row.cls: row for row in (APP, QUEUE, SCHEDULE, INSTANCE, RELEASE, POLICY, SPEC, STAMP)
 }
 
 _Read = Callable[[object], object]

@@ -72,6 +72,7 @@ from cyme.models.records import (
     Broker,
     Instance,
     InstanceName,
+    Policy,
     Queue,
     QueueName,
     Release,
@@ -195,6 +196,7 @@ RELEASE = RowFormat(
     excused=listed(_branch, PAIRS_MAX),
     tried=listed(_branch, PAIRS_MAX),
 )
+POLICY = RowFormat(Policy, name=_name())
 STATUS_UPDATE = RowFormat(StatusUpdate, reason=_words, pids=listed(TYPES[int], PIDS_MAX))
 PROFILE = RowFormat(
     Profile,
@@ -219,6 +221,7 @@ LETTERS: Mapping[str, RowFormat[Item]] = {
     "c": SCHEDULE,
     "i": INSTANCE,
     "r": RELEASE,
+    "p": POLICY,
     "n": STATUS_UPDATE,
     "s": STATEMENT,
 }
@@ -226,7 +229,7 @@ LETTERS: Mapping[str, RowFormat[Item]] = {
 
 ITEM = shape(
     "Item",
-    [("letter", Literal["a", "q", "c", "i", "r", "n", "s"]), ("fields", msgspec.Raw)],
+    [("letter", Literal["a", "q", "c", "i", "r", "p", "n", "s"]), ("fields", msgspec.Raw)],
     lambda read: decoded(read.fields, LETTERS[read.letter].type),
 )
 TYPES[Statement] = shape(
@@ -235,11 +238,14 @@ TYPES[Statement] = shape(
     lambda read: made_of(read.fields),
 )
 
-#: The kind of an item, and its name; a queue, a schedule or a release has its app's name first.
+#: The kind of an item, and its name; an item inside an app has the app's name first.
 KEY = shape(
     "Key",
     [
-        ("kind", Literal["app", "queue", "schedule", "instance", "release", "news", "branch"]),
+        (
+            "kind",
+            Literal["app", "queue", "schedule", "instance", "release", "policy", "news", "branch"],
+        ),
         ("name", _branch),
         ("last_name", _branch | None, None),
     ],
@@ -296,7 +302,11 @@ class _GossipRow(RowFormat[Gossip]):
 def _plain_gossip(gossip: Gossip) -> object:
     fields: tuple[list[GossipItem], ...] = ([], [], [], [])
     others, schedules, odd, releases = fields
-    by_kind: Mapping[type, list[GossipItem]] = {Schedule: schedules, Release: releases}
+    by_kind: Mapping[type, list[GossipItem]] = {
+        Schedule: schedules,
+        Release: releases,
+        Policy: releases,
+    }
     for each in gossip.gossip_items:
         (odd if _is_oddly_named(each.item) else by_kind.get(type(each.item), others)).append(each)
     return (gossip.sender, gossip.number, others, *_without_end(schedules, odd, releases))

@@ -95,7 +95,7 @@ class ItemTable:
 
     @property
     def release_digest(self) -> int:
-        """The same of releases."""
+        """The digest of releases and policies."""
         return _digest_of(self.release_digests())
 
     def is_known_to(self, other: Heartbeat | Digest) -> bool:

@@ -151,7 +151,7 @@ class Digest:
 
     ``ages_s`` tells how many seconds ago branches were heard of, ``newer_digest`` is that of the
     kinds of items that older branches do not know, None from such a branch. ``release_digest`` is
-    the same for releases.
+    the same for releases and policies.
     """
 
     sender: Sender
@@ -166,7 +166,7 @@ class Buckets:
     """The digests of the sender's buckets; answered by ``Summaries`` of those that differ.
 
     ``newer_digests`` are those of the kinds of items that older branches do not know; these send
-    none. ``release_digests`` are the same for releases.
+    none. ``release_digests`` are the same for releases and policies.
     """
 
     sender: Sender

@@ -179,4 +179,17 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "max_memory", "BIGINT"),
         AddColumn("cyme_instance", "max_memory", "BIGINT"),
     ),
+    # Policies.
+    (
+        """
+        CREATE TABLE IF NOT EXISTS cyme_policy (
+            app VARCHAR(128) NOT NULL,
+            name VARCHAR(128) NOT NULL,
+            content {text} NOT NULL,
+            app_created_at {double} NOT NULL,
+        """
+        + _STAMP_COLUMNS
+        + _COMMON_COLUMNS
+        + ", PRIMARY KEY (app, name)) {table_options}",
+    ),
 )

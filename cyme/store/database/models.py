@@ -184,6 +184,17 @@ class ReleaseTable(RecordTable):
         primary_key = CompositeKey("app", "name")
 
 
+class PolicyTable(RecordTable):
+    app = CharField(max_length=NAME_CHARS_MAX)
+    name = CharField(max_length=NAME_CHARS_MAX)
+    content = TextField()  # a JSON object
+    app_created_at = DoubleField()
+
+    class Meta:
+        table_name = "cyme_policy"
+        primary_key = CompositeKey("app", "name")
+
+
 class KeptResult(BaseTable):
     """The result of a task, kept for those who ask later."""
 

@@ -22,6 +22,7 @@ from cyme.models.records import (
     App,
     Broker,
     Instance,
+    Policy,
     Queue,
     Record,
     Release,
@@ -43,7 +44,7 @@ _LISTS: Mapping[type, str] = {
 _NOT_PLAIN = frozenset({"stamp", "spec", "broker", "env", "labels", *_LISTS.values()})
 _PLAIN: Mapping[type, Sequence[str]] = {
     kind: tuple(field.name for field in fields(kind) if field.name not in _NOT_PLAIN)
-    for kind in (App, Queue, Schedule, Instance, WorkerSpec)
+    for kind in (App, Queue, Schedule, Instance, Policy, WorkerSpec)
 } | {Release: ("app", "name", "version", "created_at", "updated_at", "deleted")}
 
 #: What the URL of a broker says, in columns of their own for who reads the database.

@@ -9,7 +9,7 @@ from typing import cast
 from urllib.parse import urlsplit
 
 from cyme.errors import DatabaseUnusable, DeadlineExceeded, SettingsError, StorageUnavailable
-from cyme.models.records import App, Broker, Instance, Queue, Record, Release, Schedule
+from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, Schedule
 from cyme.store.database import models, results
 from cyme.store.database.backend import Backend
 from cyme.store.database.migrations import MIGRATIONS, Migration
@@ -30,6 +30,7 @@ _TABLES: Mapping[type[Record], type[models.RecordTable]] = {
     Schedule: models.ScheduleTable,
     Instance: models.InstanceTable,
     Release: models.ReleaseTable,
+    Policy: models.PolicyTable,
 }
 
 _DELETE_UNUSED_BROKERS = """

@@ -12,6 +12,7 @@ from cyme.models.branches import BranchState
 from cyme.models.records import (
     App,
     Instance,
+    Policy,
     Queue,
     Release,
     ReleaseKind,
@@ -68,6 +69,11 @@ def release(number=1, time_ms=1, state=ReleaseState.CHECKING):
     )
 
 
+def policy(name="scaling", time_ms=1, content="{}"):
+    stamp = Stamp(time_ms, 0, "b1")
+    return Policy(app="shop", name=name, content=content, app_created_at=0.0, stamp=stamp)
+
+
 def instance(name, time_ms=1, epoch=1, generation=1, *, deleted=False):
     return Instance(
         name=name,
@@ -101,6 +107,7 @@ items: st.SearchStrategy[Item] = st.one_of(
     st.builds(app, _names, _numbers),
     st.builds(queue, _names, _numbers),
     st.builds(schedule, _names, _numbers),
+    st.builds(policy, _names, _numbers),
     st.builds(release, _numbers, _numbers, st.sampled_from(ReleaseState)),
     st.builds(instance, _names, _numbers, _numbers, st.integers(1, 2), deleted=st.booleans()),
     st.builds(status_update, _names, _numbers, _numbers),

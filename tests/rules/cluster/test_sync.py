@@ -276,8 +276,8 @@ def test_a_bucket_that_never_comes_to_agree_holds_up_no_other(monkeypatch):
     assert {key_of(item) for item in apps[1::2]} <= b.known().keys()
 
 
-def test_a_branch_that_knows_no_releases_is_never_sent_their_keys():
-    a, older = Branch("a", [known.release(), known.schedule("s")]), Branch("b", [])
+def test_a_branch_that_knows_no_releases_or_policies_is_never_sent_their_keys():
+    a, older = Branch("a", [known.release(), known.policy(), known.schedule("s")]), Branch("b", [])
     table = older.table
     buckets = Buckets(sender=older.me, digests=table.digests(), newer_digests=table.newer_digests())
     [answer] = a.sync.on_buckets(b"link", buckets)

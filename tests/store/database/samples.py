@@ -8,6 +8,7 @@ from cyme.models.records import (
     App,
     Broker,
     Instance,
+    Policy,
     Queue,
     Record,
     Release,
@@ -95,4 +96,4 @@ _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))
 _MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
-records = st.one_of(*map(_made, (App, Queue, Schedule, Instance, Release)))
+records = st.one_of(*map(_made, (App, Queue, Schedule, Instance, Release, Policy)))
