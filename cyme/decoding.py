@@ -21,9 +21,9 @@ def decoded(content: bytes) -> str:
     try:
         text = content[len(mark) :].decode(encoding)
     except UnicodeDecodeError:
-        raise ValueError("it is not text in UTF-8; save it as UTF-8") from None
+        raise ValueError("it is not UTF-8 text; save it as UTF-8") from None
     if "\0" in text:
-        raise ValueError("it holds zero bytes, as UTF-16 and UTF-32 have them; save it as UTF-8")
+        raise ValueError("it contains zero bytes, like UTF-16 or UTF-32; save it as UTF-8")
     return text
 
 

@@ -23,15 +23,15 @@ STILL_LOADING = "it is still being loaded; try again"
 
 #: The words of each remedy for users of the HTTP API and of the Python client.
 _REMEDIES = {
-    "list": "GET /{name}/ lists those that are there",
-    "list-running": "GET /cluster/tasks/running/ lists those that run",
-    "list-task-names": "GET /{app}/tasks/ lists those that workers know",
+    "list": "GET /{name}/ lists the existing ones",
+    "list-running": "GET /cluster/tasks/running/ lists the running tasks",
+    "list-task-names": "GET /{app}/tasks/ lists the registered tasks",
     "create-app": "PUT /{app}/ creates it",
     "declare-queue": "PUT /{app}/queues/{name}/ declares it",
     "create-schedule": "PUT /{app}/schedules/{name}/ creates it",
     "force": "give force=true",
     "send-token": "send 'Authorization: Bearer TOKEN', or the token as the password of Basic",
-    "list-tokens": "'cyme-branch token list' shows which are known",
+    "list-tokens": "'cyme-branch token list' lists the known tokens",
     "create-token": "cyme-branch token create",
     "name-authority": "with ca=",
     "queue-url": "in {name}http://host/path?query",
@@ -250,7 +250,7 @@ class NotOwner(Unavailable):
     """
 
     def __init__(self, owner: str, epoch: int) -> None:
-        super().__init__(f"It belongs to branch {owner!r} by now. Try again.", retry_after_s=1.0)
+        super().__init__(f"It now belongs to branch {owner!r}. Try again.", retry_after_s=1.0)
         self.owner = owner
         self.epoch = epoch
 

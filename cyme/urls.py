@@ -18,8 +18,8 @@ MASK = "********"
 
 _EXAMPLE = "amqp://user:password@host:5672/vhost"
 _HOW_TO_ENCODE = (
-    "percent-encode what is special in the password: % is %25, / is %2F, ? is %3F, # is %23, "
-    "@ is %40, [ is %5B, ; is %3B"
+    "percent-encode special characters in the password: % is %25, / is %2F, ? is %3F, # is %23, @ "
+    "is %40, [ is %5B, ; is %3B"
 )
 
 _NEXT = re.compile(r";(?=[A-Za-z][A-Za-z0-9+._-]*://)")
@@ -217,7 +217,7 @@ def check_target(url: str) -> str:
     except ValueError:
         parts = urlsplit("")
     if parts.scheme not in {"http", "https"} or not parts.hostname or not url.isprintable():
-        raise ValueError("it is not a http or https URL; write it as in https://host/path")
+        raise ValueError("it is not an http or https URL; write it as in https://host/path")
     if " " in url:
-        raise ValueError("there is a space in it; write it as %20")
+        raise ValueError("it contains a space; write it as %20")
     return url

@@ -85,7 +85,7 @@ class CodeWatch(PeriodicTask):
                 self._journal.record("app.code-broken", failure.summary, app=app)
         mended = {app for app, _ in self._reported} - {app for app, _ in failures}
         for app in sorted(mended):
-            why = "no instance of this branch is left with code that does not load"
+            why = "the code of all its instances on this branch loads again"
             self._journal.record("app.code-mended", why, app=app)
         self._reported = set(failures)
 

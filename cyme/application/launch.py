@@ -448,5 +448,5 @@ def _options(queue: Queue) -> object:
         return None if queue.options is None else json.loads(queue.options)
     except ValueError as exc:
         raise InvalidRequest.of(
-            "options", f"of the queue {queue.name!r} are not JSON; declare it again"
+            "options", f"of the queue {queue.name!r} are not JSON; declare the queue again"
         ) from exc

@@ -90,7 +90,7 @@ class ApplicationLoader:
         if isinstance(done, WorkerStartFailed):
             raise done
         if isinstance(done, BaseException):
-            raise WorkerStartFailed("its application is loaded anew, as somebody asked for that")
+            raise WorkerStartFailed("the application is being reloaded on request")
         return done
 
     def break_off(self, source: ApplicationSource) -> None:
@@ -115,13 +115,14 @@ class ApplicationLoader:
             application = application_of(told)
         except (KeyError, TypeError, ValueError) as exc:
             raise WorkerStartFailed(
-                f"The application {source.celery_app!r} told something that Cyme cannot read: {exc}"
+                f"Cyme cannot read the settings that the application {source.celery_app!r} "
+                f"reported: {exc}"
             ) from exc
         reason = uncontrolled(application.broker_url or "")
         if reason and not application.is_broker_overridden:
             raise WorkerStartFailed(
-                f"The application {source.celery_app!r} cannot run on the broker that it names: "
-                f"{reason}, or set the parameter broker"
+                f"The application {source.celery_app!r} cannot run on its own broker: {reason}, "
+                "or set the parameter broker"
             )
         while len(self._checked) >= KNOWN_MAX:
             del self._checked[next(iter(self._checked))]
@@ -139,8 +140,8 @@ class ApplicationLoader:
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:
             raise WorkerStartFailed(
-                f"The application {source.celery_app!r} was not loaded within "
-                f"{LOAD_TIMEOUT_S:.0f} s; {self._file(source, '.out')} has the line at which it was"
+                f"The application {source.celery_app!r} did not load within {LOAD_TIMEOUT_S:.0f} "
+                f"s; {self._file(source, '.out')} shows where it stopped"
             )
         said: Any = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
         if not isinstance(said, Mapping):
@@ -155,8 +156,8 @@ class ApplicationLoader:
             where = f" ({said['where']})" if said.get("where") else ""
             raise WorkerStartFailed(
                 f"{reason}{where}, when {source.python} loaded the application "
-                f"{source.celery_app!r} in {workdir}; {self._file(source, '.out')} has all that it "
-                "printed"
+                f"{source.celery_app!r} in {workdir}; the full output is in "
+                f"{self._file(source, '.out')}"
             )
         environment = str(Path(source.python).parent.parent)
         return {**said, "files": _as_named(_as_named(said["files"], workdir), environment)}
@@ -182,7 +183,10 @@ class ApplicationLoader:
         except FileNotFoundError:
             return None
         except (OSError, KeyError, TypeError, ValueError, SyntaxError):
-            logger.warning("what %s said is unreadable, and is read again", source.celery_app)
+            logger.warning(
+                "the stored settings of %s are unreadable; loading the application again",
+                source.celery_app,
+            )
             return None
 
     def _write(self, source: ApplicationSource, suffix: str, text: str) -> None:

@@ -278,7 +278,7 @@ def failure(exc: BaseException) -> dict[str, Any]:
     frames = traceback.extract_tb(exc.__traceback__)
     if isinstance(exc, KeyError) and frames[-1].filename in OS_FILES:
         frames.pop()
-        reason += f", a variable that its environment lacks; set env.{exc.args[0]} of its app"
+        reason += f", a missing environment variable; set env.{exc.args[0]} of the app"
     if frames[-1].filename.startswith("<frozen"):  # no module is there that could be at fault
         return {"error": reason}
     return {"error": reason, "where": f"{frames[-1].filename}, line {frames[-1].lineno}"}

@@ -98,20 +98,20 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
     told, own = app.spec.broker, application.broker
     if told is not None and own is not None and _place(told) != _place(own):
         found.append(
-            f"Workers use the broker that Cyme was told, {told.masked_url}. The application itself "
-            f"names {own.masked_url}: tasks that it sends from elsewhere go there, and no worker "
-            "gets them."
+            f"Workers use the broker that is set in Cyme, {told.masked_url}. The application "
+            f"itself names {own.masked_url}, so no worker receives the tasks that it sends from "
+            "other programs."
         )
     if told is None and own is None:
         found.append(
-            f"The application names no broker, so its workers use the branch's, "
-            f"{default_broker.masked_url}. Programs that send tasks reach it by the variable "
-            "CELERY_BROKER_URL, which needs the password too."
+            "The application names no broker, so its workers use the branch's default broker, "
+            f"{default_broker.masked_url}. For programs that send tasks, set CELERY_BROKER_URL to "
+            "that URL, with its password."
         )
     if application.left_out:
         found.append(
-            f"Cyme reaches the broker without {', '.join(application.left_out)}, whose values are "
-            "objects of Python."
+            f"Cyme connects to the broker without {', '.join(application.left_out)}, because "
+            "their values are Python objects."
         )
     if "beat" in application.option_variables:
         found.append(
@@ -119,7 +119,10 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
             "sends every periodic task."
         )
     if not application.has_own_tasks:
-        found.append("Its workers cannot request queued URLs, as cyme.tasks fails to load there.")
+        found.append(
+            "The workers cannot request queued URLs, because cyme.tasks does not load in their "
+            "interpreter."
+        )
     return found
 
 

@@ -93,10 +93,10 @@ class Pullers:
             except NotSupported:
                 pause_s = NOT_SUPPORTED_RETRY_S
             except CymeError as exc:
-                logger.debug("%s of branch %s could not be pulled: %s", self._what, branch, exc)
+                logger.debug("cannot fetch %s of branch %s: %s", self._what, branch, exc)
                 pause_s, retry_s = retry_s, min(2 * retry_s, RETRY_S_MAX)
             except Exception:  # the top of a greenlet; it must go on
-                logger.exception("pulling %s of branch %s failed", self._what, branch)
+                logger.exception("fetching %s of branch %s failed", self._what, branch)
                 pause_s = RETRY_S_MAX
             gevent.sleep(pause_s)
 
@@ -115,7 +115,7 @@ class EventPulling(PeriodicTask):
         super().__init__(
             self._poll,
             period_s=POLL_S,
-            what="looking for branches whose events to pull",
+            what="choosing the branches to fetch events from",
             is_due=True,
         )
         self._members = members

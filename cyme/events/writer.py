@@ -54,7 +54,7 @@ class EventWriter(PeriodicTask):
 
     def __init__(self, journal: Journal, log: FileEventLog, clock: Clock) -> None:
         super().__init__(
-            self._write_all, period_s=None, what="writing events down", gather_s=GATHER_S
+            self._write_all, period_s=None, what="writing the event log", gather_s=GATHER_S
         )
         self._journal = journal
         self._log = log
@@ -118,7 +118,7 @@ class FileEventLog:
         """Return what the files tell, the oldest first; what cannot be read is left out."""
         events, faults = in_thread(self._read_all)
         for fault in faults:
-            logger.warning("events of earlier are left out: %s", fault)
+            logger.warning("earlier events are left out: %s", fault)
         return events
 
     def append(self, events: Sequence[Event]) -> None:
@@ -134,8 +134,8 @@ class FileEventLog:
             self._is_torn = True
             raise StorageUnavailable.of(
                 exc,
-                f"{self._path} cannot be written: {exc.strerror}. Make room, or give the branch a "
-                "directory that it may write to; events are kept in memory meanwhile.",
+                f"{self._path} cannot be written: {exc.strerror}. Free disk space, or give the "
+                "branch a writable directory. Until then, events are kept in memory.",
             ) from exc
 
     # --- in a thread of its own -----------------------------------------------------------------

@@ -38,7 +38,7 @@ class BackgroundPool:
         """Wait for the writes under way, and end those that take longer."""
         self._pool.join(timeout=timeout_s)
         if len(self._pool):
-            logger.warning("%d asynchronous writes were given up", len(self._pool))
+            logger.warning("%d asynchronous writes were abandoned", len(self._pool))
             self._pool.kill(timeout=1.0)
         gevent.sleep(0)
 

@@ -52,6 +52,4 @@ class InstanceStatus:
     since: float = 0.0
 
 
-UNSEEN = InstanceStatus(
-    state=InstanceState.PENDING, reason="the supervisor has not looked at it yet"
-)
+UNSEEN = InstanceStatus(state=InstanceState.PENDING, reason="the supervisor has not checked it yet")

@@ -122,7 +122,7 @@ class ActionRunner:
                         self._workers.discard(managed.name, keep_log=record is not None)
                         self._instances.drop(managed)
         except _Withheld as exc:
-            event = PendingEvent("instance.withheld", f"what was decided is left undone: {exc}")
+            event = PendingEvent("instance.withheld", f"the action was not performed: {exc}")
             undone = decide.withheld(before, managed.memory)
             self._accept(managed, Decision(undone, events=(event,)))
         except Exception:  # the top of a greenlet; the next decision finds what is left
@@ -150,13 +150,13 @@ class ActionRunner:
         try:
             tasks = control.running_tasks(managed.node, timeout_s=ANSWER_TIMEOUT_S)
         except CymeError as exc:
-            logger.info("what instance %s runs is not known: %s", managed.name, exc.detail)
+            logger.info("cannot find out what instance %s runs: %s", managed.name, exc.detail)
         else:
             self._accept(managed, stopping.counted(managed.memory, tasks))
 
     def _kill_leftovers(self, managed: ManagedInstance) -> None:
         if killed := self._workers.kill_leftovers(managed.name):
-            why = f"its worker left {killed} processes behind, which were ended"
+            why = f"ended {killed} processes that its worker left behind"
             self._instances.tell("instance.swept", why, managed)
 
     def _start(self, managed: ManagedInstance) -> None:
@@ -177,7 +177,7 @@ class ActionRunner:
                 why = exc.detail
             else:
                 logger.exception("starting the worker of instance %s failed", managed.name)
-                why = f"{type(exc).__name__} in the branch, see its log"
+                why = f"{type(exc).__name__} in the branch; see the branch's log"
             # Who looks for the reason in the log finds no other line there.
             self._workers.log(managed.name, f"The worker was not started: {why}")
             now, seen = self._clock.monotonic(), ObservedState()
@@ -222,10 +222,10 @@ class ActionRunner:
         start, source = managed.loading
         why = managed.desired.why_not
         if is_asked(managed.desired, managed.memory):
-            why = "a restart was asked for"
+            why = "a restart was requested"
             self._applications.break_off(source)  # it may hang, and have been mended
         elif managed.source != source:
-            why = "its application is another one now"
+            why = "its application has changed"
         if why:
             start.kill(_Withheld(why), block=False)
 
@@ -304,7 +304,7 @@ class ActionRunner:
                 else:
                     self._refuse(managed, name, exc)
             except CymeError as exc:
-                logger.warning("queue %s could not be tried out: %s", name, exc)
+                logger.warning("cannot check queue %s at the broker: %s", name, exc)
             else:
                 fitting += 1
                 self._accept(managed, Decision(decide.queue_fits(managed.memory, name)))
@@ -329,9 +329,9 @@ class ActionRunner:
                     put_off += 1
             is_sure = not put_off
         except (CymeError, _Withheld) as exc:
-            logger.warning("instance %s could not be told: %s", managed.name, exc)
+            logger.warning("cannot send a command to instance %s: %s", managed.name, exc)
         except Exception:  # the top of a greenlet; the next poll shows what is true
-            logger.exception("telling instance %s failed", managed.name)
+            logger.exception("sending a command to instance %s failed", managed.name)
         memory = decide.commanded(managed.memory, self._clock.monotonic(), is_sure=is_sure)
         self._accept(managed, Decision(memory))
         self._instances.touch(managed.name)  # more may have changed while it was being told

@@ -161,9 +161,9 @@ class ManagedInstances:
     def fenced(self, managed: ManagedInstance) -> str:
         """Return why nothing may be done about an instance at this moment, in words; or empty."""
         if not self.is_unfenced():
-            return "this branch has not learnt from the others yet what it may do"
+            return "this branch has not synchronized with the cluster yet"
         if managed.managed_as is ManagedAs.HELD and not self.is_emptied:
-            return "another branch owns it, and whether it comes back is not settled"
+            return "another branch owns it, and may hand it back"
         return ""
 
     def predecessor_on(self, managed: ManagedInstance) -> str:
@@ -199,8 +199,8 @@ class ManagedInstances:
                 continue
             self.journal.record(
                 "instance.stray",
-                "its worker runs in this branch's directory, but there is no record of it; "
-                "it is left alone: create the instance again to adopt it, or stop it by hand",
+                "a worker without an instance runs in this branch's directory; create the "
+                "instance again to adopt the worker, or stop the worker by hand",
                 instance=name,
             )
         self.outdate(*self.by_name)
@@ -215,7 +215,7 @@ class ManagedInstances:
         adopted = decide.adopted(process, managed.desired, self.clock.monotonic(), told)
         managed.memory = replace(adopted, leaving=before.leaving, start_took_s=before.start_took_s)
         managed.survived = True
-        why = f"its worker was running already, as process {process.pid}"
+        why = f"its worker was already running as process {process.pid}"
         facts = {"state": managed.memory.state.value, "was": before.state.value}
         self.tell("instance.adopted", why, managed, **facts)
 
@@ -244,7 +244,7 @@ class ManagedInstances:
         elif managed_as is not ManagedAs.HELD:
             self._follow(managed, record)
         if self.is_emptied:
-            why = "its branch stops all its workers"
+            why = "its branch is stopping all workers"
             managed.unwanted(why, removed=managed.desired.removed)
         return managed
 
@@ -262,12 +262,10 @@ class ManagedInstances:
             start_took_s=took_s,
         )
         if managed_as is ManagedAs.STANDBY:
-            reason = f"it is made ready here, to be taken over from branch {record.owner!r}"
+            reason = f"it is starting here, to move from branch {record.owner!r}"
             memory = replace(memory, reason=reason)
         elif told is not None:
-            memory = replace(
-                memory, reason="its worker ended with this branch, or while that was away"
-            )
+            memory = replace(memory, reason="its worker ended while this branch was not running")
         managed = self.by_name[name] = ManagedInstance(
             record=record,
             node=node_name(name, self.records.branch_id),
@@ -334,11 +332,11 @@ class ManagedInstances:
 
     def _why_impossible(self, record: Instance | None) -> str:
         if record is None:
-            return "its record is not known here"
+            return "this branch has no record of it"
         if record.deleted:
             return "it was deleted"
         if self.records.app(record.app) is None:
-            return f"its app {record.app!r} is not known here"
+            return f"this branch does not know its app {record.app!r}"
         return ""
 
 
@@ -346,7 +344,7 @@ def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
     """Return whether a standby worker runs, and why; None while that is open."""
     desired, memory = managed.desired, managed.memory
     if not desired.is_enabled:
-        return True, "there is nothing to run: it is not enabled"
+        return True, "it is not enabled, so no worker has to start"
     if not desired.runs:
         return False, desired.why_not
     if memory.state is InstanceState.RUNNING and memory.answered_since is not None:
@@ -361,5 +359,5 @@ def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
 
 def _why_gone(record: Instance | None) -> str:
     if record is None:
-        return "there is no record of it any more"
+        return "its record no longer exists"
     return "it was deleted" if record.deleted else f"branch {record.owner!r} runs it now"

@@ -177,7 +177,7 @@ class OrphanWorkers(PeriodicTask):
                 some = nodes[first : first + ASKED_MAX]
                 yield from control.poll(some, with_limits=False, timeout_s=POLL_TIMEOUT_S)
         except CymeError as exc:
-            logger.info("orphan workers cannot be looked for: %s", exc.detail)
+            logger.info("cannot look for orphan workers: %s", exc.detail)
 
     def _is_ours(self, broker: Broker, node: str) -> bool:
         """Tell whether a worker is the process that its branch told of, as far as that is known."""
@@ -186,10 +186,10 @@ class OrphanWorkers(PeriodicTask):
         try:
             told = self._brokers.control(broker).stats(node, timeout_s=POLL_TIMEOUT_S)
         except CymeError as exc:
-            logger.info("whether %s is an orphan is not known: %s", node, exc.detail)
+            logger.info("cannot find out whether %s is an orphan: %s", node, exc.detail)
             return False
         if told.get("pid") not in self._pids[node]:
-            logger.warning("%s is not the worker that its branch had, and is left alone", node)
+            logger.warning("%s is left running: it is not the worker that its branch started", node)
             return False
         return True
 
@@ -205,8 +205,8 @@ class OrphanWorkers(PeriodicTask):
         for orphan in those:
             self._journal.record(
                 "instance.orphan-ended",
-                f"its worker {orphan.node} ran on, but {orphan.why}, and branch "
-                f"{orphan.branch!r} is gone: it was told to finish its tasks and end",
+                f"its worker {orphan.node} was asked to finish its tasks and stop: {orphan.why}, "
+                f"and the worker's branch {orphan.branch!r} is gone",
                 app=orphan.instance.app,
                 instance=orphan.instance.name,
                 branch=orphan.branch,

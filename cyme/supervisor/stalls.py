@@ -108,7 +108,7 @@ class StallMonitor(PeriodicTask):
         try:
             found = self._open[broker].poll(names, timeout_s=POLL_S)
         except CymeError as exc:
-            logger.debug("the queues of %s cannot be looked at: %s", broker.masked_url, exc)
+            logger.debug("cannot read the queues of %s: %s", broker.masked_url, exc)
             return frozenset()
         return frozenset(name for name, observed in found.items() if observed.depth)
 
@@ -138,7 +138,7 @@ class StallMonitor(PeriodicTask):
         return begun, remedies + 1
 
     def _renew(self, control: Control, worker: ManagedInstance, waiting: Iterable[str]) -> None:
-        self._tell(worker, waiting, "its consumers are added again")
+        self._tell(worker, waiting, "adding its consumers again")
         for name in sorted(waiting):
             queue = self._records.queue(worker.app, name) or Queue(
                 app=AppName(worker.app), name=QueueName(name), stamp=EPOCH_STAMP
@@ -150,7 +150,7 @@ class StallMonitor(PeriodicTask):
         queues = ", ".join(sorted(waiting))
         self._journal.record(
             "instance.stalled",
-            f"it takes nothing, though messages wait in {queues}: {what}",
+            f"it receives no tasks, although messages wait in {queues}: {what}",
             app=worker.app,
             instance=worker.name,
         )

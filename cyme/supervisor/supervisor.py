@@ -381,7 +381,7 @@ class Supervisor:
         if (managed := self._managed.get(instance)) is None:
             return ""
         if managed.obstacle:
-            return f"it is not restarted, as {NO_SUCCESSOR}: {managed.obstacle}"
+            return f"it is not restarted, because {NO_SUCCESSOR}: {managed.obstacle}"
         desired, memory, now = managed.desired, managed.memory, self._clock.monotonic()
         return trouble_of(desired, memory, self._policy, now) or why_limit_too_low(desired, memory)
 

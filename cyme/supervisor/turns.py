@@ -87,7 +87,7 @@ class RestartTurns(PeriodicTask):
                 arguments = {"app": app, "instance": instance, "leave": leave}
                 return str(self._members.forward(branch, _CALL, arguments, timeout_s=ASK_S))
             except CymeError as exc:
-                logger.debug("branch %s gives no turn to restart: %s", branch, exc.detail)
+                logger.debug("cannot get a turn to restart from branch %s: %s", branch, exc.detail)
                 silent.add(branch)
         return self.take_here(app, instance, leave=leave)
 

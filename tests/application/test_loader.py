@@ -371,4 +371,4 @@ def test_a_load_that_is_broken_off_ends_for_all_and_the_next_is_a_new_one(projec
     here.break_off(source(project))
     assert here.load(source(project)).concurrency == 4
     gevent.joinall(asking, timeout=10)
-    assert ["loaded anew" in str(each.exception) for each in asking] == [True] * 2
+    assert ["being reloaded on request" in str(each.exception) for each in asking] == [True] * 2

@@ -16,7 +16,7 @@ def test_a_target_is_set_tested_listed_and_deleted(cli, branch, monkeypatch):
         assert "sent nowhere" in cli("alert-target test", code=Exit.NOT_FOUND).err
         monkeypatch.setattr("sys.stdin", io.StringIO("chat.test/hush"))
         refusal = cli("alert-target set ops", code=Exit.USAGE).err
-        assert ("not a http or https URL" in refusal, "hush" in refusal) == (True, False)
+        assert ("not an http or https URL" in refusal, "hush" in refusal) == (True, False)
         monkeypatch.setattr("sys.stdin", io.StringIO(f"{chat.url}/hush\r\n"))
         cli("alert-target set ops --format teams")
         assert cli("alert-target test").out == "ops accepted the test: HTTP 204\n"

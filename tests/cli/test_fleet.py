@@ -277,7 +277,7 @@ def test_whose_worker_restarts_is_told_before(cli, file):
 def test_a_file_is_taken_up_by_a_release_and_then_instance_by_instance(cli, file, branch, workers):
     told = cli("apply -f fleet.toml --rolling").err.splitlines()
     assert [line for line in told if line.startswith("done: ")] == [
-        "done: w1 answers, and no task came to judge it by",
+        "done: w1 answers, but received no task during the check",
         "done: update app shop", "done: create queue shop/mails", "done: update instance shop/w3",
     ]  # fmt: skip
     assert workers.restarts == {"w1": 1, "w2": 1, "w3": 2}

@@ -42,7 +42,7 @@ def test_waits_until_an_instance_runs(cli, branch):
     soon(lambda: branch.supervisor.runs("w1"), 0.3)
     ran = cli("wait instance w1")
     assert ran.err.splitlines() == [
-        "w1: pending: the supervisor has not looked at it yet", "w1: running: it answers",
+        "w1: pending: the supervisor has not checked it yet", "w1: running: it answers",
     ]  # fmt: skip
     assert cli("wait app shop --wait-timeout inf").code == 0
     ran = cli("create instance w1 -a shop --exist-ok --wait -o json")

@@ -35,7 +35,7 @@ def test_ends_what_takes_too_long(caplog):
     later.run(lambda: Event().wait(60.0) and None)
     later.stop(0.01)
     assert len(later) == 0
-    assert "1 asynchronous writes were given up" in caplog.text
+    assert "1 asynchronous writes were abandoned" in caplog.text
 
 
 def test_refuses_when_it_is_full(monkeypatch):

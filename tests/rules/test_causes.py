@@ -130,7 +130,7 @@ User information: uid=0 euid=0 gid=0 egid=0
 def test_a_task_that_took_too_long_is_told_with_the_setting_of_rabbitmq():
     cause = fatal_cause_in([TRACEBACK, "KeyError: 1", *TIMEOUT.splitlines()])
     assert "consumer_timeout of 30 minutes" in cause.text
-    assert "'consumer_timeout = 86400000' into rabbitmq.conf" in cause.text
+    assert "'consumer_timeout = 86400000' in rabbitmq.conf" in cause.text
     assert cause.passes
 
 
@@ -148,7 +148,9 @@ def test_a_worker_that_cannot_log_in_says_so_while_it_tries():
     prefix = "[2026-12-18 17:15:19,284: ERROR/MainProcess] consumer: "
     refused = "Cannot connect to redis://u:**@h:6379/2: invalid username-password pair.."
     cause = hindrance_in([READY, prefix + refused, "Trying again in 4.00 seconds... (2/100)"])
-    assert cause.text.startswith("its login was refused, check user and password: Cannot connect")
+    assert cause.text.startswith(
+        "the broker refused the login, check user and password: Cannot connect"
+    )
     assert cause.passes
     assert hindrance_in([READY]) == UNKNOWN
 

@@ -28,7 +28,7 @@ from tests.rules.walk import (
 
 BUSY = sees(None, may_start=False, starts_under_way=4)
 AWAY = sees(None, broker_up=False)
-NO_MEMORY = ", as the kernel does where memory runs out"
+NO_MEMORY = ", possibly because the machine ran out of memory"
 
 # --- starting ------------------------------------------------------------------------------------
 
@@ -48,11 +48,11 @@ def test_starts_what_should_run_once_and_waits_until_it_answers():
 @pytest.mark.parametrize(
     ("observed", "reason"),
     [
-        (BUSY, "it waits for its turn: 4 others are starting"),
+        (BUSY, "waiting for its turn: 4 other workers are starting"),
         (sees(None, is_loading=True), decide.LOADS),
-        (sees(None, broker_up=None), "it waits for its broker to answer for the first time"),
-        (AWAY, "it waits for its broker, which does not answer"),
-        (replace(AWAY, broker_fault="it is full"), "it waits for its broker: it is full"),
+        (sees(None, broker_up=None), "waiting for the first answer of its broker"),
+        (AWAY, "waiting for its broker, which does not answer"),
+        (replace(AWAY, broker_fault="it is full"), "waiting for its broker: it is full"),
     ],
 )
 def test_a_start_waits_and_says_for_what(observed, reason):
@@ -87,9 +87,9 @@ def test_a_start_that_had_to_wait_is_told_with_its_cause():
 
     told = "instance.starting"
     assert cause_after(AWAY) == (PendingEvent(told, "it has not been started yet"),)
-    assert cause_after(AWAY, UNWANTED, DESIRED) == (PendingEvent(told, "it is to run again"),)
+    assert cause_after(AWAY, UNWANTED, DESIRED) == (PendingEvent(told, "it was enabled again"),)
     asked = replace(DESIRED, restarts_asked=1)
-    assert cause_after(AWAY, asked) == (PendingEvent(told, "a restart was asked for"),)
+    assert cause_after(AWAY, asked) == (PendingEvent(told, "a restart was requested"),)
 
 
 def test_a_start_that_makes_no_process_is_a_failure():
@@ -109,8 +109,18 @@ def test_a_start_that_makes_no_process_is_a_failure():
     ("memory", "observed", "timeout_s", "reason"),
     [
         (Memory(), sees(), 30, "no module named shop (it did not answer remote control within 30"),
-        (Memory(), sees(cause=UNKNOWN, is_ready=True), 30, "though its log says that it is ready"),
-        (Memory(), sees(cause=UNKNOWN), 30, "next start has 2 times as long, and --start-timeout"),
+        (
+            Memory(),
+            sees(cause=UNKNOWN, is_ready=True),
+            30,
+            "although its log reports that it is ready",
+        ),
+        (
+            Memory(),
+            sees(cause=UNKNOWN),
+            30,
+            "next start may take 2 times as long, and --start-timeout",
+        ),
         (Memory(), sees(starts_under_way=4), 50, "within 50 s"),
         (Memory(start_took_s=28), sees(), 56, "within 56 s"),
         (Memory(start_took_s=5000), sees(), 300, "within 300 s"),
@@ -222,7 +232,7 @@ def test_gives_up_with_the_reason_until_it_is_changed_or_asked_to_restart(change
     assert [str(state) for state in states] == ["pending", "backoff", "backoff", "disabled"]
     assert walk.kinds == ["instance.disabled"]
     assert "signal 9" in walk.reason
-    assert "ask for a restart" in walk.reason
+    assert "restart the instance" in walk.reason
     assert walk.see(at=walk.now + 10_000) == ()
     walk.desired = change
     assert walk.see() == (Start(),)

@@ -61,7 +61,7 @@ def test_stops_gracefully_then_by_force_then_kills():
     walk = stopping_for(UNWANTED, policy=POLICY)
     assert walk.last.events == told("it is not enabled; its tasks have 60 s to finish")
     for now, signal, why in (
-        (60, "QUIT", "it has not ended within 60 s: QUIT, which drops the tasks that it runs"),
+        (60, "QUIT", "it has not ended within 60 s: QUIT, which drops its running tasks"),
         (70, "KILL", "it has not ended within 70 s: KILL"),
         (80, "KILL", "it has not ended within 80 s: KILL"),
     ):
@@ -102,7 +102,7 @@ def test_a_worker_that_dies_as_it_becomes_unwanted_is_not_a_failure():
     ("desired", "why"),
     [
         (CHANGED, "its settings changed; restarting it"),
-        (ASKED, "a restart was asked for"),
+        (ASKED, "a restart was requested"),
         (wants(t="v2"), "the declaration of queue 't' changed; restarting it"),
     ],
 )

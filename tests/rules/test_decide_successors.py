@@ -61,7 +61,7 @@ def test_a_successor_waits_when_it_turns_out_that_it_must_not_overlap():
     walk = replaced()
     walk.desired = replace(ASKED, may_overlap=False)
     assert walk.see() == ()
-    assert walk.reason == "it waits until its earlier worker, process 7, has ended (stop-first)"
+    assert walk.reason == "waiting for its earlier worker, process 7, to end (stop-first)"
     assert Start() in walk.see(sees(None, leaving=(KILLED,)))
 
 
@@ -77,7 +77,7 @@ def test_a_hung_worker_from_an_earlier_restart_keeps_no_later_one_from_starting(
 def test_a_worker_waits_for_the_one_on_another_branch():
     walk = Walk()
     assert walk.see(sees(None, predecessor_on="b2")) == ()
-    assert walk.reason == "it waits until its worker on branch 'b2' has ended (stop-first)"
+    assert walk.reason == "waiting for its worker on branch 'b2' to end (stop-first)"
     assert walk.see() == (Start(),)
 
 

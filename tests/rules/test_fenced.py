@@ -32,7 +32,7 @@ def fenced(process_status=None, **seen):
 def test_nothing_is_started_and_the_reason_is_told():
     walk = Walk()
     assert walk.see(fenced()) == ()
-    assert (walk.state, walk.reason) == (InstanceState.PENDING, f"it waits: {WHY}")
+    assert (walk.state, walk.reason) == (InstanceState.PENDING, f"waiting: {WHY}")
     assert walk.see() == (Start(),)
     assert WHY not in walk.last.events[0].reason, "it is not why it is started"
 

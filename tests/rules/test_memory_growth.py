@@ -27,7 +27,7 @@ def alarms(megabytes_at, minutes=26 * 60, processes_at=lambda _: 5):
 def test_a_leak_is_found_after_half_an_hour_and_the_alarm_stays():
     found = alarms(lambda minute: 200 + 50 * minute, minutes=3000)
     assert list(found) == list(range(30, 3000, 5))
-    assert "to 1.42G in 20 minutes, which is 2.93G an hour" in found[30]
+    assert "to 1.42G in 20 minutes (2.93G an hour)" in found[30]
 
 
 @pytest.mark.parametrize(

@@ -68,7 +68,7 @@ def test_no_worker_restarts_before_every_branch_has_loaded_the_code():
 
 def test_code_that_hangs_while_it_loads_fails_a_deploy_and_only_delays_a_change():
     checks = {"b2": CodeCheck(took_s=36.0)}
-    assert "still loads after 36 s" in next_step(deploy(), fleet(checks=checks)).reason
+    assert "still loading after 36 s" in next_step(deploy(), fleet(checks=checks)).reason
     assert waits(deploy(start_timeout_s=90.0), checks=checks)
     assert waits(deploy(), checks=checks, w1={"start_took_s": 20.0})
     assert waits(change()[1], checks=checks)
@@ -92,7 +92,7 @@ def test_the_first_worker_is_one_that_changes_and_works_on_another_branch(how, e
 
 def test_a_change_is_done_at_once_if_no_worker_runs():
     step = next_step(change()[1], fleet(**{name: {"is_failing": True} for name in OWNERS}))
-    assert (step.state, step.reason) == (DONE, "no running worker could try it")
+    assert (step.state, step.reason) == (DONE, "no worker was running to try it on")
 
 
 @pytest.mark.parametrize(
@@ -114,7 +114,7 @@ def test_the_verdict_says_what_it_rests_on():
     step = next_step(first(gate="shop.selftest"), fleet(tasks=BUSY, gate=gate))
     assert step.reason == "w2 ran 20 tasks, of which 1 failed; it passed the gate shop.selftest"
     assert (step.state, step.has_passed, step.reached) == (RUNNING, True, "w1")
-    assert next_step(first(), fleet()).reason == "w2 answers, and no task came to judge it by"
+    assert next_step(first(), fleet()).reason == "w2 answers, but received no task during the check"
     assert (
         "none of its 2 tasks ended" in next_step(first(), fleet(tasks=Comparison(running=2))).reason
     )
@@ -139,7 +139,7 @@ def test_the_verdict_says_what_it_rests_on():
         ),
         (
             {"gate": GateRun(waits_s=901.0)},
-            "failed the gate g on w2: it has not begun after 901 s",
+            "failed the gate g on w2: it has not started after 901 s",
             "",
         ),
     ],
@@ -211,13 +211,17 @@ def test_a_later_worker_fails_the_release_only_if_it_fails_twice_and_worked_befo
 @pytest.mark.parametrize(
     ("spec", "how", "note"),
     [
-        (NEW, {"without": ["b2"]}, "the branches of w2 are away, and follow later"),
+        (NEW, {"without": ["b2"]}, "the branches of w2 are away, and will follow later"),
         (
             NEW,
             {"older": {"b1"}},
-            "the branches of w1, w3 run an earlier Cyme: they restart unchecked",
+            "the branches of w1, w3 run an earlier Cyme: those instances restart without checks",
         ),
-        (OLD, {"older": {"b2"}}, "of w2 run an earlier Cyme: restart them for the new code"),
+        (
+            OLD,
+            {"older": {"b2"}},
+            "of w2 run an earlier Cyme: restart those instances to load the new code",
+        ),
     ],
 )
 def test_the_reason_names_instances_that_the_release_could_not_reach(spec, how, note):
@@ -249,4 +253,4 @@ def test_a_first_worker_whose_branch_is_gone_is_shut_down_if_the_release_goes_ba
     assert (release.tried, stranded(release, without_b2)) == (("w2", "w1"), [])
     release = next_step(release, fleet(without=["b2"], w1={"failures": 1}))
     assert [each.name for each in stranded(release, without_b2)] == ["w2"]
-    assert next_step(release, without_b2).reason.endswith("w2 was told to shut down")
+    assert next_step(release, without_b2).reason.endswith("w2 was asked to shut down")

@@ -82,7 +82,7 @@ class RandomWalk(Walk):
                 return Decision(decide.started(self.memory, process, self.desired, self.now))
             case "not started":
                 return decide.not_started(self.case(sees()), self.memory, "no room")
-        event = PendingEvent("instance.withheld", "what was decided is left undone")
+        event = PendingEvent("instance.withheld", "the action was not performed")
         return Decision(decide.withheld(before, self.memory), events=(event,))
 
     def rest(self, observed):

@@ -39,7 +39,7 @@ def test_shared_pages_count_once_and_a_new_limit_restarts_nobody(world):
 def test_a_limit_below_a_fresh_worker_is_trouble_until_it_is_raised(world):
     running(world, "w1", max_memory=10 * M)
     world.pass_time(30)
-    assert "a fresh worker uses 24M" in world.supervisor.trouble("w1")
+    assert "a fresh worker already uses 24M" in world.supervisor.trouble("w1")
     assert world.supervisor.trouble("w1") in world.status("w1").reason
     world.put("w1", max_memory=100 * M)
     world.pass_time(2)

@@ -72,8 +72,8 @@ def test_a_worker_whose_instance_runs_elsewhere_ends_when_its_branch_is_gone(clu
     assert cluster.world.workers.alive() == ["w1"]
     (told,) = (e for e in cluster.world.journal.of_instance("w1") if "orphan" in e.kind)
     assert told.reason.startswith(
-        "its worker w1@branch2 ran on, but branch 'branch1' runs its instance now, and branch "
-        "'branch2' is gone"
+        "its worker w1@branch2 was asked to finish its tasks and stop: branch 'branch1' runs its "
+        "instance now, and the worker's branch 'branch2' is gone"
     )
 
 

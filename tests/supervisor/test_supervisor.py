@@ -57,7 +57,7 @@ def test_a_killed_worker_does_not_wait_for_others_that_take_long_to_start(world)
     for name in slow:
         world.put(name)
     world.pass_time(3)
-    assert sum("waits for its turn" in world.status(name).reason for name in slow) == 1
+    assert sum("waiting for its turn" in world.status(name).reason for name in slow) == 1
     world.workers.boot_s = 1
     world.workers.kill("w1")
     world.pass_time(4)
@@ -312,7 +312,7 @@ def test_a_broker_too_many_concerns_its_own_instances_only(world, monkeypatch):
     world.put("far", broker=OTHER_BROKER)
     world.pass_time(5)
     assert world.state("far") is InstanceState.PENDING
-    assert "waits for its broker" in world.status("far").reason
+    assert "waiting for its broker" in world.status("far").reason
     world.workers.kill("near")
     world.pass_time(5)
     assert world.state("near") is InstanceState.RUNNING

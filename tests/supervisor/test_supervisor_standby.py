@@ -108,8 +108,12 @@ def test_a_standby_worker_that_is_deleted_is_stopped(world):
     ("record", "app", "told"),
     [
         ({"deleted": True, "version": 2}, {}, (False, "it was deleted")),
-        ({}, {"deleted": True, "stamp": APP.stamp.next(1, OTHER)}, (False, "its app 'foo' is not")),
-        ({"name": "w2"}, {}, (False, "its record is not known here")),
+        (
+            {},
+            {"deleted": True, "stamp": APP.stamp.next(1, OTHER)},
+            (False, "does not know its app 'foo'"),
+        ),
+        ({"name": "w2"}, {}, (False, "this branch has no record of it")),
         ({"spec": WorkerSpec(is_enabled=False), "stamp": APP.stamp.next(2, OTHER)}, {}, (True, "")),
     ],
 )

@@ -125,7 +125,7 @@ def test_a_successor_that_cannot_get_a_lock_is_not_given_up(branches, tmp_path, 
     dam.hold("gate")
     assert dam.branch.post(f"{dam.path}restart/").status == 200
     eventually(lambda: dam.branch.member(dam.path, "restarts") >= 3, WAIT_S)
-    dam.shows("an earlier worker still runs")
+    dam.shows("an earlier worker is still running;")
     dam.release("gate")
     dam.runs_anew()
 

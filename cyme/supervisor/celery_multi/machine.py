@@ -50,13 +50,13 @@ class LocalMachine:
         if python is not None and not Path(python).is_file():
             return f"it has no interpreter {python!r}"
         if python is not None and not os.access(python, os.X_OK):
-            return f"its interpreter {python!r} may not be executed by this branch's user"
+            return f"the branch's user may not execute its interpreter {python!r}"
         if workdir is None:
             return ""
         if not Path(workdir).is_dir():
             return f"it has no working directory {workdir!r}"
         if not os.access(workdir, os.X_OK):
-            return f"its working directory {workdir!r} may not be entered by this branch's user"
+            return f"the branch's user may not enter its working directory {workdir!r}"
         return ""
 
     def place_of(self, spec: WorkerSpec) -> CodePlace:

@@ -28,7 +28,7 @@ def lack_of_room(place: Path, options: Mapping[str, str | None]) -> str:
         return f"it could not write to {place} ({exc.strerror or exc})"
     has_processes = options.get("-P") in (None, "prefork", "processes") and "--autoscale" in options
     if has_processes and _is_full(_SHARED_MEMORY):
-        return f"its pool could not make semaphores in {_SHARED_MEMORY} (No space left on device)"
+        return f"its pool could not create semaphores in {_SHARED_MEMORY} (No space left on device)"
     return ""
 
 

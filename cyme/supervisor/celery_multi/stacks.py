@@ -22,7 +22,8 @@ PROGRAM: Final = "py-spy"
 THREADS_MAX: Final = 64
 
 _LACKS: Final = (
-    "This machine has no py-spy, which reads stacks. Install it beside Cyme: pip install py-spy."
+    "Reading stacks needs py-spy, which this machine lacks. Install it beside Cyme: pip install "
+    "py-spy."
 )
 _FORBIDDEN: Final = (
     "This machine does not let the branch read the memory of its workers. Set "
@@ -68,5 +69,5 @@ def _failure(pid: int, error: str) -> NotSupported | NotFound:
         return NotSupported(_FORBIDDEN)
     if "No such file or directory" in error or "No such process" in error:
         return NotFound.of("process", str(pid), "It has ended.")
-    first = next(iter(error.strip().splitlines()), "it said nothing")
+    first = next(iter(error.strip().splitlines()), "no error message")
     return NotSupported(f"py-spy cannot read process {pid}: {first}")

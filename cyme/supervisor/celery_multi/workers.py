@@ -164,14 +164,14 @@ class CeleryMulti:
         instance = launch.instance
         place = self._place(instance)
         if instance in self._starting:
-            raise WorkerStartFailed(f"The worker of {instance!r} is being started already.")
+            raise WorkerStartFailed(f"The worker of {instance!r} is already starting.")
         self._starting.add(instance)
         try:
             # Without its directory no worker ever ran, and none need be looked for.
             if place.is_dir() and (living := self.find(instance)) is not None:
                 raise WorkerStartFailed(
-                    f"A worker of {instance!r} runs already, as process {living.pid}; "
-                    "stop it before another one is started."
+                    f"A worker of {instance!r} is already running as process {living.pid}. Stop "
+                    "it before you start another."
                 )
             self._make(place)
             # Celery refuses to start beside a pid file whose pid is in use, whoever uses it.
@@ -197,7 +197,7 @@ class CeleryMulti:
         except WorkerStartFailed as exc:
             return exc.detail.removesuffix(".")
         except OSError as exc:
-            return f"it could not make {place} ({exc.strerror or exc})"
+            return f"it could not create {place} ({exc.strerror or exc})"
         return lack_of_room(place, dict(launch.options))
 
     def _spawn(self, launch: Launch, place: Path) -> Worker:
@@ -214,8 +214,8 @@ class CeleryMulti:
         process = self._processes.identify(child.pid, launch.digest)
         if process is None:
             raise WorkerStartFailed(
-                f"The worker of {launch.instance!r} ended at once; {place / 'worker.out'} may "
-                "say why."
+                f"The worker of {launch.instance!r} ended immediately; {place / 'worker.out'} may "
+                "show why."
             )
         child.ended.rawlink(lambda _: self._on_exit(launch.instance))
         return Worker(place, process, child)
@@ -426,7 +426,7 @@ class CeleryMulti:
                     except OSError as exc:
                         untended[entry.name] = exc
         for name in untended.keys() - self._untended:  # as long as a disk is full it is told once
-            logger.warning("the log of %s cannot be tended: %s", name, untended[name])
+            logger.warning("cannot rotate the log of %s: %s", name, untended[name])
         self._untended = untended.keys()
 
     def discard(self, instance: str, *, keep_log: bool = False) -> None:

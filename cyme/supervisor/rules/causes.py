@@ -67,8 +67,8 @@ def cause_in(lines: Sequence[str]) -> ExitCause:
     """Return the cause that the last lines of a log tell, the newest last."""
     if any(line.startswith(_REFUSED_ROOT) for line in lines):
         return ExitCause(
-            "its application accepts pickle, which Celery refuses to read as root; run the branch "
-            "as another user (--uid), or give the application C_FORCE_ROOT=1 in env"
+            "its application accepts pickle, which Celery refuses as root; run the branch as "
+            "another user (--uid), or set env.C_FORCE_ROOT=1 for the app"
         )
     text = _exception(_without_aftermath(lines)) or _words_of_command(lines) or _last_error(lines)
     return explained(text) if text else UNKNOWN
@@ -102,19 +102,21 @@ def explained(text: str) -> ExitCause:
     if timeout := _CONSUMER_TIMEOUT.search(text):
         after = f" of {int(timeout['ms']) // _MS_EACH_MIN} minutes" if timeout["ms"] else ""
         return ExitCause(
-            f"RabbitMQ closed its channel, as a task was not acknowledged within consumer_timeout"
-            f"{after}; for longer tasks and countdowns write "
-            f"'consumer_timeout = {_TIMEOUT_PROPOSED_MS}' into rabbitmq.conf",
+            "RabbitMQ closed the channel because a task was not acknowledged within "
+            f"consumer_timeout{after}; for longer tasks and countdowns, set 'consumer_timeout = "
+            f"{_TIMEOUT_PROPOSED_MS}' in rabbitmq.conf",
             passes=True,
         )
     if _TRANSIENT_QUEUES in text:
         return ExitCause(
-            "RabbitMQ refuses transient queues that are not exclusive: install Celery 5.7 or later "
-            "in its interpreter, or write 'deprecated_features.permit.transient_nonexcl_queues = "
-            "true' into rabbitmq.conf"
+            "RabbitMQ refuses transient queues that are not exclusive: install Celery 5.7 or "
+            "later in the worker's interpreter, or set "
+            "'deprecated_features.permit.transient_nonexcl_queues = true' in rabbitmq.conf"
         )
     if _REFUSED_LOGIN.search(text):
-        return ExitCause(f"its login was refused, check user and password: {text}", passes=True)
+        return ExitCause(
+            f"the broker refused the login, check user and password: {text}", passes=True
+        )
     if _NO_CELERY in text:
         return ExitCause(
             "its interpreter has no Celery: install it there (pip install celery), or set the "

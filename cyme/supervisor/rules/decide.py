@@ -56,7 +56,7 @@ BAD_QUEUE_WINDOW_S = 10.0
 
 
 #: What is said of one whose application takes long to load.
-LOADS = "its application is still being loaded: if that hangs, mend it and ask for a restart"
+LOADS = "its application is still loading; if it hangs, fix the code and restart the instance"
 
 
 # --- what is learnt between decisions ------------------------------------------------------------
@@ -69,7 +69,7 @@ def adopted(
     return Memory(
         state=InstanceState.RUNNING,
         since=now,
-        reason="adopted: it was running already",
+        reason="adopted: its worker was already running",
         process=process,
         starts=1,
         restarts_seen=desired.restarts_asked,
@@ -89,7 +89,7 @@ def started(memory: Memory, process: Process, desired: DesiredState, now: float)
     return memory.turned(
         InstanceState.STARTING,
         now,
-        "started; it has not answered yet",
+        "its worker has started and has not answered yet",
         process=process,
         starts=memory.starts + 1,
         limits=desired.limits,
@@ -129,7 +129,7 @@ def queue_differs(memory: Memory, queue: str, why: str) -> Decision:
     Its worker takes it as it is; programs that declare it before they send are refused all the
     same.
     """
-    reason = f"queue {queue!r} is consumed as it is on the broker: {why}"
+    reason = f"the worker uses queue {queue!r} as the broker has it, not as declared: {why}"
     if memory.differing.get(queue) == reason:
         return Decision(memory)
     return Decision(
@@ -187,14 +187,14 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
     why = case.observed.fenced
     if memory.process is None:
         if memory.state is InstanceState.PENDING and case.desired.runs:
-            memory = replace(memory, reason=f"it waits: {why}", cause=memory.why_start)
+            memory = replace(memory, reason=f"waiting: {why}", cause=memory.why_start)
         return Decision(memory)
     if memory.state is InstanceState.STOPPING:
         return Decision(memory)
     if case.observed.is_gone:
         # The state tells the rules of a later decision how far it had come.
         if memory.state not in (InstanceState.STARTING, InstanceState.UNKNOWN):
-            reason = f"its process is gone, and nothing is done about that: {why}"
+            reason = f"its process is gone and is not restarted yet: {why}"
             memory = memory.turned(InstanceState.UNKNOWN, case.now, reason)
         return Decision(memory)
     if case.observed.broker_up is not True:
@@ -242,9 +242,11 @@ def _ended(case: Situation, memory: Memory) -> Decision:
     why = case.observed.cause.explaining(_how_it_ended(memory, case.observed))
     if memory.added is not None and case.now - memory.added[1] <= BAD_QUEUE_WINDOW_S:
         queue = memory.added[0]
-        why += f"; it had just been told of queue {queue!r}, which is kept from it until it changes"
+        why += (
+            f"; queue {queue!r} had just been added, and is left out until its declaration changes"
+        )
         bare = _quarantined(
-            case.desired, bare, queue, f"its worker ended of queue {queue!r}: {why}"
+            case.desired, bare, queue, f"its worker ended after queue {queue!r} was added: {why}"
         )
     # Whatever it says itself: without its broker a worker may end, and is no worse for that.
     passes = case.observed.cause.passes or case.observed.broker_up is False
@@ -258,7 +260,7 @@ def _how_it_ended(memory: Memory, observed: ObservedState) -> str:
         return f"its process is gone{when}"
     if status >= 0:
         return f"its process ended with exit code {status}{when}"
-    hint = ", as the kernel does where memory runs out" if -status == _SIGKILL else ""
+    hint = ", possibly because the machine ran out of memory" if -status == _SIGKILL else ""
     return f"its process was ended by signal {-status}{when}{hint}"
 
 
@@ -290,7 +292,7 @@ def _absent(case: Situation, memory: Memory) -> Decision:
     """It should run, and there is no process."""
     memory = _forgiven(case, memory)
     if memory.state is InstanceState.STOPPED:
-        memory = replace(memory, reason="it is to run again")
+        memory = replace(memory, reason="it was enabled again")
     if memory.state is InstanceState.DISABLED or case.now < memory.record.retry_at:
         return Decision(memory)
     if why := predecessor_wait(case.desired, memory, case.observed.predecessor_on) or _why_wait(
@@ -299,32 +301,32 @@ def _absent(case: Situation, memory: Memory) -> Decision:
         since = memory.since if memory.state is InstanceState.PENDING else case.now
         return Decision(memory.turned(InstanceState.PENDING, since, why, cause=memory.why_start))
     kind = "instance.restarting" if memory.starts else "instance.starting"
-    starting = memory.turned(InstanceState.STARTING, case.now, "it is being started")
+    starting = memory.turned(InstanceState.STARTING, case.now, "its worker is starting")
     return Decision(starting, (Start(),), (PendingEvent(kind, memory.why_start),))
 
 
 def predecessor_wait(desired: DesiredState, memory: Memory, branch: str) -> str:
     """Return which earlier worker has to end before the next one starts, in words; or nothing."""
     if branch:
-        return f"it waits until its worker on branch {branch!r} has ended (stop-first)"
+        return f"waiting for its worker on branch {branch!r} to end (stop-first)"
     # That the two must not overlap may have become known after the old one made room.
     if memory.leaving and memory.is_replacing and not desired.may_overlap:
         pid = memory.leaving[-1].process.pid
-        return f"it waits until its earlier worker, process {pid}, has ended (stop-first)"
+        return f"waiting for its earlier worker, process {pid}, to end (stop-first)"
     return ""
 
 
 def _why_wait(observed: ObservedState) -> str:
     """Return what a start has to wait for, in words; empty if it need not."""
     if observed.broker_up is None:
-        return "it waits for its broker to answer for the first time"
+        return "waiting for the first answer of its broker"
     if not observed.broker_up:
         why = f": {observed.broker_fault}" if observed.broker_fault else ", which does not answer"
-        return f"it waits for its broker{why}"
+        return f"waiting for its broker{why}"
     if observed.is_loading:
         return LOADS
     if not observed.may_start:
-        return f"it waits for its turn: {observed.starts_under_way} others are starting"
+        return f"waiting for its turn: {observed.starts_under_way} other workers are starting"
     return ""
 
 
@@ -338,7 +340,7 @@ def _forgiven(case: Situation, memory: Memory) -> Memory:
     return memory.turned(
         InstanceState.PENDING,
         case.now,
-        "a restart was asked for" if asked else "it was changed",
+        "a restart was requested" if asked else "it was changed",
         record=CLEAN,
         quarantined={} if asked else memory.quarantined,
         restarts_seen=case.desired.restarts_asked,

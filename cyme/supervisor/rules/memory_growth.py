@@ -78,6 +78,6 @@ def _growth(floors: Floors, width: int) -> str:
     span_s = (steps[-1].period - steps[0].period) * PERIOD_S
     hourly = (last - first) * 3600 / span_s
     return (
-        f"the memory of its worker grew from {rounded_size(first)} to {rounded_size(last)} in "
-        f"{span_s / 60:.0f} minutes, which is {rounded_size(hourly)} an hour"
+        f"its worker's memory grew from {rounded_size(first)} to {rounded_size(last)} in "
+        f"{span_s / 60:.0f} minutes ({rounded_size(hourly)} an hour)"
     )

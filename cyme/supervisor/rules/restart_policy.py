@@ -48,7 +48,7 @@ FRESH_S = 15.0
 SHORT_LIVES_MAX = 3
 SHORT_LIFE_S = 60.0
 
-_BESIDE = "an earlier worker still runs, and restart_order=stop-first would wait for that"
+_BESIDE = "an earlier worker is still running; restart_order=stop-first would wait for it to end"
 
 
 def why_restart(desired: DesiredState, memory: Memory) -> str | None:
@@ -56,7 +56,7 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
     if memory.process is None:
         return None
     if is_asked(desired, memory):
-        return "a restart was asked for"
+        return "a restart was requested"
     if is_too_large(desired, memory):
         use = memory.use
         return (
@@ -117,13 +117,13 @@ def why_limit_too_low(desired: DesiredState, memory: Memory) -> str:
         return ""
     if use.least_bytes > limit:
         return (
-            f"a fresh worker uses {rounded_size(use.least_bytes)} of memory, more than "
-            f"{_limit(use)}, so it is not restarted for its memory: raise the limit"
+            f"a fresh worker already uses {rounded_size(use.least_bytes)} of memory, more than "
+            f"{_limit(use)}, so a restart would not help: raise the limit"
         )
     if use.short_lives >= SHORT_LIVES_MAX and min(use.ran_s, use.exceeded_after_s) < SHORT_LIFE_S:
         return (
-            f"its workers go over {_limit(use)} within a minute of their start, so each runs for a "
-            "minute before it is replaced: raise the limit"
+            f"its workers exceed {_limit(use)} within a minute of starting, so each is replaced "
+            "after a minute: raise the limit"
         )
     return ""
 
@@ -149,8 +149,8 @@ def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = F
     if record.given_up:
         state, kind = InstanceState.DISABLED, "instance.disabled"
         reason = (
-            f"{why}; it failed {record.failures} times in a row and is not started again: mend "
-            "the cause, then change it or ask for a restart"
+            f"{why}; it failed {record.failures} times in a row and is not started again: fix the "
+            "cause, then change or restart the instance"
         )
     elif record.retry_at > case.now:
         state = InstanceState.BACKOFF

@@ -190,7 +190,7 @@ class _Rollout:
         failing = [name for name, each in self.workers.items() if each.is_failing]
         if len(failing) == len(self.workers):
             if not (failing and self.is_deploy):
-                return self._done("no running worker could try it")
+                return self._done("no worker was running to try it on")
             failing = []  # the deploy may be the repair, and has to show that
         return self._with_first(replace(release, excused=tuple(failing[:EXCUSED_MAX])))
 
@@ -198,7 +198,10 @@ class _Rollout:
         # A change of the app has all the time that its application needs.
         is_limited = self.release.kind is not ReleaseKind.CHANGE
         if is_limited and not check.has_ended and check.took_s > self._start_timeout_s:
-            return f"it still loads after {check.took_s:.0f} s; start_timeout allows more"
+            return (
+                f"it is still loading after {check.took_s:.0f} s; raise start_timeout to allow "
+                "more time"
+            )
         return check.error
 
     def _with_first(self, release: Release) -> Release:
@@ -248,9 +251,9 @@ class _Rollout:
         if tasks.ended:
             verdict = f"{release.first} ran {tasks.ended} tasks, of which {tasks.failed} failed"
         elif tasks.running:
-            verdict += f", and none of its {tasks.running} tasks ended in time to judge it by"
+            verdict += f", but none of its {tasks.running} tasks ended during the check"
         elif self.is_deploy:
-            verdict += ", and no task came to judge it by"
+            verdict += ", but received no task during the check"
         if release.gate is not None:
             verdict += f"; it passed the gate {release.gate}"
         passed = replace(release, state=ReleaseState.RUNNING, has_passed=True, reason=verdict)
@@ -264,14 +267,14 @@ class _Rollout:
             return self.release
         if self.is_deploy and self.release.excused:
             return replace(self.release, excused=())  # as when all were failing at its start
-        return self._done("no running worker could try it")
+        return self._done("no worker was running to try it on")
 
     def _without_gate(self, gate: GateRun) -> Release:
         release, error, hung = self.release, gate.error, ""
         if not error and gate.runs_s > self._start_timeout_s:
             error, hung = f"it has not ended after {gate.runs_s:.0f} s", release.first
         if not error and gate.waits_s > GATE_WAITS_S:
-            error = f"it has not begun after {gate.waits_s:.0f} s"
+            error = f"it has not started after {gate.waits_s:.0f} s"
         if not error:
             return release
         reason = f"release {release.number} failed the gate {release.gate} on {release.first}"
@@ -311,7 +314,11 @@ class _Rollout:
         older = [name for name, owner in self.owners.items() if owner in self.fleet.older]
         if older:
             is_new_code = self.release.before.code != self.release.after.code
-            how = "restart them for the new code" if is_new_code else "they restart unchecked"
+            how = (
+                "restart those instances to load the new code"
+                if is_new_code
+                else "those instances restart without checks"
+            )
             notes.append(f"the branches of {_named(older)} run an earlier Cyme: {how}")
         notes += self._absentees()
         return replace(
@@ -321,7 +328,7 @@ class _Rollout:
     def _absentees(self) -> list[str]:
         heard = {*self.fleet.reports, *self.fleet.silent, *self.fleet.older}
         away = [name for name, owner in self.owners.items() if owner not in heard]
-        return [f"the branches of {_named(away)} are away, and follow later"] if away else []
+        return [f"the branches of {_named(away)} are away, and will follow later"] if away else []
 
     def _reverting(self) -> Release:
         release = self.release
@@ -334,14 +341,14 @@ class _Rollout:
             return replace(release, reached=staying[-1] if staying else "")
         notes, state = [release.reason, *self._absentees()], ReleaseState.REVERTED
         if lost := stranded(release, self.fleet):
-            notes.append(f"{_named(each.name for each in lost)} was told to shut down")
+            notes.append(f"{_named(each.name for each in lost)} was asked to shut down")
         if failing := [each.instance for each in returning if not each.is_current]:
             notes.append(f"{_named(failing)} did not come back")
         if release.is_in_place:
             state = ReleaseState.FAILED
             notes.append(
-                "the code was replaced in place, so workers that restarted still run it: restore "
-                "the files and deploy again"
+                "the code was replaced in place, so restarted workers still run the new code: "
+                "restore the files and deploy again"
             )
         return replace(release, state=state, reason="; ".join(notes))
 

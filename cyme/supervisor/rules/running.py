@@ -51,13 +51,13 @@ TROUBLE_FAILURES_MIN = 2
 
 #: What is said of a worker that runs.
 ANSWERS = "it answers"
-WORKS = "it runs a task, and answers after that"
+WORKS = "its worker is running a task and answers when that ends"
 
 #: What is said of one that did not answer as its broker was away, until it has had time to.
-COMES_BACK = "its broker answers again, and it has not come back to it yet"
+COMES_BACK = "its broker is back, and the worker has not reconnected yet"
 
 #: What is said of one whose greenlets should take turns and have not for long.
-HELD_UP = "one of its tasks keeps all others from going on"
+HELD_UP = "one of its tasks blocks all the others"
 
 
 def alive(case: Situation, memory: Memory) -> Decision:
@@ -153,11 +153,11 @@ def _not_answered_yet(case: Situation, memory: Memory) -> Decision:
     if case.observed.is_paused:
         return _abandon(case, memory, f"{why}, and its process is paused")
     if case.observed.is_ready:
-        return _abandon(case, memory, f"{why}, though its log says that it is ready")
+        return _abandon(case, memory, f"{why}, although its log reports that it is ready")
     if not case.observed.cause.text:
         why += (
-            f"; the next start has {START_FACTOR:.0f} times as long, and --start-timeout gives "
-            "each one more"
+            f"; the next start may take {START_FACTOR:.0f} times as long, and --start-timeout "
+            "raises the limit"
         )
     return _abandon(case, replace(memory, start_took_s=took_s), why, passes=True)
 
@@ -242,9 +242,13 @@ def _mend(case: Situation, memory: Memory) -> Decision:
             surplus = []  # the queues of its application are not known
         actions += [*map(AddConsumer, missing), *map(CancelConsumer, surplus)]
         events += [
-            PendingEvent("instance.consume", f"told to consume from {queue!r}") for queue in missing
+            PendingEvent("instance.consume", f"asked the worker to consume from {queue!r}")
+            for queue in missing
         ]
-        events += [PendingEvent("instance.cancel", f"told to leave {queue!r}") for queue in surplus]
+        events += [
+            PendingEvent("instance.cancel", f"asked the worker to stop consuming from {queue!r}")
+            for queue in surplus
+        ]
         if actions:
             memory = replace(
                 memory,
@@ -255,7 +259,7 @@ def _mend(case: Situation, memory: Memory) -> Decision:
     limits = case.desired.limits
     if limits is not None and memory.limits not in (None, limits):
         actions.append(Autoscale(*limits))
-        told = f"told to run {limits[0]} to {limits[1]} at a time"
+        told = f"set the worker's concurrency to between {limits[0]} and {limits[1]}"
         events.append(PendingEvent("instance.autoscale", told))
         memory = replace(memory, limits=limits)
     if actions:

@@ -73,7 +73,7 @@ def counted(memory: Memory, tasks: RunningTasks) -> Decision:
 def stopping(case: Situation, memory: Memory) -> Decision:
     """Return what to do about a worker that is being stopped: be patient, then firmer."""
     if memory.stop is None:
-        cause, stop = "it was told to stop before", Stop(signal="TERM", since=case.now)
+        cause, stop = "its worker was already stopping", Stop(signal="TERM", since=case.now)
         told = f"{cause}; it finishes its tasks first"
         return Decision(
             memory.turned(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
@@ -148,13 +148,13 @@ def _next(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> 
     elif stop.signal != "TERM":
         return stop, ""
     elif is_paused and waited_s >= case.policy.unresponsive_after_s:
-        why = f"its process is paused, and has been told to end for {waited_s:.0f} s"
+        why = f"its process is paused, and was asked to stop {waited_s:.0f} s ago"
     elif _is_stuck(case, stop, process_status):
-        why = f"it has nothing to finish, does nothing, and has not ended within {waited_s:.0f} s"
+        why = f"it is idle with no tasks to finish, but has not ended within {waited_s:.0f} s"
     else:
         return stop, ""
     signal = "QUIT" if stop.signal == "TERM" and not is_paused else "KILL"
-    dropped = ", which drops the tasks that it runs" if signal == "QUIT" else ""
+    dropped = ", which drops its running tasks" if signal == "QUIT" else ""
     firmer = replace(stop, signal=signal, deadline=case.now + case.policy.kill_timeout_s)
     return firmer, f"{why}: {signal}{dropped}"
 
@@ -190,7 +190,7 @@ def _is_out_of_the_way(case: Situation, memory: Memory, stop: Stop) -> bool:
 def _leave(case: Situation, memory: Memory, stop: Stop) -> Decision:
     process = memory.process
     assert process is not None
-    why = f"process {process.pid} finishes its tasks, and its successor starts beside it"
+    why = f"process {process.pid} finishes its tasks while a new worker starts"
     left = replace(
         returning(case, memory.without_process()),
         leaving=(*memory.leaving, Leaving(process, stop)),

@@ -229,5 +229,5 @@ def test_a_log_that_cannot_be_tended_is_told_of_once(log, caplog):
         else:
             (log.place / "worker.out").rmdir()
         multi.tend_logs()
-        told.append(caplog.text.count("the log of w1 cannot be tended: "))
+        told.append(caplog.text.count("cannot rotate the log of w1: "))
     assert told == [1, 1, 1, 2]

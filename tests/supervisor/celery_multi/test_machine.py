@@ -16,10 +16,10 @@ from cyme.supervisor.celery_multi.machine import LocalMachine
         ("link", None, ""),
         ("missing", None, "no interpreter"),
         (".", None, "no interpreter"),
-        ("text", None, "may not be executed"),
+        ("text", None, "may not execute"),
         (None, "missing", "no working directory"),
         (None, "program", "no working directory"),
-        (None, "closed", "may not be entered"),
+        (None, "closed", "may not enter"),
     ],
 )
 def test_names_what_a_worker_would_lack(tmp_path, monkeypatch, python, workdir, lacks):

@@ -51,7 +51,7 @@ def test_refuses_a_second_worker_of_an_instance(ground):
     wanted = ground.launch_idle()
     _, process = ground.start(wanted)
     for branch in (ground.multi, ground.branch()):
-        with pytest.raises(WorkerStartFailed, match=f"runs already, as process {process.pid}"):
+        with pytest.raises(WorkerStartFailed, match=f"is already running as process {process.pid}"):
             branch.start(wanted)
     other = ground.launch_idle()
     starts = [gevent.spawn(ground.multi.start, other) for _ in range(3)]
