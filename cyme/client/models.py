@@ -156,6 +156,7 @@ class WorkerOptions(TypedDict, total=False):
     show_arguments: bool | None
     restart_order: str | None
     max_memory: int | str | None
+    preload: bool | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -192,6 +193,7 @@ class RunsWorkers(Model):
     show_arguments: Field[bool | None] = Field("Whether arguments of tasks are shown.")
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
     max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")
+    preload: Field[bool | None] = Field("Whether workers are forked from a loaded application.")
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

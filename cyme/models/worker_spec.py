@@ -224,6 +224,17 @@ class WorkerSpec:
             group=WORK,
         ),
     )
+    preload: bool | None = declared(
+        None,
+        Parameter(
+            Kind.FLAG,
+            "Preload",
+            "Workers are forked from a process that has loaded the application. They start sooner "
+            "and share its memory.",
+            usual="no",
+            group=WORK,
+        ),
+    )
 
     @property
     def secrets(self) -> frozenset[str]:

@@ -23,6 +23,7 @@ class Launch:
     #: Directory the worker runs in, or None for the instance's own directory.
     workdir: str | None = None
     digest: str = ""  # changes when the worker must be restarted to take on what changed
+    preload: bool = False  # whether it is forked from a loaded application, if that is possible
 
 
 @dataclass(frozen=True, slots=True)

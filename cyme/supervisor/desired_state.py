@@ -59,7 +59,7 @@ def follow_record(
             if named != spec:
                 digest = launch_of(record, named, queues_allowed, defaults, application).digest
             digest = digest_with_code(digest, records.release(record.app), record.name)
-            launch = replace(launch, digest=digest)
+            launch = replace(launch, digest=digest, preload=bool(spec.preload))
     except InvalidRequest as exc:
         # A newer Cyme knows more options than an older one that reads its records.
         why_not = exc.detail

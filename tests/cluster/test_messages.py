@@ -96,7 +96,7 @@ ORDER = {
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
-        " max_memory"
+        " max_memory preload"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -235,7 +235,7 @@ APP_PATH = (1, 0, 1)
 def test_an_older_branch_leaves_out_what_was_appended():
     app = records.app()
     appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
-    appended |= {"max_memory": 2**33}
+    appended |= {"max_memory": 2**33, "preload": True}
     spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]

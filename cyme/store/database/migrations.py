@@ -192,4 +192,9 @@ MIGRATIONS: Sequence[Migration] = (
         + _COMMON_COLUMNS
         + ", PRIMARY KEY (app, name)) {table_options}",
     ),
+    # Whether workers are forked from a process that has loaded the application.
+    (
+        AddColumn("cyme_app", "preload", "BOOLEAN"),
+        AddColumn("cyme_instance", "preload", "BOOLEAN"),
+    ),
 )
