@@ -250,7 +250,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
         (BEAT, (), 3),
         (items(STATUS_UPDATE), (1, 0, 1), 0),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 4),
+        (items(records.app()), SPEC_PATH, 5),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):
