@@ -13,8 +13,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import WorkerSpec
 

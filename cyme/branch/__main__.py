@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -18,15 +19,32 @@ def main() -> None:
     arguments = sys.argv[1:]
     is_branch = _runs_a_branch(arguments)
     if is_branch:
-        from gevent import monkey  # noqa: PLC0415 - it must come first, and only here
-
-        monkey.patch_all()
+        gc.disable()  # imports make little garbage; ``serve`` enables the collector again
+        _patch()
     from cyme.branch.command_line import run  # noqa: PLC0415 - what it loads must find it patched
 
     exit_code = run(arguments)
     if is_branch:
         end(exit_code)
     sys.exit(exit_code)
+
+
+def _patch() -> None:
+    """Patch the standard library for gevent.
+
+    gevent looks for plugins before and after each module that it patches. Each time, it would read
+    the metadata of every installed package, so it gets the result of one search instead.
+    """
+    from importlib import metadata  # noqa: PLC0415 - only a branch needs it
+
+    from gevent import monkey  # noqa: PLC0415 - as above
+
+    search = metadata.entry_points
+    metadata.entry_points = search().select  # type: ignore[assignment] # gevent names a group
+    try:
+        monkey.patch_all()
+    finally:
+        metadata.entry_points = search
 
 
 def end(exit_code: int) -> NoReturn:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -24,6 +23,7 @@ from cyme.branch.tokens import TokenFile
 from cyme.errors import DuplicateBranch
 from cyme.events.log import Journal
 from cyme.events.writer import EventWriter, FileEventLog
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.settings import Loaded, Settings, shared_dir
 from cyme.store.database.store import Database

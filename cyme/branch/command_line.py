@@ -20,6 +20,9 @@ PROGRAM = "cyme-branch"
 #: What peewee loads wherever it is installed: nine megabytes that SQLite has no use for.
 DRIVERS = ("psycopg", "psycopg2", "pymysql", "MySQLdb")
 
+#: kombu loads this wherever it is installed. A branch reads no YAML, and writes it as JSON.
+UNUSED = ("yaml",)
+
 _INTERRUPTED = 130  # what a shell reports of a program that Ctrl-C ended
 
 _HELP = """\
@@ -119,9 +122,10 @@ def _run(ready_fd: int | None, **given: Any) -> int:
         return daemon.detach(sys.argv[1:])
     for warning in loaded.warnings:
         click.echo(f"{PROGRAM}: warning: {warning}", err=True)
-    if (loaded.settings.database or "sqlite:").startswith("sqlite:"):
-        # A module that is None cannot be imported (importlib, "import_module").
-        sys.modules.update(dict.fromkeys(DRIVERS))  # type: ignore[arg-type]  # None is allowed there
+    is_sqlite = (loaded.settings.database or "sqlite:").startswith("sqlite:")
+    blocked = (*UNUSED, *DRIVERS) if is_sqlite else UNUSED
+    # A module that is None cannot be imported (importlib, "import_module").
+    sys.modules.update(dict.fromkeys(blocked))  # type: ignore[arg-type]  # None is allowed there
     from cyme.branch.serve import serve  # noqa: PLC0415 - all that is heavy comes with it
 
     return serve(loaded, ready_fd=ready_fd)

@@ -37,6 +37,8 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     Returns 0 when it stopped as it was asked to, 1 after a bug, which is in the log. What runs in
     the background tells ``ready_fd`` that it is ready.
     """
+    gc.freeze()  # the modules stay, so the collector need not visit them
+    gc.enable()
     logs.log_to_stderr(loaded.settings.loglevel)
     logs.log_failures_of_greenlets(gevent.get_hub())
     sys.setswitchinterval(SWITCH_INTERVAL_S)
@@ -50,8 +52,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         facts = _start(loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)))
         # At once, for who asks by HTTP before has no token.
         _register(loaded.settings, facts, lifetimes)
-        # What is there by now stays, so that the garbage collector need not look at it again and
-        # again: all of it takes a tenth of a second, in which nobody is served.
+        # The parts stay too. A full collection serves nobody while it visits them.
         gc.collect()
         gc.freeze()
         _announce(loaded, facts, _fate_of_workers(signals.is_for_good))

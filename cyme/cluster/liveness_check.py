@@ -7,7 +7,7 @@ for long enough that the worker could have come back to it.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 import gevent
 from gevent.lock import Semaphore
@@ -19,6 +19,7 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, WorkerSpec
 from cyme.store.records import RecordStore

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import chain
 from typing import TypeVar
 
@@ -19,6 +19,7 @@ from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, WorkerStartFailed
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, BranchId, Instance, WorkerSpec

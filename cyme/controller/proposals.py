@@ -8,11 +8,12 @@ what depends on the moment: room on a branch, ``If-Match``, and what the applica
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Generic, TypeVar, cast
 
 from cyme.application.launch import effective_spec, told_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.changes import spec_with, what_changed

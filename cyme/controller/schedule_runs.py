@@ -6,7 +6,6 @@ Nothing of a run is kept but its task: when it was due is worked out, and its id
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 import gevent
@@ -14,6 +13,7 @@ import gevent
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import TASKS_MAX
 from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule

@@ -11,7 +11,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
+
+from cyme.lazy_dataclasses import dataclass
 
 #: The kinds of what a branch says of the cluster begin so.
 _OF_BRANCHES = "branch."

@@ -10,9 +10,8 @@ The laws of this file:
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
 from cyme.http.problems import Refusal
+from cyme.lazy_dataclasses import dataclass
 
 REQUEST_LINE_BYTES_MAX = 16 * 1024
 HEAD_BYTES_MAX = 64 * 1024

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import Enum, IntEnum
 
 from cyme.errors import Forbidden, Remedy
+from cyme.lazy_dataclasses import dataclass
 
 
 class Role(IntEnum):

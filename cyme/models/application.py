@@ -13,9 +13,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import PLAIN, Broker, BrokerOptions, Queue, WorkerSpec
 
 #: Stands for the name of a queue in the declaration of one that the application does not name.

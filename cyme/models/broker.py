@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from urllib.parse import parse_qsl, quote, unquote
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.urls import masked, parts_of, password_in
 
 _DEFAULT_PORTS = {

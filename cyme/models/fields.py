@@ -8,11 +8,12 @@ from that declaration.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, fields, replace
+from dataclasses import field, fields, replace
 from enum import StrEnum
 from functools import cache
 from typing import Any
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 from cyme.models.sizes import SIZE_BYTES_MAX
 

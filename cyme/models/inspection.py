@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from enum import StrEnum
+
+from cyme.lazy_dataclasses import dataclass
 
 #: Tasks that are kept of one worker's answer; of more their number is known.
 TASKS_MAX = 200

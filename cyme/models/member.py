@@ -10,8 +10,7 @@ was said before.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import INSTANCES_MAX, BranchState
 from cyme.models.records import BranchId
 

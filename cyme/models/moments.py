@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from heapq import nlargest
 from operator import itemgetter
 from typing import Final
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App
 
 #: Of more moments the oldest are dropped.

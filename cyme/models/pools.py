@@ -8,7 +8,9 @@ grow; a ``solo`` worker takes the command half.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
+
+from cyme.lazy_dataclasses import dataclass
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from enum import StrEnum
+
+from cyme.lazy_dataclasses import dataclass
 
 #: What the reason ends with where a worker runs on as it was until it is its turn to restart.
 IN_TURN = "runs anew, one after the other"

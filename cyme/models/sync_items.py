@@ -6,10 +6,10 @@ of them spread as gossip, and the same exchange of digests syncs them.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Statement
 from cyme.models.records import (
     App,

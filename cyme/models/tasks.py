@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from datetime import datetime
 from enum import StrEnum
 from typing import Final
+
+from cyme.lazy_dataclasses import dataclass
 
 #: The header of a queued URL's message that tells when it was sent, seconds since 1970 UTC, so
 #: that a queue can be asked for how long its oldest message has waited.

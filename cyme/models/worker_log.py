@@ -8,7 +8,7 @@ rotated.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from cyme.lazy_dataclasses import dataclass
 
 #: Lines of history that are shown at most.
 LINES_MAX = 10_000

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from cyme.brokers.measures import BrokerMeasures
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.histogram import Histogram
 
 #: Upper ends of the durations of a pass of the supervisor, in seconds.

@@ -7,9 +7,10 @@ as long as the diagnosis needs them.
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Final
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.recent_tasks import SeenTask
 

@@ -15,8 +15,10 @@ with priorities, make these figures wrong for as long as such messages wait.
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
+
+from cyme.lazy_dataclasses import dataclass
 
 #: Looks that are kept of a queue; the older they are the further apart.
 LOOKS_MAX: Final = 120

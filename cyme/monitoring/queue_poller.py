@@ -6,7 +6,7 @@ A broker that hangs delays nobody but who asks for its queues.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Final
 
 from gevent.event import Event as Signalled
@@ -14,6 +14,7 @@ from gevent.event import Event as Signalled
 from cyme.brokers.interfaces import QueueProbe, QueueStatus
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.monitoring.queue_history import QueueHistory

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+from cyme.lazy_dataclasses import dataclass
 
 #: How many minutes a step of a chart has, by the hours that it covers.
 STEPS_MIN: Final = {1: 1, 6: 5, 24: 15}

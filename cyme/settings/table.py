@@ -9,9 +9,10 @@ documentation print. A row that names a section begins it.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass, fields
+from dataclasses import fields
 from pathlib import Path
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import INSTANCES_MAX
 from cyme.settings import kinds
 from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, Address

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Final
+
+from cyme.lazy_dataclasses import dataclass
 
 #: Grafana's version of the format; it brings older ones up to date by itself.
 SCHEMA_VERSION: Final = 39

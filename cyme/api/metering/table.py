@@ -10,9 +10,10 @@ brokers that it collects for all. Scrape every branch of a cluster to see all of
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
+
+from cyme.lazy_dataclasses import dataclass
 
 
 class MetricKind(StrEnum):

@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from uuid import uuid4
 
@@ -23,6 +23,7 @@ from kombu.message import Message
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BrokerOptions
 from cyme.tasks.control import ANSWER_IN
 

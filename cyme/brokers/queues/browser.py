@@ -16,7 +16,7 @@ import time
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import field
 from functools import partial
 from itertools import islice
 from typing import Any, Final
@@ -32,6 +32,7 @@ from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to,
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.tasks.rabbitmq import copy_of, is_absent, is_worn

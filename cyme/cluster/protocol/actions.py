@@ -10,9 +10,10 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from cyme.cluster.protocol.messages import Directed, Published
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Instance, Record
 
 #: Names the connection that a message came by, for an answer; means nothing to the node.

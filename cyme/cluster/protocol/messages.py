@@ -7,8 +7,7 @@ Every message begins with its ``Sender``. Numbers are checked where bytes become
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Profile, Statement
 from cyme.models.records import BranchId
 from cyme.models.sync_items import Item, Key

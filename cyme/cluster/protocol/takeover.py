@@ -12,7 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from itertools import islice
 
 from cyme.cluster.protocol.actions import Action, Examine, ReportEvent, Write
@@ -25,6 +25,7 @@ from cyme.cluster.protocol.ownership_policy import (
     settled,
     takes,
 )
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Instance
 

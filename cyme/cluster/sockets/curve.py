@@ -16,12 +16,13 @@ import logging
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 
 import zmq
 from zmq.utils import z85
 
 from cyme.cluster.sockets.channel import Context, Socket, SocketChannel, Traffic
+from cyme.lazy_dataclasses import dataclass
 
 logger = logging.getLogger(__name__)
 

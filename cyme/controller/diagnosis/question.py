@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker
 from cyme.monitoring.queue_plan import BrokerQueues

@@ -18,10 +18,12 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from enum import StrEnum
 from hashlib import sha256
 from typing import Final
+
+from cyme.lazy_dataclasses import dataclass
 
 #: Alerts that a branch knows at a time; what is more is not told.
 ALERTS_MAX: Final = 10_000

@@ -6,8 +6,9 @@ None stands for what is not known; it is never 0.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower

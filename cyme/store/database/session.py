@@ -11,13 +11,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import peewee
 
 import cyme
 from cyme.errors import CymeError, DatabaseUnusable, SchemaTooNew, StorageUnavailable
+from cyme.lazy_dataclasses import dataclass
 from cyme.store.database.backend import Backend, run
 from cyme.store.database.faults import FaultKind, cause_of, fault_of, first_line, storage_error
 from cyme.store.database.migrations import META_TABLE, Migration

@@ -20,7 +20,6 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -31,6 +30,7 @@ from gevent.event import AsyncResult
 from gevent.lock import BoundedSemaphore
 
 from cyme.greenlets.threads import in_thread
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.workers import Process, ProcessState
 
 #: No tree of one worker is followed beyond so many processes.

@@ -27,7 +27,6 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -38,6 +37,7 @@ from cyme.application.environment import MARK, check_place, command_line, inheri
 from cyme.application.places import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import check_name
 from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
 from cyme.supervisor.celery_multi.log_rotation import (

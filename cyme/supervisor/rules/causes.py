@@ -11,7 +11,8 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+
+from cyme.lazy_dataclasses import dataclass
 
 CHARS_MAX = 300
 
