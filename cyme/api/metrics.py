@@ -5,17 +5,21 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Mapping
-from typing import Any
+from functools import cached_property
+from typing import TYPE_CHECKING, Any
 
 import falcon
-from prometheus_client import CollectorRegistry, ProcessCollector
-from prometheus_client.exposition import CONTENT_TYPE_LATEST, choose_encoder
-from prometheus_client.registry import Collector
 
 from cyme.api.metering.dashboard import dashboard
 from cyme.api.metering.table import OTHER
 from cyme.api.operations import ApiRequest, operation
+from cyme.greenlets.late_import import late_import
 from cyme.models.histogram import Histogram
+
+if TYPE_CHECKING:
+    from cyme.api.metering.collector import MetricsCollector
+
+TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 
 #: Upper ends of the durations of requests that are counted together, in seconds.
 BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
@@ -24,14 +28,21 @@ _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"
 
 
 class MetricsResource:
-    def __init__(self, collector: Collector) -> None:
-        self._registry = CollectorRegistry(auto_describe=False)
-        self._registry.register(collector)
-        ProcessCollector(registry=self._registry)
+    def __init__(self, collector: MetricsCollector) -> None:
+        self._collector = collector
 
-    @operation("Show the metrics of a branch", "GET /metrics", content={CONTENT_TYPE_LATEST: str})
+    @cached_property
+    def _registry(self) -> Any:
+        prometheus = late_import("prometheus_client")
+        registry = prometheus.CollectorRegistry(auto_describe=False)
+        registry.register(self._collector)
+        prometheus.ProcessCollector(registry=registry)
+        return registry
+
+    @operation("Show the metrics of a branch", "GET /metrics", content={TEXT_FORMAT: str})
     def show_metrics(self, req: ApiRequest) -> None:
         """Answer in Prometheus's text format, or as OpenMetrics where that is asked for."""
+        choose_encoder = late_import("prometheus_client").exposition.choose_encoder
         encoder, req.resp.content_type = choose_encoder(req.get_header("Accept") or "")
         req.resp.data = encoder(self._registry)
 

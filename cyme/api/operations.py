@@ -113,7 +113,15 @@ class Operation:
     statuses: tuple[int, ...]
     may_be_async: bool
     headers: Mapping[str, str]
-    content: Mapping[str, Any]
+    declared_content: Mapping[str, Any] | None
+    method: Responder
+
+    @property
+    def content(self) -> Mapping[str, Any]:
+        """The types of the answer by media type."""
+        return self.declared_content or {
+            falcon.MEDIA_JSON: typing.get_type_hints(self.method)["return"]
+        }
 
     def places(self) -> Iterator[tuple[str, str]]:
         """Return every path and verb, in lower case, that it answers to."""
@@ -184,7 +192,8 @@ def operation(
             statuses=(*statuses, 202) if may_be_async else statuses,
             may_be_async=may_be_async,
             headers=headers or {},
-            content=content or {falcon.MEDIA_JSON: typing.get_type_hints(method)["return"]},
+            declared_content=content,
+            method=method,
         )
         return respond
 

@@ -12,7 +12,6 @@ import hashlib
 from collections.abc import Mapping
 from importlib import resources
 from pathlib import Path
-from typing import NamedTuple
 
 import falcon
 
@@ -49,18 +48,17 @@ _ASKED_AGAIN = "no-cache"
 _KEPT = "max-age=31536000, immutable"
 
 
-class PageFile(NamedTuple):
-    """A file of the page, also as gzip has it, and its entity tag in quotes."""
+class PageFile:
+    """A file of the page, and its entity tag in quotes."""
 
-    media_type: str
-    content: bytes
-    compressed: bytes
-    tag: str
+    def __init__(self, media_type: str, content: bytes) -> None:
+        self.media_type = media_type
+        self.content = content
+        self.tag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
 
-    @classmethod
-    def of(cls, media_type: str, content: bytes) -> PageFile:
-        tag = f'"{hashlib.sha256(content).hexdigest()[:32]}"'
-        return cls(media_type, content, gzip.compress(content, mtime=0), tag)
+    @functools.cached_property
+    def compressed(self) -> bytes:
+        return gzip.compress(self.content, mtime=0)
 
 
 @functools.cache
@@ -71,16 +69,16 @@ def page_files() -> Mapping[str, PageFile]:
     """
     room = Path(str(resources.files("cyme.admin")))
     files = {
-        each.relative_to(room).as_posix(): PageFile.of(_TYPES[each.suffix], each.read_bytes())
+        each.relative_to(room).as_posix(): PageFile(_TYPES[each.suffix], each.read_bytes())
         for each in sorted(room.rglob("*"))
         if each.suffix in _TYPES
     }
-    files[page_parameters.PATH] = PageFile.of(_TYPES[".js"], page_parameters.parameters_module())
+    files[page_parameters.PATH] = PageFile(_TYPES[".js"], page_parameters.parameters_module())
     tags = "".join(file.tag for file in files.values())
     digest = hashlib.sha256(tags.encode()).hexdigest()[:16]
     index = files[INDEX]
     content = index.content.replace(STATIC.encode(), f"{STATIC}{digest}/".encode())
-    files[INDEX] = PageFile.of(index.media_type, content)
+    files[INDEX] = PageFile(index.media_type, content)
     return files | {f"{digest}/{path}": file for path, file in files.items()}
 
 

@@ -10,6 +10,7 @@ import json
 import re
 from codecs import BOM_UTF8
 from collections.abc import Iterable, Mapping
+from functools import cached_property
 from typing import Any, Literal, NoReturn, get_args, get_origin
 from urllib.parse import parse_qsl
 
@@ -48,12 +49,25 @@ class Parameters:
 
     def __init__(self, of: type[msgspec.Struct]) -> None:
         self.type = of
-        fields = msgspec.structs.fields(of)
-        self.rules = {field.encode_name: Rule(field) for field in fields}
-        self._required = [self.rules[field.encode_name] for field in fields if field.required]
-        self._defaults = {
+
+    # Reading a type's annotations is slow, and most kinds of requests never come.
+    @cached_property
+    def _fields(self) -> tuple[msgspec.structs.FieldInfo, ...]:
+        return msgspec.structs.fields(self.type)
+
+    @cached_property
+    def rules(self) -> Mapping[str, Rule]:
+        return {field.encode_name: Rule(field) for field in self._fields}
+
+    @cached_property
+    def _required(self) -> list[Rule]:
+        return [self.rules[field.encode_name] for field in self._fields if field.required]
+
+    @cached_property
+    def _defaults(self) -> dict[str, Any]:
+        return {
             field.encode_name: field.default
-            for field in fields
+            for field in self._fields
             if field.default not in {None, msgspec.NODEFAULT}
         }
 

@@ -114,15 +114,38 @@ class UseCases:
         self._writes = controller.writes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
 class RemoteCall:
-    """A use case that a branch performs for another."""
+    """A use case that a branch performs for another. Its annotations are read at first use.
 
-    name: str
-    arguments: Mapping[str, Any]  # their types by name, without the time that is left
-    required: frozenset[str]  # the names of those that must be given
-    returns: Any
-    writes: bool  # whether it changes something, so that its outcome is kept for a retry
+    Attributes:
+        writes: Whether it changes something, so that its outcome is kept for a retry.
+    """
+
+    def __init__(self, name: str, method: Callable[..., object]) -> None:
+        self.name = name
+        self.writes: bool = getattr(method, _MARK)
+        self._method = method
+
+    @functools.cached_property
+    def _hints(self) -> Mapping[str, Any]:
+        return get_type_hints(self._method)
+
+    @functools.cached_property
+    def arguments(self) -> Mapping[str, Any]:
+        """The types of the arguments by name, without the time that is left."""
+        return {name: of for name, of in self._hints.items() if name not in {"return", TIMEOUT}}
+
+    @functools.cached_property
+    def required(self) -> frozenset[str]:
+        """The names of the arguments that must be given."""
+        parameters = inspect.signature(self._method).parameters
+        return frozenset(
+            name for name in self.arguments if parameters[name].default is inspect.Parameter.empty
+        )
+
+    @property
+    def returns(self) -> Any:
+        return self._hints["return"]
 
 
 def remote(*, writes: bool) -> Callable[[UseCase], UseCase]:
@@ -150,21 +173,5 @@ def calls_of(service: type) -> dict[str, RemoteCall]:
     """Return the marked methods of a class, by name."""
     methods = {name: getattr(service, name) for name in dir(service)}
     return {
-        name: _described(name, method) for name, method in methods.items() if hasattr(method, _MARK)
+        name: RemoteCall(name, method) for name, method in methods.items() if hasattr(method, _MARK)
     }
-
-
-def _described(name: str, method: Callable[..., object]) -> RemoteCall:
-    arguments = get_type_hints(method)
-    returns = arguments.pop("return")
-    arguments.pop(TIMEOUT, None)
-    parameters = inspect.signature(method).parameters
-    return RemoteCall(
-        name=name,
-        arguments=arguments,
-        required=frozenset(
-            each for each in arguments if parameters[each].default is inspect.Parameter.empty
-        ),
-        returns=returns,
-        writes=getattr(method, _MARK),
-    )

@@ -12,11 +12,7 @@ import platform
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import chain
-from typing import Final
-
-from prometheus_client.core import Metric as Family
-from prometheus_client.registry import Collector
-from prometheus_client.samples import Sample
+from typing import TYPE_CHECKING, Final
 
 from cyme.api.auth import Authenticator
 from cyme.api.metering.table import METRICS, OTHER, MetricKind
@@ -26,6 +22,7 @@ from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.brokers.keys import broker_key
 from cyme.build import build_version
 from cyme.controller.controller import Controller
+from cyme.greenlets.late_import import late_import
 from cyme.models.branches import BranchState
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker
@@ -35,6 +32,10 @@ from cyme.monitoring.alerts.rules import AlertKind
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
+
+if TYPE_CHECKING:
+    from prometheus_client.core import Metric as Family
+    from prometheus_client.samples import Sample
 
 #: Others have their turn after so many samples: whoever sends events has a part in how many
 #: there are.
@@ -66,14 +67,14 @@ _TASK_EVENTS: Final = {
 Rows = Iterable[tuple[tuple[object, ...], float]]
 
 
-class _Samples(list[Sample]):
+class _Samples(list["Sample"]):
     """Samples that are written in turns with other work; a histogram's are gone through twice."""
 
     def __iter__(self) -> Iterator[Sample]:
         return in_turns(super().__iter__(), SAMPLES_A_TURN)
 
 
-class MetricsCollector(Collector):
+class MetricsCollector:
     """Gathers the metrics of a branch."""
 
     def __init__(
@@ -252,7 +253,14 @@ def _of_tasks(
 
 def _empty(name: str) -> Family:
     metric = METRICS[name]
-    return Family(metric.family, metric.help, str(metric.kind))
+    core = late_import("prometheus_client.core")
+    family: Family = core.Metric(metric.family, metric.help, str(metric.kind))
+    return family
+
+
+def _sample(name: str, labels: dict[str, str], value: float) -> Sample:
+    sample: Sample = late_import("prometheus_client.core").Sample(name, labels, value)
+    return sample
 
 
 def _labels(name: str, values: tuple[object, ...]) -> dict[str, str]:
@@ -263,7 +271,7 @@ def _labels(name: str, values: tuple[object, ...]) -> dict[str, str]:
 def _family(name: str, rows: Rows) -> Family:
     assert METRICS[name].kind is not MetricKind.HISTOGRAM
     family = _empty(name)
-    family.samples = [Sample(name, _labels(name, key), float(value)) for key, value in rows]
+    family.samples = [_sample(name, _labels(name, key), float(value)) for key, value in rows]
     return family
 
 
@@ -286,9 +294,9 @@ def _histogram(name: str, rows: Iterable[tuple[tuple[object, ...], Histogram]]) 
         labels = _labels(name, key)
         up_to = [sum(counts) for counts in zip(*(each.up_to() for each in same), strict=True)]
         for bound, count in zip((*map(str, same[0].bounds), "+Inf"), up_to, strict=True):
-            bucket = Sample(f"{name}_bucket", {**labels, "le": bound}, float(count))
+            bucket = _sample(f"{name}_bucket", {**labels, "le": bound}, float(count))
             family.samples.append(bucket)
-        family.samples.append(Sample(f"{name}_count", labels, float(up_to[-1])))
+        family.samples.append(_sample(f"{name}_count", labels, float(up_to[-1])))
         total = sum(each.total for each in same)
-        family.samples.append(Sample(f"{name}_sum", labels, total))
+        family.samples.append(_sample(f"{name}_sum", labels, total))
     return family

@@ -11,8 +11,7 @@ import time
 from typing import Any, Final
 from uuid import uuid4
 
-from celery.events.event import get_exchange
-from kombu import Consumer, Queue
+from kombu import Consumer, Exchange, Queue
 
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave, open_channel
 from cyme.brokers.events.decoding import Intake
@@ -63,9 +62,13 @@ class EventQueue:
         connection = connection_to(self._broker, self._name, heartbeat_s=HEARTBEAT_S)
         self._connection = connection
         channel = open_channel(connection)
+        # As in ``celery.events.event.get_exchange``, whose import would load most of Celery.
+        is_fanout = connection.transport.driver_type in {"redis", "gcpubsub"}
         self._queue = Queue(
             f"celeryev.{self._name}.{uuid4().hex[:8]}",
-            exchange=get_exchange(connection, self._broker.options.event_exchange),
+            exchange=Exchange(
+                self._broker.options.event_exchange, "fanout" if is_fanout else "topic"
+            ),
             routing_key="#",
             durable=False,
             exclusive=True,
