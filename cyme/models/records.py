@@ -324,6 +324,9 @@ def parameters_of_kind(*kinds: Kind) -> frozenset[str]:
 
 Record = App | Queue | Schedule | Instance | Release | Policy
 
+#: The parameters that Cyme 0.2 added. Branches compare by this list, so later versions keep it.
+_LATER_PARAMETERS = ("restart_order", "max_memory")
+
 
 def merged(mine: Record | None, theirs: Record) -> Record:
     """Return what two records of the same key are together; ``mine`` itself if nothing is new.
@@ -339,9 +342,20 @@ def merged(mine: Record | None, theirs: Record) -> Record:
         case Release(), Release():
             return theirs if _progress(theirs) > _progress(mine) else mine
         case _ if type(mine) is type(theirs):
-            # One stamp for two contents takes a copied directory; they must settle all the same.
-            return theirs if (theirs.stamp, theirs.deleted) > (mine.stamp, mine.deleted) else mine
+            return theirs if _write_order(theirs) > _write_order(mine) else mine
     raise AssertionError("records of different kinds share a key")
+
+
+def has_later_parameters(record: object) -> bool:
+    """Return whether a record sets a parameter that Cyme 0.1 drops from its copy."""
+    return isinstance(record, App | Instance) and any(
+        getattr(record.spec, name) is not None for name in _LATER_PARAMETERS
+    )
+
+
+def _write_order(record: Record) -> tuple[Stamp, bool, bool]:
+    # Two contents have one stamp after a directory was copied, or if one copy is incomplete.
+    return record.stamp, record.deleted, has_later_parameters(record)
 
 
 def _progress(release: Release) -> tuple[float, bool, int, int, Stamp]:
@@ -360,8 +374,8 @@ def _merged_instance(mine: Instance, theirs: Instance) -> Instance:
     return replace(content, home=ruled.home, owner=ruled.owner, epoch=ruled.epoch)
 
 
-def _content_order(instance: Instance) -> tuple[bool, Stamp]:
-    return instance.deleted, instance.stamp
+def _content_order(instance: Instance) -> tuple[bool, Stamp, bool]:
+    return instance.deleted, instance.stamp, has_later_parameters(instance)
 
 
 def _rule_order(instance: Instance) -> tuple[int, BranchId, BranchId]:

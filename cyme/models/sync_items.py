@@ -115,10 +115,14 @@ ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS
 @lru_cache(maxsize=65_536)
 def bucket_of(key: Key) -> int:
     if key[0] in RELEASE_KINDS:
-        return BUCKETS + NEWER_BUCKETS + _hash64(repr(key)) % RELEASE_BUCKETS
+        return release_bucket_of(key)
     if key[0] in NEWER_KINDS:
         return BUCKETS + _hash64(repr(key)) % NEWER_BUCKETS
     return _hash64(repr(key)) % BUCKETS
+
+
+def release_bucket_of(key: Key) -> int:
+    return BUCKETS + NEWER_BUCKETS + _hash64(repr(key)) % RELEASE_BUCKETS
 
 
 def _hash64(text: str) -> int:

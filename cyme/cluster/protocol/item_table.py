@@ -7,6 +7,10 @@ the buckets in their order, so that what differs in two buckets cannot cancel ou
 that older branches do not know have buckets and a digest of their own, so that these find no
 difference that they cannot mend.
 
+Cyme 0.1 stores an app or an instance without the parameters that it does not know, under the same
+tag. So a record with such parameters has a second entry, in the buckets that 0.1 does not compare.
+After its upgrade a branch lacks that entry, and receives the whole record.
+
 Laws:
 
 * The digests are a function of what is known, not of the order in which it was learnt.
@@ -25,7 +29,7 @@ from hashlib import blake2b
 
 from cyme.cluster.protocol.messages import Digest, Heartbeat
 from cyme.models.member import Statement
-from cyme.models.records import Instance
+from cyme.models.records import Instance, has_later_parameters
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
@@ -36,6 +40,7 @@ from cyme.models.sync_items import (
     StatusUpdate,
     bucket_of,
     key_of,
+    release_bucket_of,
     tag_of,
 )
 
@@ -61,23 +66,27 @@ class ItemTable:
 
     def put(self, item: Item) -> None:
         key, tag = key_of(item), tag_of(item)
-        bucket = bucket_of(key)
-        _, before = self._buckets[bucket].get(key, (None, 0))
-        self._buckets[bucket][key] = (item, tag)
-        self._digests[bucket] ^= before ^ tag
+        self.drop(key)
+        for bucket, its_tag in _entries(key, item, tag):
+            self._buckets[bucket][key] = (item, its_tag)
+            self._digests[bucket] ^= its_tag
 
     def drop(self, key: Key) -> None:
-        bucket = bucket_of(key)
-        _, tag = self._buckets[bucket].pop(key, (None, 0))
-        self._digests[bucket] ^= tag
+        for bucket, tag in self._entries_of(key):
+            del self._buckets[bucket][key]
+            self._digests[bucket] ^= tag
+
+    def has_tag(self, key: Key, tag: int) -> bool:
+        """Return whether one of the entries of a key has this tag."""
+        return any(tag == each for _, each in self._entries_of(key))
+
+    def _entries_of(self, key: Key) -> list[tuple[int, int]]:
+        entry = self._buckets[bucket_of(key)].get(key)
+        return [] if entry is None else _entries(key, *entry)
 
     def get(self, key: Key) -> Item | None:
         entry = self._buckets[bucket_of(key)].get(key)
         return None if entry is None else entry[0]
-
-    def tag(self, key: Key) -> int | None:
-        entry = self._buckets[bucket_of(key)].get(key)
-        return None if entry is None else entry[1]
 
     def keys_in(self, bucket: int) -> Collection[Key]:
         """Return the keys in a bucket: a view, not to be gone through while the table changes."""
@@ -117,6 +126,13 @@ class ItemTable:
 
     def summaries(self, buckets: Iterable[int]) -> list[tuple[Key, int]]:
         return [(key, tag) for bucket in buckets for key, (_, tag) in self._buckets[bucket].items()]
+
+
+def _entries(key: Key, item: Item, tag: int) -> list[tuple[int, int]]:
+    """Return the buckets that contain an item, each with the item's tag there."""
+    if has_later_parameters(item):
+        return [(bucket_of(key), tag), (release_bucket_of(key), tag ^ 1)]
+    return [(bucket_of(key), tag)]
 
 
 @lru_cache(maxsize=64)  # it is asked for far more often than it changes

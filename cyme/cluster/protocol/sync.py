@@ -152,7 +152,7 @@ class Sync:
         """Send what differs or what the other lacks, and want what differs or is lacking here."""
         table = self._table
         theirs = dict(message.summaries)
-        differing = [key for key, tag in theirs.items() if table.tag(key) != tag]
+        differing = [key for key, tag in theirs.items() if not table.has_tag(key, tag)]
         told = sorted({bucket for bucket in message.buckets if 0 <= bucket < ALL_BUCKETS})
         lacked = (key for bucket in told for key in table.keys_in(bucket) if key not in theirs)
         return self._items(link, chain(differing, lacked), wanted=differing)

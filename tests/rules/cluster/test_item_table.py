@@ -35,7 +35,8 @@ def test_a_table_holds_what_was_put_in_last_and_not_dropped(steps):
         key = key_of(item)
         there = expected.get(key)
         assert table.get(key) is there
-        assert table.tag(key) == (None if there is None else tag_of(there))
+        assert there is None or table.has_tag(key, tag_of(there))
+        assert there is not None or not table.has_tag(key, tag_of(item))
     for bucket in range(ALL_BUCKETS):
         assert set(table.keys_in(bucket)) == {k for k in expected if bucket_of(k) == bucket}
     assert dict(table.summaries(range(ALL_BUCKETS))) == {k: tag_of(i) for k, i in expected.items()}
@@ -54,7 +55,7 @@ def test_the_digests_do_not_tell_in_which_order_things_were_learnt(items, chance
 def test_whoever_knows_something_else_has_another_digest_in_that_bucket_alone(items, item):
     table = _table(items)
     before, digest = _digests(table)
-    same = table.tag(key_of(item)) == tag_of(item)
+    same = table.has_tag(key_of(item), tag_of(item))
     table.put(item)
     after, new_digest = _digests(table)
     assert (new_digest == digest) is same

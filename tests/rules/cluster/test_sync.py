@@ -1,6 +1,8 @@
 import random
+from dataclasses import replace
 from functools import reduce
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -286,3 +288,20 @@ def test_a_branch_that_knows_no_releases_or_policies_is_never_sent_their_keys():
     assert a.table.is_known_to(
         Digest(sender=older.me, digest=table.digest, newer_digest=table.newer_digest)
     )
+
+
+@pytest.mark.parametrize(
+    "stored", [known.app("shop"), known.instance("w1")], ids=["app", "instance"]
+)
+@pytest.mark.parametrize("begins", [0, 1])
+def test_an_upgraded_branch_receives_the_parameters_that_it_had_dropped(stored, begins):
+    whole = replace(stored, spec=replace(stored.spec, max_memory=2**30))
+    branches = [Branch("a", [whole]), Branch("upgraded", [stored])]
+    a, upgraded = branches
+    # A branch that is not upgraded yet compares only this digest, and must find no difference.
+    assert a.table.digest == upgraded.table.digest
+    Network(branches).exchange(branches[begins], branches[1 - begins])
+    assert a.known() == upgraded.known() == {key_of(whole): whole}
+    assert a.table.release_digest == upgraded.table.release_digest
+    a.take_in([replace(stored, stamp=replace(stored.stamp, time_ms=9))])
+    assert a.table.release_digest == ItemTable().release_digest
