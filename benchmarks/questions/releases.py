@@ -50,21 +50,25 @@ def paced(per_s: float, send: Callable[[int], object]) -> Iterator[list[int]]:
     """Call ``send`` with a growing number at a fixed rate; the list has the numbers."""
     is_over, began = Event(), time.monotonic()
     sent: list[int] = []
+    numbers = count()
 
     def keep_sending() -> None:
-        for number in count():
+        for number in numbers:
             if is_over.wait(began + number / per_s - time.monotonic()):
                 return
             send(number)
             sent.append(number)
 
-    sender = Thread(target=keep_sending)
-    sender.start()
+    # One sender waits for each of the broker's answers, and falls behind on a busy machine.
+    senders = [Thread(target=keep_sending) for _ in range(8)]
+    for sender in senders:
+        sender.start()
     try:
         yield sent
     finally:
         is_over.set()
-        sender.join()
+        for sender in senders:
+            sender.join()
 
 
 def releases(run: Run) -> None:
@@ -89,6 +93,7 @@ def releases(run: Run) -> None:
         for queue in ("naps", "plain"):
             celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
 
+    first_sent_at = time.monotonic()
     with paced(50.0, send) as sent:
         for number in range(1, rounds + 1):
             began = time.monotonic()
@@ -99,6 +104,7 @@ def releases(run: Run) -> None:
             run.add("a release, s", time.monotonic() - began)
             plain.send_signal(signal.SIGTERM)
             plain = run.start(*worker, *options, f"--hostname=plain@{number}")
+    run.add("tasks a second", len(sent) / (time.monotonic() - first_sent_at))
     ended = run.directory / "ended"
     with suppress(BenchmarkFailed):  # a task that has not ended by then was lost or cut
         run.wait_until(lambda: len({*ended.read_text().split()}) == 2 * len(sent), "all end", 1.0)
