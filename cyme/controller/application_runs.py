@@ -93,7 +93,9 @@ class ApplicationRuns(UseCases):
     ) -> Sending:
         """Publish the stored message of a schedule."""
         if schedule.message is None or not has_body(schedule.message):
-            raise NotSupported(f"It is not known how the app {app.name!r} sends {schedule.task!r}.")
+            raise NotSupported(
+                f"Cyme does not know how the app {app.name!r} sends {schedule.task!r}."
+            )
         task = prepared_task_of(schedule.message).as_run(
             task_id,
             schedule=f"{app.name}/{schedule.name}",
@@ -140,7 +142,7 @@ class ApplicationRuns(UseCases):
         try:
             self._sender_of(app, is_to_be_current=True, timeout_s=LOAD_S)
         except CymeError as exc:
-            logger.info("%s is not loaded for its runs: %s", app.name, exc.detail)
+            logger.info("cannot load %s to send its scheduled runs: %s", app.name, exc.detail)
 
     def _sender_of(self, app: App, *, is_to_be_current: bool, timeout_s: float) -> BranchId:
         """Return a branch that has the application loaded; raise the first reason why none has."""

@@ -177,7 +177,7 @@ class Apps(UseCases):
             remedy = Remedy("force")
             raise Conflict(
                 f"The app {app!r} has instances: {names_told([i.name for i in instances])}. "
-                f"Delete them first, or {remedy} to delete all of it."
+                f"Delete them first, or {remedy} to delete them with the app."
             ).suggesting(remedy)
         return instances
 

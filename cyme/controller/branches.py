@@ -90,8 +90,8 @@ class Branches(UseCases):
     def check_unfenced(self) -> None:
         if self.is_fenced():
             raise Unavailable(
-                f"Branch {self.branch_id!r} has just started, or stood still, and is asking the "
-                "others which instances it owns. Try again."
+                f"Branch {self.branch_id!r} has just started or was suspended, and is "
+                "synchronizing with the cluster. Try again."
             )
 
     # --- which one takes an instance -------------------------------------------------------------
@@ -105,7 +105,8 @@ class Branches(UseCases):
         """
         if wanted is not None and not self._parts.takes(info := self.get(wanted)):
             raise Conflict(
-                f"Branch {wanted!r} is not alive, but {info.state}. Name another, or none."
+                f"Branch {wanted!r} is not alive, but {info.state}. Choose another branch, or let "
+                "Cyme choose."
             )
         left_out = frozenset(without)
         candidates = [
@@ -114,7 +115,7 @@ class Branches(UseCases):
             if each.branch not in left_out and wanted in (None, each.branch)
         ]
         if not candidates:
-            raise Conflict("There is no other living branch that it could be on. Start one.")
+            raise Conflict("No other branch is alive that could run the instance. Start one.")
         labels, needs = spec.labels or (), needs_of(spec)
         if sum(each.free > 0 and each.suits(labels) for each in candidates) > 1:
             candidates = self._with_resources(candidates, {needs})
@@ -198,7 +199,7 @@ class Branches(UseCases):
         if self._count_bound(here) >= most:
             raise TooLarge(f"Branch {here!r} has {most} instances already. Delete one first.")
         if info is not None and info.drained:
-            raise Conflict(f"Branch {here!r} is drained and takes no instances. Try again.")
+            raise Conflict(f"Branch {here!r} is drained and accepts no instances. Try again.")
         self.taking.add(instance)
         try:
             yield

@@ -258,8 +258,8 @@ class CancelRun:
         first = sorted(usable, key=lambda uuid: not matches[uuid].node)[:limit]
         if left := len(matches) - len(first):
             why = (
-                f"A branch remembers {cancelled_tasks.COUNT_MAX} cancelled tasks: cancel again "
-                "when workers have discarded these, or purge the queue."
+                f"A branch remembers at most {cancelled_tasks.COUNT_MAX} cancelled tasks. Cancel "
+                "again when the workers have discarded those, or purge the queue."
                 if limit == room
                 else f"The limit is {limit}."
             )

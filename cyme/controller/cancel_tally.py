@@ -31,8 +31,8 @@ def tally(
         ended |= matches.keys() & outcome.ended
         if not outcome.with_children.isdisjoint(matches):
             warning = (
-                f"Processes that {node} started while a terminated task ran are still alive. A "
-                "pool of greenlets does not know which task they belong to, and leaves them."
+                f"Processes that {node} started during a terminated task are still running. A "
+                "greenlet pool cannot tell which task started them, so it does not end them."
             )
             reports.append(shortfall(warning))
     waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
@@ -44,7 +44,9 @@ def tally(
         why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
         reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
     if missed := len(waiting & ended):
-        reports.append(shortfall(f"{counted(missed, 'task')} ran while the cancel was on its way."))
+        reports.append(
+            shortfall(f"{counted(missed, 'task')} ran before the cancel reached the workers.")
+        )
     counts = Cancelled(
         count=len(waiting - ended) + len(terminated),
         terminated=len(terminated),
@@ -64,8 +66,11 @@ def _why_not_ended(
     if outcome is None:
         return f"The worker does not answer; a solo worker never does during a task. {_WAY_OUT}"
     if not outcome.ending.isdisjoint(matches):
-        return f"The task went on after it was interrupted. {_WAY_OUT}"
-    return "An earlier worker of that instance runs it; 'cyme delete earlier-workers' ends that."
+        return f"The task kept running after it was interrupted. {_WAY_OUT}"
+    return (
+        "An earlier worker of that instance runs it; 'cyme delete earlier-workers' ends that "
+        "worker."
+    )
 
 
 def caveats(
@@ -89,16 +94,18 @@ def caveats(
         yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
     if holdings is not None and not holdings.is_current:
         waiting = sum(not each.runs for each in holdings.tasks)
-        may_run = f"The worker {node} may run up to {counted(waiting, 'task')} that it has taken"
+        may_run = f"The worker {node} may run up to {counted(waiting, 'task')} that it has reserved"
         if holdings.runs_revoked:
-            yield shortfall(f"{may_run}: its threads begin them even if cancelled.", waiting)
+            yield shortfall(
+                f"{may_run}: its thread pool starts them even if they are cancelled.", waiting
+            )
         elif waiting and request.wanted.group is not None and not broker_shows_taken:
             yield shortfall(f"{may_run}: it does not report their groups.", waiting)
     elif prefetch is not None and request.lasting_id is None and request.includes_queues:
         unlisted = prefetch if holdings is None else holdings.unlisted
         if unlisted and not broker_shows_taken:
             yield shortfall(
-                f"The worker {node} is too busy to list the tasks that it has taken. Up to "
-                f"{unlisted} of them may match and run.",
+                f"The worker {node} is too busy to list its reserved tasks. Up to {unlisted} of "
+                "them may match and run.",
                 unlisted,
             )

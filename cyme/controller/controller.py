@@ -181,12 +181,12 @@ class Controller:
         call = CALLS.get(method)
         if call is None:
             raise NotSupported(
-                f"{method[:NAME_CHARS_TOLD]!r} is not a call that branch "
-                f"{self._records.branch_id!r} performs. Run the same version of Cyme everywhere."
+                f"Branch {self._records.branch_id!r} does not know the call "
+                f"{method[:NAME_CHARS_TOLD]!r}. Run the same version of Cyme everywhere."
             )
         if not call.required <= arguments.keys() <= call.arguments.keys():
             raise ProtocolError(
-                f"{method} takes {', '.join(sorted(call.arguments))}, and other arguments came."
+                f"{method} takes {', '.join(sorted(call.arguments))}, but received other arguments."
             )
         ours_s = timeout_s - min(ANSWER_S_MAX, timeout_s * ANSWER_PART)
         return getattr(self._served[method], method)(timeout_s=ours_s, **arguments)
@@ -198,5 +198,5 @@ class Controller:
             reasons.append("the records are not read yet")
         fault = self._records.storage_fault()
         if fault is not None:
-            reasons.append(f"the database does not take writes: {fault}")
+            reasons.append(f"the database cannot be written: {fault}")
         return reasons

@@ -49,7 +49,7 @@ _NAMED_MAX: Final = 20
 
 _TASK_ID: Final = re.compile(r"[0-9a-fA-F]{8}-?(?:[0-9a-fA-F]{4}-?){3}[0-9a-fA-F]{12}")
 
-_LATE: Final = Diagnosis(unknown=("what is on a broker: it took too long",), is_whole=False)
+_LATE: Final = Diagnosis(unknown=("the state of a broker (it took too long)",), is_whole=False)
 
 
 class Diagnoses(UseCases):
@@ -61,7 +61,8 @@ class Diagnoses(UseCases):
         """
         if self._parts.inspections is None:
             raise NotSupported(
-                "Only a running branch finds out why something is stuck. Start it, and ask it."
+                "Only a running branch can find out why tasks are stuck. Start the branch and ask "
+                "again."
             )
         deadline = self._deadlines.after(TIMEOUT_S)
         if not subject and app is None:
@@ -243,12 +244,12 @@ class Diagnoses(UseCases):
                 )
                 told[key] = as_received(received)
             except CymeError as exc:
-                gap = f"what is on {broker.masked_url}: {exc.detail}"
+                gap = f"the state of {broker.masked_url}: {exc.detail}"
                 told[key] = Diagnosis(unknown=(gap,), is_whole=False)
 
         for_all(by_key, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
         late = (by_key[key][0].broker.masked_url for key in by_key.keys() - told.keys())
-        gaps = tuple(f"what is on {url}: there was no answer in time" for url in late)
+        gaps = tuple(f"the state of {url} (no answer in time)" for url in late)
         rest = Diagnosis(unknown=gaps, is_whole=not gaps)
         return together([*(told[key] for key in by_key if key in told), rest])
 

@@ -232,11 +232,14 @@ class DiagnosisFacts(UseCases):
         leader = self._telemetry.collecting.leader(asked.broker)
         if leader in {None, self._records.branch_id}:
             return ()
-        gap = f"what tasks did lately: branch {leader!r}, which reads their events, was not reached"
+        gap = (
+            f"recent task activity (branch {leader!r}, which reads the task events, cannot be "
+            "reached)"
+        )
         more = len(asked.there.queues) - QUEUES_MAX
         if asked.queues is not None or more <= 0:
             return (gap,)
-        return gap, f"how {more} more queues are: {QUEUES_MAX} were looked at"
+        return gap, f"the state of {more} more queues (only {QUEUES_MAX} were checked)"
 
     # --- result backends ------------------------------------------------------------------------
 
@@ -455,7 +458,9 @@ def _gaps(asked: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
     gaps = []
     if silent:
         names = listed([node.partition("@")[0] for node in silent])
-        gaps.append(f"what {names} would say: there was no answer in time")
+        gaps.append(f"the state of {names} (no answer in time)")
     if len(asked) > WORKERS_MAX:
-        gaps.append(f"what {len(asked) - WORKERS_MAX} more workers do: {WORKERS_MAX} were asked")
+        gaps.append(
+            f"the state of {len(asked) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"
+        )
     return tuple(gaps)

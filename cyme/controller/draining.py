@@ -89,7 +89,7 @@ class Draining(UseCases):
         if self._is_drained():
             self._members.drain(False)
             self._drain_changed.set()
-            self._writes.record("branch.undrained", caller, "set to take instances again")
+            self._writes.record("branch.undrained", caller, "set to accept instances again")
 
     def resume(self) -> None:
         """Go on emptying this branch if it was drained before it was stopped."""
@@ -224,7 +224,9 @@ class Draining(UseCases):
         if dry_run:
             return moves
         if self._is_rebalancing:  # since other branches were asked, too
-            raise Conflict("The cluster is being rebalanced from here already. Wait for its end.")
+            raise Conflict(
+                "This branch is already rebalancing the cluster. Wait until it has finished."
+            )
         if moves:
             self._controller.background.run(functools.partial(self._rebalance_now, moves, caller))
             self._is_rebalancing = True
@@ -233,7 +235,7 @@ class Draining(UseCases):
     def _rebalance_now(self, moves: Sequence[PlannedMove], caller: Caller) -> None:
         try:
             moved = self._make(moves, lambda: not self._is_stopping, REBALANCED_AT_ONCE, caller)
-            action = f"{moved} of {len(moves)} instances moved to even out the cluster, as asked"
+            action = f"{moved} of {len(moves)} instances moved in a rebalance requested"
             self._writes.record("cluster.rebalanced", caller, action)
         finally:
             self._is_rebalancing = False
@@ -256,13 +258,12 @@ class Draining(UseCases):
             info = self._controller.branches.get(branch)
         if info is not None and not info.is_absent:
             raise Conflict(
-                f"Branch {branch!r} is {info.state}, and only one that has failed or left can be "
-                f"deleted. To take it out of the cluster drain it, stop it on its machine, and "
-                "delete it then."
+                f"Branch {branch!r} is {info.state}, and only a branch that has failed or left "
+                "can be deleted. Drain it, stop it on its machine, and then delete it."
             )
         self._controller.branches.check_unfenced()
         moves = self._evacuation(id_, with_pinned=force)
-        action = f"deletion of branch {branch!r} asked"
+        action = f"deletion of branch {branch!r} requested"
         self._writes.record("branch.delete-asked", caller, action, branch=id_)
         self._members.delete(id_)
         if any(move.target is not None for move in moves):

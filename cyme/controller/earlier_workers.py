@@ -64,7 +64,9 @@ class EarlierWorkers(UseCases):
                 timeout_s=GATHER_S,
             )
         if pid is not None and not workers:
-            raise NotFound.of("earlier worker", str(pid), f"It is not one of {instance!r}.")
+            raise NotFound.of(
+                "earlier worker", str(pid), f"It is not an earlier worker of {instance!r}."
+            )
         for worker in workers:
             self._owners.at(
                 BranchId(worker.branch),
@@ -83,7 +85,7 @@ class EarlierWorkers(UseCases):
         for worker in self.earlier_workers_here(None, instance):
             if worker.pid == pid:
                 self._supervisor.end_earlier_worker(instance, pid)
-                action = f"the end of its earlier worker, process {pid}, asked"
+                action = f"stop of its earlier worker, process {pid}, requested"
                 self._writes.record(
                     "instance.stop-limited", caller, action, app=worker.app, instance=instance
                 )

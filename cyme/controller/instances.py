@@ -156,7 +156,7 @@ class Instances(UseCases):
         with self._writes.holding("instance", app, name, deadline, creates_app=is_new_app):
             known = self._records.app(app)
             if known is None and not is_new_app:
-                raise Conflict(f"The app {app!r} was deleted at this moment. Try again.")
+                raise Conflict(f"The app {app!r} was just deleted. Try again.")
             before = self._controller.judge.existing_instance(app, name)
             if before is not None and before.owner != self._records.branch_id:
                 raise NotOwner(before.owner, before.epoch)
@@ -288,11 +288,12 @@ class Instances(UseCases):
         instance = self._find.owned(name, app)
         if not self._find.effective(instance).is_enabled:
             raise Conflict(
-                f"The instance {name!r} is stopped, as is_enabled is false. Set it to true."
+                f"The instance {name!r} is stopped because is_enabled is false. Set it to true."
             )
         if obstacle := self._supervisor.obstacle(name):
             raise Conflict(
-                f"The worker of {name!r} runs on as it was, because {NO_SUCCESSOR}: {obstacle}."
+                f"The worker of {name!r} keeps running unchanged, because {NO_SUCCESSOR}: "
+                f"{obstacle}."
             )
         restart, action = partial(self._supervisor.restart, name), "restart asked"
         if self._supervisor.status(name).pids:
@@ -307,7 +308,9 @@ class Instances(UseCases):
                 restart = partial(self._controller.background.run, later)
                 self._loading.add(name)
             except WorkerStartFailed as exc:
-                raise Conflict(f"The worker of {name!r} runs on as it was. {exc.detail}") from exc
+                raise Conflict(
+                    f"The worker of {name!r} keeps running unchanged. {exc.detail}"
+                ) from exc
         self._writes.record("instance.restart-asked", caller, action, app=app, instance=name)
         restart()
 
@@ -315,7 +318,7 @@ class Instances(UseCases):
         try:
             self._controller.applications.load_here(told, LOADED_S)
         except CymeError as exc:
-            why = f"its worker is not restarted, and runs on as it was: {exc.detail}"
+            why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)
         else:
             self._supervisor.restart(instance.name)

@@ -32,7 +32,7 @@ class Leftovers(UseCases):
             try:
                 self._controller.background.run(partial(self._take_away, deleted))
             except Overloaded as exc:
-                logger.warning("something may be left of what was deleted: %s", exc.detail)
+                logger.warning("the cleanup after a deletion may be incomplete: %s", exc.detail)
 
     def _take_away(self, deleted: Sequence[App | Queue]) -> None:
         for each in deleted:

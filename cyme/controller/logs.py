@@ -137,8 +137,8 @@ class Logs(UseCases):
         self._find.instance(name, app)
         if follow and self._followers >= FOLLOWERS_MAX:
             raise Overloaded(
-                f"{FOLLOWERS_MAX} readers follow logs through this branch already. Follow it "
-                "through another branch, or try again.",
+                f"{FOLLOWERS_MAX} clients already follow logs through this branch. Use another "
+                "branch, or try again.",
                 retry_after_s=_RETRY_AFTER_S,
             )
         reading = LogReading(self._controller, name, lines=lines, since=since, follow=follow)
@@ -194,7 +194,7 @@ class LogReading:
         """Read the first piece; raises what keeps it from being read."""
         owner = self._owner()
         if owner is None:
-            raise NotFound.of("instance", self._name, "It was deleted at this moment.")
+            raise NotFound.of("instance", self._name, "It was just deleted.")
         try:
             self._first = self._read(owner, wait_s=0.0)
         except NotOwner as exc:
@@ -315,7 +315,7 @@ class LogReading:
             yield b""
             return
         self._silent = True
-        yield _note(f"branch {self._branch} cannot be asked; waiting for it")
+        yield _note(f"branch {self._branch} cannot be reached; waiting for it")
 
     def _told(self, piece: LogPiece) -> Iterator[bytes]:
         if piece.lost:

@@ -62,7 +62,9 @@ class Lookup:
             raise NotFound.of("instance", name, Remedy("list", name="instances"))
         if app is not None and instance.app != app:
             self.app(app)
-            raise NotFound.of("instance", name, f"There is one in the app {instance.app!r}.")
+            raise NotFound.of(
+                "instance", name, f"The app {instance.app!r} has an instance of that name."
+            )
         return instance
 
     def instances_of(self, app: str) -> list[Instance]:
@@ -126,7 +128,7 @@ class Lookup:
             self.broker_of(instance), self.broker_of(record)
         ):
             raise Conflict(
-                f"The instance {instance.name!r} uses another broker than its app {app!r}, so "
+                f"The instance {instance.name!r} uses a different broker from its app {app!r}, so "
                 "tasks sent to the app do not reach it. Use a queue of the app."
             )
         application = self._records.said(record.spec)

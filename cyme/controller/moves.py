@@ -89,7 +89,7 @@ class Moves(UseCases):
         if instance.home == instance.owner:
             return Written(instance, created=False, changed=False)
         stays = self._members.take(instance, timeout_s=self._deadlines.left_s(deadline))
-        action = f"told to stay, and not to return to branch {instance.home!r},"
+        action = f"set to stay here instead of returning to branch {instance.home!r}"
         self._writes.record(
             "instance.changed", caller, action, app=instance.app, instance=instance.name
         )
@@ -131,7 +131,7 @@ class Moves(UseCases):
             self._writes.record(
                 "instance.move-asked",
                 caller,
-                f"move from branch {known.owner!r} to here asked",
+                f"move from branch {known.owner!r} to this branch requested",
                 app=known.app,
                 instance=known.name,
                 branch=known.owner,
@@ -148,8 +148,8 @@ class Moves(UseCases):
             return instance.owner
         if branch is None and instance.pinned:
             raise Conflict(
-                f"The instance {instance.name!r} is pinned to branch {instance.owner!r}. Name the "
-                "branch that it is to be moved and pinned to."
+                f"The instance {instance.name!r} is pinned to branch {instance.owner!r}. To move "
+                "it, name the new branch; the instance is then pinned there."
             )
         spec = self._find.effective(instance)
         without = () if branch is not None else (instance.owner,)
@@ -160,7 +160,9 @@ class Moves(UseCases):
         self._controller.branches.place(instance.name, spec, wanted=self._records.branch_id)
         app = self._records.app(instance.app)
         if app is None:
-            raise Conflict(f"The app {instance.app!r} of {instance.name!r} is not known here.")
+            raise Conflict(
+                f"This branch does not know the app {instance.app!r} of {instance.name!r}."
+            )
         self._controller.branches.check_room_for_broker(instance, app)
 
 

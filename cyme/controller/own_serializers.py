@@ -65,7 +65,7 @@ class OwnSerializers(UseCases):
             return done
         if isinstance(done, NotSupported):
             raise done
-        why = done.detail if isinstance(done, CymeError) else "It is still being loaded."
+        why = done.detail if isinstance(done, CymeError) else "The application is still loading."
         raise BrokerUnavailable(f"The app {app.name!r} accepts only its own serializer. {why}")
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:

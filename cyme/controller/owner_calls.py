@@ -171,9 +171,9 @@ class OwnerCalls:
         if branch == self._records.branch_id or not self.is_absent(branch):
             return
         info = self._members.info(branch)
-        why = "is not known here" if info is None else f"has {ABSENT[info.state]}"
+        why = "is unknown" if info is None else f"has {ABSENT[info.state]}"
         raise OwnerUnreachable(
-            f"Branch {branch!r}, which is to do this, {why} and was not asked. "
+            f"This request needs branch {branch!r}, which {why}. Nothing was sent to it. "
             f"{_way_out(instance)}",
             retry_after_s=OWNER_RETRY_AFTER_S,
         )
@@ -209,7 +209,9 @@ class OwnerCalls:
                     self._background.run(self._keep_learned)
                     self._is_keeping = True
             except CymeError as exc:
-                logger.info("%d records are left to the sync: %s", len(records), exc.detail)
+                logger.info(
+                    "%d records will be sent by the next sync: %s", len(records), exc.detail
+                )
 
     def _keep_learned(self) -> None:
         gevent.sleep(GATHER_S)
@@ -221,7 +223,7 @@ class OwnerCalls:
         try:
             self._records.merge(records, MERGE_TIMEOUT_S)
         except CymeError as exc:
-            logger.info("%d records are left to the gossip: %s", len(records), exc.detail)
+            logger.info("%d records will be spread by gossip: %s", len(records), exc.detail)
 
     def at_all_owners(
         self,
@@ -263,8 +265,7 @@ class OwnerCalls:
         others = [each.name for each in instances if each.owner != self._records.branch_id]
         if others:
             raise Conflict(
-                f"These instances were changed on another branch at this moment: "
-                f"{names_told(others)}. Try again."
+                f"Another branch has just changed these instances: {names_told(others)}. Try again."
             )
 
 

@@ -124,8 +124,8 @@ class Queues(UseCases):
         check_match("queue", self._find.queue(app, name), if_match)
         if self._records.queue(app, name) is None:
             raise Conflict(
-                f"The application of {app!r} declares the queue {name!r} itself, and Cyme keeps "
-                "nothing of it. Take it out of its task_queues."
+                f"The application of {app!r} declares the queue {name!r}, not Cyme. Remove it "
+                "from the application's task_queues."
             )
         # No lock is held while others work, as they might wait for this branch meanwhile.
         elsewhere = self._owners.at_all_owners(
@@ -199,8 +199,8 @@ class Queues(UseCases):
             remedy = Remedy("force")
             raise Conflict(
                 f"These instances consume from the queue {name!r}: "
-                f"{names_told([i.name for i in consuming])}. Cancel that first, or {remedy} "
-                "to cancel it for all of them."
+                f"{names_told([i.name for i in consuming])}. Cancel their consumers first, or "
+                f"{remedy} to cancel them all."
             ).suggesting(remedy)
         return consuming
 

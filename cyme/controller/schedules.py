@@ -88,7 +88,9 @@ class Schedules(UseCases):
         with self._writes.holding("schedule", app, name, deadline):
             self._find.app(app)
             if self._records.schedule(app, name) is not before:
-                raise Conflict(f"The schedule {name!r} was changed at this moment. Try again.")
+                raise Conflict(
+                    f"The schedule {name!r} was just changed by another request. Try again."
+                )
             if before is not None:
                 after = self._writes.next_version(after)
             self._writes.commit([after], deadline)
@@ -133,12 +135,12 @@ class Schedules(UseCases):
                 )
             if fields_of(told.message) is None:  # a branch of an earlier version has sent it
                 raise Conflict(
-                    f"The application wrote no message for {schedule.task!r}. Upgrade the "
+                    f"The application produced no message for {schedule.task!r}. Upgrade the "
                     "branches that have its code, and try again."
                 )
             message = told.message
         if len(message) > MESSAGE_CHARS_MAX:
-            raise InvalidRequest.of("args", "makes a message that is too large to be kept")
+            raise InvalidRequest.of("args", "makes the message too large to store")
         return message
 
     @remote(writes=False)

@@ -74,7 +74,7 @@ class TaskCancelling(UseCases):
                 request = CancelRequest(wanted=members, terminate=terminate)
         else:
             if seen.state not in UNDER_WAY:
-                raise Conflict(f"The task {uuid!r} is over: it is {seen.state}.")
+                raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
             if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
                 self._check_can_end(seen.instance)
         return self._cancel(request, caller, timeout_s)
@@ -232,8 +232,8 @@ class TaskCancelling(UseCases):
         if not missing:
             return Cancelled()
         return remark(
-            f"These branches did not store the cancel: {names_told(sorted(missing))}. They ask for "
-            "it once a minute; until then, a worker that starts there may run the tasks."
+            f"These branches did not store the cancel: {names_told(sorted(missing))}. They fetch "
+            "cancels once a minute; until then, a worker that starts there may run the tasks."
         )
 
     @remote(writes=True)
@@ -277,7 +277,7 @@ class TaskCancelling(UseCases):
                 learnt += self._controller.cancelled.add({uuid: at for at, uuid in page})
                 digest, after = "", page[-1]
         except CymeError as exc:
-            logger.debug("%s does not tell which tasks were cancelled: %s", branch, exc.detail)
+            logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
         if learnt:
             for broker in self._in_use(self._records.branch_id):
                 self._revoke(broker, learnt, terminate=False)
@@ -308,7 +308,7 @@ class TaskCancelling(UseCases):
                 arguments[FROM_BRANCH] = True
                 control.tell_all("revoke", arguments, timeout_s=COMMAND_S)
         except CymeError as exc:
-            logger.warning("workers learn later which tasks were cancelled: %s", exc.detail)
+            logger.warning("workers will learn of the cancelled tasks later: %s", exc.detail)
             return False
         return True
 

@@ -200,8 +200,8 @@ class TaskReports(UseCases):
         raise NotFound.of(
             "task",
             uuid,
-            "Tasks are known by the events of their workers, for as long as a branch remembers "
-            "them. The result of a queued URL is at /<app>/query/<uuid>/result/.",
+            "A branch knows a task only from worker events, and only for a limited time. The "
+            "result of a queued URL is at /<app>/query/<uuid>/result/.",
         )
 
     def sightings(

@@ -59,9 +59,9 @@ def _in_doubt(uuids: Sequence[str]) -> str:
         return ""
     named = ", ".join(uuids[:NAMED_MAX]) + (", ..." if uuids[NAMED_MAX:] else "")
     return (
-        f"Kept tasks that are left out, because they may have succeeded since: {len(uuids)}. A "
-        "branch did not answer, or its task history does not reach back to their failure. A retry "
-        f"by id sends such a task anyway: {named}"
+        f"Failed tasks left out because they may have succeeded since: {len(uuids)}. A branch did "
+        "not answer, or its task history does not reach back to their failure. To send one anyway, "
+        f"retry it by its id: {named}"
     )
 
 
@@ -108,12 +108,12 @@ class TaskRetries(UseCases):
         if any(each.sent or each.state is RetryState.RUNNING for each in retries):
             return retries
         if any(each.refused for each in retries):
-            raise Conflict(f"No queue takes the task {uuid!r} any more; it is kept.")
+            raise Conflict(f"The queue of the task {uuid!r} no longer exists. Its message is kept.")
         if other_state:
             raise Conflict(f"The task {uuid!r} has not failed: it is {other_state}.")
         raise Conflict(
-            f"Nothing was kept of the task {uuid!r}, so it cannot run "
-            f"again{('' if failure is None else f': {failure.reason}')}. Send it as a new task."
+            f"The message of the task {uuid!r} was not kept, so it cannot run "
+            f"again{'' if failure is None else f': {failure.reason}'}. Send it as a new task."
         )
 
     def retry_all(
@@ -126,7 +126,7 @@ class TaskRetries(UseCases):
         """
         require(caller, Role.OPERATOR, "run tasks again")
         if not dry_run:  # their end is told by who sends them, if it lives to see it
-            self._writes.record("tasks.retry-asked", caller, "a retry of failed tasks asked")
+            self._writes.record("tasks.retry-asked", caller, "retry of failed tasks requested")
         return self._begin(
             wanted, rate=0.0 if dry_run else rate, caller=caller, timeout_s=timeout_s
         )
@@ -174,8 +174,8 @@ class TaskRetries(UseCases):
         for run in self._running.values():
             if any(shares_queues(run.broker, each, self._records.place_of) for each in brokers):
                 raise Conflict(
-                    f"Tasks on the broker {run.broker.masked_url} are being run again already. "
-                    "Wait for the end of that (GET /cluster/tasks/retry/)."
+                    f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
+                    "until it ends (GET /cluster/tasks/retry/)."
                 )
         begun = [self._start(broker, wanted, uuid, rate, caller) for broker in brokers]
         greenlets = [greenlet for _, greenlet in begun]
@@ -268,7 +268,7 @@ class TaskRetries(UseCases):
             state, reason = RetryState.FAILED, exc.detail
         except Exception:  # the top of a greenlet
             logger.exception("running tasks again failed")
-            state, reason = RetryState.FAILED, "an error, which the log of the branch has"
+            state, reason = RetryState.FAILED, "an internal error; see the branch's log"
         finally:
             ended = replace(
                 self._as_it_is(retry.id), state=state, reason=reason, ended_at=self._clock.wall()

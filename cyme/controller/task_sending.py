@@ -68,7 +68,9 @@ class TaskSending(UseCases):
         """
         require(caller, Role.OPERATOR, "send tasks")
         if countdown_s is not None and eta is not None:
-            raise InvalidRequest.of("eta", "excludes countdown; send one of them")
+            raise InvalidRequest.of(
+                "eta", "cannot be combined with countdown; send only one of them"
+            )
         record = self._find.app(app)
         self._controller.applications.insist_on(record, timeout_s)
         now = self._clock.wall()

@@ -152,7 +152,7 @@ class Tasks(UseCases):
             state=state,
             result=failure if state is TaskState.FAILURE else None,
             traceback=seen.traceback,
-            note=known.note or "no result of it is kept, or not any more",
+            note=known.note or "its result was not stored, or has expired",
         )
 
     @remote(writes=False)
@@ -201,7 +201,7 @@ class Tasks(UseCases):
         """Return what the result backend of a user's application knows of a task."""
         source = self._controller.applications.source_of(app)
         if source is None:
-            raise NotSupported(f"The app {app.name!r} has no application whose results are read.")
+            raise NotSupported(f"The app {app.name!r} has no application to read results from.")
         return self._gateway.application_outcome(
             task_id, source=source, wait_s=min(wait_s, timeout_s), timeout_s=timeout_s
         )
@@ -216,7 +216,7 @@ class Tasks(UseCases):
                 record, self.late_tasks_here, names=tuple(sorted(names)), timeout_s=LOAD_S
             )
         except CymeError as exc:
-            logger.info("whether tasks of %s are acknowledged late is not known: %s", app, exc)
+            logger.info("cannot find out whether tasks of %s are acknowledged late: %s", app, exc)
             return ()
 
     @remote(writes=False)
@@ -242,6 +242,8 @@ class Tasks(UseCases):
     def _asked(self, app: str, task_id: str) -> App:
         if not 1 <= len(task_id) <= TASK_ID_CHARS_MAX or not task_id.isprintable():
             raise InvalidRequest.of(
-                "uuid", f"must be 1 to {TASK_ID_CHARS_MAX} characters, as the queueing answered"
+                "uuid",
+                f"must be 1 to {TASK_ID_CHARS_MAX} characters, as returned when the task was "
+                "queued",
             )
         return self._find.app(app)

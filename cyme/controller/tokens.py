@@ -57,11 +57,11 @@ class Tokens(UseCases):
         self, name: str, role: Role, *, secret: str | None = None, caller: Caller
     ) -> TokenMade:
         require(caller, Role.ADMIN, _ACTION)
-        require(caller, role, f"make a token with the role {role.label}")
+        require(caller, role, f"create a token with the role {role.label}")
         kept = self._kept_tokens()
         made = in_thread(lambda: kept.put(name, role, secret))
         if made.created:
-            action = f"token {name!r} with the role {role.label} made"
+            action = f"token {name!r} with the role {role.label} created"
             self._writes.record("token.created", caller, action, name=name, role=role.label)
         return made
 
@@ -74,8 +74,8 @@ class Tokens(UseCases):
         if name == caller.name and id_ == self._controller.branches.branch_id and not force:
             remedy = Remedy("force")
             raise Conflict(
-                f"{name!r} is the token that this request was made with. Use another one to "
-                f"revoke it, or {remedy}."
+                f"This request uses the token {name!r}. Use another token to revoke it, or "
+                f"{remedy}."
             ).suggesting(remedy)
         self._owners.at(id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s)
 

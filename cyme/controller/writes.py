@@ -33,7 +33,10 @@ class Deadlines:
         """Return how much time is left; raise ``DeadlineExceeded`` if none is."""
         left_s = deadline - self._clock.monotonic()
         if left_s <= 0:
-            raise DeadlineExceeded("The time was over before all was done. Look, and try again.")
+            raise DeadlineExceeded(
+                "The request timed out before it was complete. Check what has changed, and try "
+                "again."
+            )
         return left_s
 
 
@@ -124,13 +127,15 @@ def check_match(
         return
     if record is None:
         raise PreconditionFailed(
-            f"The {kind} does not exist (any more), and you have read version {if_match}. "
-            "Leave If-Match out to create it."
+            f"If-Match expects version {if_match}, but the {kind} does not exist. To create it, "
+            "leave out If-Match."
         )
     if if_match == MUST_BE_NEW:
-        raise PreconditionFailed(f"The {kind} {record.name!r} exists already; it was to be new.")
+        raise PreconditionFailed(
+            f"The request expects a new {kind}, but {record.name!r} exists already."
+        )
     if record.version != if_match:
         raise PreconditionFailed(
             f"The {kind} {record.name!r} is at version {record.version} now, not at {if_match}. "
-            "Read it again and decide again."
+            "Read it again before you change it."
         )

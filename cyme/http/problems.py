@@ -41,7 +41,8 @@ class StillWaiting(errors.DeadlineExceeded):
 
     def __init__(self, task_id: str, state: str, waited_s: float) -> None:
         super().__init__(
-            f"The task is {state} after {waited_s:g} s. Wait again, with ?timeout= for longer."
+            f"The task is {state} after {waited_s:g} s. Repeat the request, or add ?timeout= to "
+            "wait longer."
         )
         self.task_id = task_id
         self.state = state
@@ -78,26 +79,26 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 _Kind = tuple[int, str, str]
 
 _KINDS: Mapping[type[errors.CymeError], _Kind] = {
-    errors.InvalidRequest: (400, "invalid-request", "Parameters are not acceptable"),
+    errors.InvalidRequest: (400, "invalid-request", "Invalid parameters"),
     errors.NotAuthenticated: (401, "not-authenticated", "A token is needed"),
-    errors.Forbidden: (403, "forbidden", "The caller may not do this"),
-    errors.NotFound: (404, "not-found", "It does not exist"),
-    errors.Conflict: (409, "conflict", "It contradicts what exists"),
-    errors.PreconditionFailed: (412, "precondition-failed", "It has changed meanwhile"),
+    errors.Forbidden: (403, "forbidden", "Not permitted"),
+    errors.NotFound: (404, "not-found", "Not found"),
+    errors.Conflict: (409, "conflict", "Conflict with the current state"),
+    errors.PreconditionFailed: (412, "precondition-failed", "The resource has changed"),
     errors.TooLarge: (413, "too-large", "A limit is exceeded"),
     errors.Misdirected: (421, "misdirected", "This host is not served here"),
-    errors.CymeError: (500, "internal-error", "The branch met an error"),
-    errors.NotSupported: (501, "not-supported", "It cannot be done here"),
+    errors.CymeError: (500, "internal-error", "Internal error of the branch"),
+    errors.NotSupported: (501, "not-supported", "Not supported"),
     errors.BrokerRefused: (502, "broker-refused", "The broker refused"),
-    errors.ProtocolError: (502, "protocol-error", "Another branch answered nonsense"),
-    errors.Unavailable: (503, "unavailable", "It is away for the moment"),
-    errors.OwnerUnreachable: (503, "owner-unreachable", "The owner cannot be asked"),
-    errors.NotOwner: (503, "owner-changing", "It is changing hands"),
+    errors.ProtocolError: (502, "protocol-error", "Invalid answer from another branch"),
+    errors.Unavailable: (503, "unavailable", "Temporarily unavailable"),
+    errors.OwnerUnreachable: (503, "owner-unreachable", "The owner cannot be reached"),
+    errors.NotOwner: (503, "owner-changing", "The owner is changing"),
     errors.BrokerUnavailable: (503, "broker-unavailable", "The broker does not answer"),
-    errors.StorageUnavailable: (503, "storage-unavailable", "The database does not write"),
-    errors.Overloaded: (503, "overloaded", "There is too much to do"),
+    errors.StorageUnavailable: (503, "storage-unavailable", "The database cannot be written"),
+    errors.Overloaded: (503, "overloaded", "The branch is overloaded"),
     errors.WorkerStartFailed: (503, "worker-start-failed", "The worker did not start"),
-    errors.DeadlineExceeded: (504, "deadline-exceeded", "It took too long"),
+    errors.DeadlineExceeded: (504, "deadline-exceeded", "The request timed out"),
     errors.StorageFull: (507, "storage-full", "There is no room left"),
 }
 
@@ -126,7 +127,9 @@ def problem_of(error: errors.CymeError) -> tuple[Problem, dict[str, str]]:
 
 def internal_problem(incident: str) -> Problem:
     """Return the problem that answers an error that the log tells of under the id ``incident``."""
-    detail = f"The fault is the branch's own; its log tells more under the id {incident}."
+    detail = (
+        f"This is an internal error of the branch. Its log has the details under the id {incident}."
+    )
     return _problem(_KINDS[errors.CymeError], detail, id=incident)
 
 

@@ -122,7 +122,9 @@ class Collected:
         if not self._is_lost:
             self._is_lost = True
             self.ledger.interruptions += 1
-            logger.warning("no events of workers on %s: %s", self.broker.masked_url, reason)
+            logger.warning(
+                "cannot receive the events of workers on %s: %s", self.broker.masked_url, reason
+            )
 
 
 class _Ledgers(Mapping[str, TaskLedger]):
@@ -165,7 +167,7 @@ class Collecting(PeriodicTask):
         super().__init__(
             self.judge,
             period_s=self._soon_s,
-            what="judging who listens to task events",
+            what="choosing the event leaders",
             is_due=True,
             gather_s=SETTLE_S,
         )

@@ -79,7 +79,7 @@ class QueueMonitor(PeriodicTask):
         super().__init__(
             self.judge,
             period_s=JUDGE_S,
-            what="judging which queues to watch",
+            what="choosing the queues to watch",
             is_due=True,
             gather_s=GATHER_S,
         )

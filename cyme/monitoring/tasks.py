@@ -53,7 +53,7 @@ class SentTasks(PeriodicTask):
     """
 
     def __init__(self, collecting: Collecting, members: Members, branch_id: str) -> None:
-        super().__init__(self._tell_all, period_s=None, what="telling of sent tasks")
+        super().__init__(self._tell_all, period_s=None, what="reporting sent tasks")
         self._collecting = collecting
         self._members = members
         self._branch_id = branch_id
@@ -78,7 +78,7 @@ class SentTasks(PeriodicTask):
                         branch, "note_sent_here", arguments, timeout_s=CALL_TIMEOUT_S
                     )
                 except CymeError as exc:
-                    logger.debug("branch %s was not told of sent tasks: %s", branch, exc.detail)
+                    logger.debug("cannot report sent tasks to branch %s: %s", branch, exc.detail)
 
 
 class TaskMonitor:

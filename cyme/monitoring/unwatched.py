@@ -15,7 +15,7 @@ class Unwatched:
         return ()
 
     def ask(self, *_: object, **_options: object) -> NoReturn:
-        raise Unavailable("Queues are watched by a running branch. Start it, and ask it.")
+        raise Unavailable("Only a running branch watches queues. Start the branch and ask again.")
 
     known = rows
     look = purge = waiting = ask

@@ -48,7 +48,7 @@ def schedule_of(
     if entry.why:
         raise InvalidRequest(entry.why)
     if before.task and not before.source:
-        raise InvalidRequest(f"there is a schedule {before.name!r} of the app already")
+        raise InvalidRequest(f"the app already has a schedule {before.name!r}")
     entry = _dated(entry) if entry.once else entry
     said: dict[str, Any] = {each: getattr(entry, each) for each in _SAID}
     # Who pauses here what stands in the code is heeded.

@@ -54,7 +54,7 @@ def changed_schedule(
     if len(times) > 1:
         raise InvalidRequest.of(
             times[0].removesuffix("_s"),
-            "excludes the others; give one of cron, every, solar and at",
+            "cannot be combined with the others; give only one of cron, every, solar and at",
         )
     if times:
         given = {**dict.fromkeys(TIMES), **given}
@@ -62,9 +62,9 @@ def changed_schedule(
     args, kwargs = changes.get("args", args) or [], changes.get("kwargs", kwargs) or {}
     after = replace(before, **given, arguments=json.dumps([args, kwargs]))
     if not after.task:
-        raise InvalidRequest.of("task", "is missing; name the task that is to run")
+        raise InvalidRequest.of("task", "is missing; name the task to run")
     if all(getattr(after, name) is None for name in TIMES):
-        raise InvalidRequest.of("cron", "is missing; say when it runs by cron, every, solar or at")
+        raise InvalidRequest.of("cron", "is missing; give one of cron, every, solar and at")
     if len(after.arguments) > ARGUMENTS_CHARS_MAX:
         raise InvalidRequest.of("args", f"has more than {ARGUMENTS_CHARS_MAX} characters")
     if is_retimed(before, after):
@@ -73,7 +73,7 @@ def changed_schedule(
         if after.at is None:
             raise InvalidRequest.of("cron", "never runs: there is no such day")
         if after.is_enabled:
-            raise InvalidRequest.of("at", "lies in the past")
+            raise InvalidRequest.of("at", "is in the past")
     return after
 
 

@@ -29,7 +29,7 @@ def zone_named(name: str) -> tzinfo:
         if each.casefold() == wanted:
             return ZoneInfo(each)
     if not known:
-        raise _fault("this machine has no data of time zones; install it: pip install tzdata")
+        raise _fault("this machine has no time zone data; install it: pip install tzdata")
     # Etc/GMT+2 is none of them: it is two hours behind UTC, where people mean two hours ahead.
     places = sorted(each for each in known if "/" in each and not each.startswith("Etc/"))
     city = next((each for each in places if each.casefold().endswith(f"/{wanted}")), name)

@@ -53,7 +53,7 @@ class CancelledTasks:
         except FileNotFoundError:  # none was cancelled yet
             return
         except OSError as exc:
-            logger.warning("which tasks were cancelled cannot be read: %s", exc)
+            logger.warning("cannot read the list of cancelled tasks: %s", exc)
             return
         told = (line.partition(" ") for line in lines)
         moments = {each: float(at) for at, _, each in told if each and _NUMBER.fullmatch(at)}
@@ -75,7 +75,7 @@ class CancelledTasks:
                     in_thread(lambda: replace_file(path, _lines(known)))
                 except OSError as exc:
                     raise StorageUnavailable(
-                        f"That tasks were cancelled cannot be written to {path}: {exc}."
+                        f"The list of cancelled tasks cannot be written to {path}: {exc}."
                     ) from exc
             self._know(known)
         return list(new)

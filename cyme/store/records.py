@@ -248,7 +248,8 @@ class RecordStore(RecordIndex):
                 left_s = deadline - self._clock.monotonic()
                 if left_s <= 0 or not self._written.wait(left_s):
                     raise DeadlineExceeded(
-                        "Another write of the same did not end in time; nothing changed. Try again."
+                        "Another write to the same record did not end in time; nothing changed. "
+                        "Try again."
                     )
             self._being_written |= keys
         try:
@@ -296,12 +297,14 @@ class RecordStore(RecordIndex):
                 continue
             if record.stamp.time_ms > latest_ms:
                 # All later stamps here would follow it.
-                self._log.warn(_DROPPED, "it is stamped more than a day ahead of the clock here")
+                self._log.warn(
+                    _DROPPED, "a timestamp is more than a day ahead of this machine's clock"
+                )
                 continue
             if known is None:
                 kind = type(record), record.deleted
                 if room[kind] <= 0:
-                    self._log.warn(_DROPPED, "there are too many to hold")
+                    self._log.warn(_DROPPED, "the limit on the number of records is reached")
                     continue
                 room[kind] -= 1
             accepted.append(record)

@@ -29,9 +29,8 @@ def connected(url: Url, reach: Reach, deadline: float) -> socket.socket:
     permitted = [(family, to) for family, to in found if reach.permits(str(to[0]), url.host)]
     if not permitted:
         raise WebhookForbidden(
-            f"{url.told} leads to {', '.join(sorted({str(to[0]) for _, to in found}))}, where "
-            "webhooks may not go. Allow it with --webhook-allow of cyme-branch, if it should be "
-            "reached."
+            f"{url.told} resolves to {', '.join(sorted({str(to[0]) for _, to in found}))}, which "
+            "webhooks may not reach. To allow it, start cyme-branch with --webhook-allow."
         )
     for index, (family, to) in enumerate(permitted):
         sock = socket.socket(family, socket.SOCK_STREAM)
@@ -65,7 +64,7 @@ def _addresses(url: Url, deadline: float) -> list[tuple[int, Any]]:
     thread.start()
     thread.join(_left_s(deadline))
     if not found:
-        raise WebhookFailed(f"The host {url.host} was not looked up in time.")
+        raise WebhookFailed(f"The lookup of the host {url.host} timed out.")
     answers = found[0]
     if isinstance(answers, Exception):
         raise WebhookFailed(f"The host {url.host} cannot be looked up: {answers}") from answers
@@ -75,7 +74,7 @@ def _addresses(url: Url, deadline: float) -> list[tuple[int, Any]]:
 def _left_s(deadline: float) -> float:
     left_s = deadline - time.monotonic()
     if left_s <= 0:
-        raise TimeoutError("the time is over")
+        raise TimeoutError("timed out")
     return left_s
 
 

@@ -185,7 +185,7 @@ class FailedTaskKeeper:
             elif kind == "redis":
                 self._store(about, message, exchange, connection.default_channel)
             else:
-                self._tell(f"Messages of failed tasks are not kept on a broker of the kind {kind}")
+                self._tell(f"Messages of failed tasks are not kept on a {kind} broker")
 
     def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
         if self._channel is None or self._is_blocked:
@@ -240,7 +240,7 @@ class FailedTaskKeeper:
     def _tell(self, what: str, *, exc_info: bool = False) -> None:
         if not self._is_told:
             self._is_told = True
-            logger.warning("%s; this is said once", what, exc_info=exc_info)
+            logger.warning("%s; this is logged only once", what, exc_info=exc_info)
 
 
 def _is_in_chord(request: Any) -> bool:

@@ -62,7 +62,9 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
             # The request's own reject waits for an event loop that does not run any more.
             give_back(worker.app, messages)
         except Exception:  # they are given back as the connection closes, at the latest
-            logger.exception("The tasks that this worker has not begun are not given back yet")
+            logger.exception(
+                "The reserved tasks of this worker could not be returned to their queues yet"
+            )
 
     def stop(self, worker: Any) -> None:
         """Give up what keeps another worker from starting."""

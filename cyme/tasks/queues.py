@@ -107,7 +107,7 @@ def _take_as_they_are(app: Any, queues: Iterable[Queue]) -> list[str]:
                 connection.ensure_connection(max_retries=1, interval_start=0, interval_step=0)
                 _take_as_it_is(queue, connection)
             except (OperationalError, OSError, RecoverableConnectionError):
-                logger.warning("the broker is away, so its queues were not tried")
+                logger.warning("the broker cannot be reached, so its queues were not checked")
                 return left_out
             except Exception:  # whatever is wrong with one queue, the others work
                 logger.exception("the queue %s cannot be declared and is left out", queue.name)
@@ -125,7 +125,9 @@ def _take_as_it_is(queue: Queue, connection: Any) -> None:
         with connection.channel() as channel:
             queue(channel).declare()
     except PreconditionFailed as exc:
-        logger.warning("the queue %s is consumed from as it is on the broker: %s", queue.name, exc)
+        logger.warning(
+            "the queue %s is used as the broker has it, not as declared: %s", queue.name, exc
+        )
         try:
             connection.channel().queue_declare(queue.name, passive=True)
         except NotFound:

@@ -170,7 +170,9 @@ def _replace(app: Any, messages: list[tuple[Any, str]]) -> None:
                 del messages[0]
                 message.ack()
     except Exception:  # whatever the broker does, the other messages go back as they are
-        logger.warning("Tasks are given back and use up a delivery", exc_info=True)
+        logger.warning(
+            "Returning tasks to their queue counts towards their delivery limit", exc_info=True
+        )
     for message, _ in messages:
         _nack(message)
 

@@ -52,7 +52,7 @@ def take_runs_once(_app: Any) -> None:
             return revoked(self)
         known = begun.get(self.id)
         if known is not None and known.is_repeated_by(self):
-            logger.info("The run %s of a schedule has come again, and runs once", self.id)
+            logger.info("The scheduled run %s was delivered again, and runs only once", self.id)
             first = known.request()
             _hand_over(first, self)
             _release(self, first)

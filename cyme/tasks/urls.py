@@ -43,7 +43,7 @@ class Url:
         scheme, netloc, target = found.groups()
         scheme = scheme.lower()
         if scheme not in DEFAULT_PORTS:
-            raise WebhookForbidden(f"{scheme!r} is not requested; use http or https.")
+            raise WebhookForbidden(f"The scheme {scheme!r} is not supported; use http or https.")
         login, at, authority = netloc.rpartition("@")
         try:
             parts = urlsplit(f"//{authority}")

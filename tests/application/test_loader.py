@@ -285,7 +285,10 @@ def test_a_bounded_number_of_files_is_kept(project, monkeypatch):
         ("raise SystemExit('no settings')", "SystemExit: no settings"),
         (
             "import os; os.environ['SHOP_KEY']",
-            r"'SHOP_KEY', a variable .* set env.SHOP_KEY of its app \(.*shop.py, line 2",
+            (
+                "'SHOP_KEY', a missing environment variable; set env.SHOP_KEY of the app "
+                "\\(.*shop.py, line 2"
+            ),
         ),
         ("raise OSError('amqp://u:hidden@h is away')", r"amqp://u:\*\*\*\*\*\*\*\*@h is away"),
         ("import os; print('bye', flush=True); os._exit(3)", "ended with 3: bye"),
@@ -356,7 +359,7 @@ def test_what_is_missing_is_named(project):
 def test_an_application_that_does_not_end_loading_is_given_up(project, monkeypatch):
     (project / "endless.py").write_text("import time\ntime.sleep(60)\n")
     monkeypatch.setattr("cyme.application.loader.LOAD_TIMEOUT_S", 0.2)
-    with pytest.raises(WorkerStartFailed, match="not loaded within"):
+    with pytest.raises(WorkerStartFailed, match="not load within"):
         applications(project).load(source(project, celery_app="endless"))
     (output,) = (project / "kept").glob("*.out")
     assert "most recent call first" in output.read_text(), "it tells where in its code it was"

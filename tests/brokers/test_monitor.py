@@ -119,7 +119,7 @@ def test_what_is_counted_by_several_logins_of_a_broker_is_told_together(brokers,
 def test_one_poll_that_failed_is_no_broker_that_is_away(brokers, controls, clock):
     watch = brokers.watch_of(BROKER)
     eventually(lambda: watch.view.up)
-    failures = [BrokerUnavailable("It ended the connection.")]
+    failures = [BrokerUnavailable("It closed the connection.")]
 
     def fail_once(_):
         if failures:

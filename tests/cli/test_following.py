@@ -154,7 +154,7 @@ def test_a_log_that_does_not_come_is_told_once(cli, branch, monkeypatch):
     monkeypatch.setattr(Session, "out", out)
     cli("logs", "-f", "w1", SECOND.name, code=Exit.INTERRUPTED)
     assert len(warned) == 1
-    assert warned[0].startswith("w1: Branch 'branch2', which is to do this, has failed")
+    assert warned[0].startswith("w1: This request needs branch 'branch2', which has failed")
     assert warned[0].endswith("It is tried again.")
 
 

@@ -223,7 +223,7 @@ def test_what_a_lost_branch_knows_is_not_waited_for(cli, branch):
     begun = time.monotonic()
     assert "its worker lives" in cli("describe instance w1").out
     for words in (["logs", "w1"], ["restart", "w1"], ["instances.stats", "w1"]):
-        assert "'branch2', which is to do this, has failed" in cli(*words, code=6).err
+        assert "'branch2', which has failed" in cli(*words, code=6).err
     assert time.monotonic() - begun < 10, "a branch asks to wait 15 s for one that has failed"
 
 

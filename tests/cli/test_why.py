@@ -50,13 +50,11 @@ def test_returns_0_where_nothing_is_stuck(cli, branch):
 
 
 def test_what_could_not_be_asked_is_not_taken_for_well(cli, branch, monkeypatch):
-    nothing = Diagnosis(
-        unknown=("what is on amqp://mq//: there was no answer in time",), is_whole=False
-    )
+    nothing = Diagnosis(unknown=("the state of amqp://mq// (no answer in time)",), is_whole=False)
     monkeypatch.setattr(branch.service.diagnoses, "why", lambda *_: nothing)
     lines = cli("why", code=Exit.UNREACHABLE).lines
     assert lines[0] == "It could not be found out whether something is stuck."
-    assert lines[-1].startswith("Not known: what is on amqp://mq//")
+    assert lines[-1].startswith("Not known: the state of amqp://mq//")
 
 
 def test_what_is_only_concluded_says_so(cli, branch):
@@ -64,7 +62,7 @@ def test_what_is_only_concluded_says_so(cli, branch):
     branch.watching.depths["lonely"] = 5
     lines = cli("why lonely", code=Exit.FAILED).lines
     assert lines[0].startswith("Probably: No worker consumes from lonely")
-    assert any(line.startswith("Not known: whether workers") for line in lines)
+    assert any(line.startswith("Not known: whether unmanaged workers") for line in lines)
 
 
 def test_shows_where_a_task_is(cli):

@@ -205,7 +205,7 @@ def test_moves_drains_and_spreads(cli, branch):
     ran = cli("move w1 branch1")
     assert ran.err == "The instance w1 was on the branch branch1 already, and stays there.\n"
     ran = cli("drain branch1 --dry-run", code=1)
-    assert "no other living branch" in ran.out
+    assert "No other branch is alive" in ran.out
     assert ran.err == "1 cannot move.\n"
     cli("set instance w1 pinned=true")
     ran = cli("drain branch1", code=1)
@@ -239,7 +239,7 @@ def test_waits_until_a_drained_branch_has_no_worker(cli, branch, monkeypatch):
 def test_a_branch_is_deleted_once_it_is_gone(cli, branch):
     branch.members.change("branch2", state=BranchState.ALIVE)
     assert "Name them" in cli("delete branches --all --yes", code=2).err
-    assert "drain it" in cli("delete branch branch2", code=Exit.CONFLICT).err
+    assert "Drain it" in cli("delete branch branch2", code=Exit.CONFLICT).err
     branch.members.change("branch2", state=BranchState.LEFT)
     assert cli("delete branch branch2").err == "The branch branch2 is deleted.\n"
     assert "branch2" not in cli("get branches").out

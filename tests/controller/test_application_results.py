@@ -81,7 +81,7 @@ def test_a_result_that_is_not_kept_is_no_reason_to_wait(town):
     here = town["b1"]
     found = here.service.tasks.wait("shop", "t", wait_s=30.0)
     assert (found.state, found.result) == (TaskState.SUCCESS, None)
-    assert found.note == "no result of it is kept, or not any more"
+    assert found.note == "its result was not stored, or has expired"
     here.tasks.outcomes["t"] = TaskOutcome(state=TaskState.PENDING, note="it keeps none")
     tell(town, TaskEventKind.FAILED, 99.0, exception="ValueError('no')")
     assert outcome(here) == TaskOutcome(

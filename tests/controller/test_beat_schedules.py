@@ -56,7 +56,7 @@ def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
     house.tasks.beat = told(BeatEntry(name="odd", why="it runs once"), entry("mine"))
     assert [(each.done, each.why) for each in take_over(house)] == [
         ("refused", "it runs once"),
-        ("refused", "there is a schedule 'mine' of the app already"),
+        ("refused", "the app already has a schedule 'mine'"),
     ]
     assert schedule(house, "mine").every_s == 5.0
 

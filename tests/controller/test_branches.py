@@ -9,7 +9,7 @@ def test_ready_when_records_are_read_and_written(house, monkeypatch):
     house.store.failure = StorageUnavailable("It is read-only.")
     with pytest.raises(StorageUnavailable):
         house.put("w1")
-    assert house.service.ready() == ["the database does not take writes: It is read-only."]
+    assert house.service.ready() == ["the database cannot be written: It is read-only."]
     house.store.failure = None
     assert house.service.ready() == []
     monkeypatch.setattr(house.service, "_records", RecordStore(house.store, house.clock, "b1"))

@@ -81,7 +81,7 @@ def _add_consumer(house):
     ("there", "first", "second", "error", "why"),
     [
         ((), _put, _delete_app, Conflict, "has instances: w1"),
-        ((), _delete_app, _put, Conflict, "was deleted at this moment"),
+        ((), _delete_app, _put, Conflict, "was just deleted"),
         (("w0",), _delete_queue, _add_consumer, NotFound, "no queue named 'tasks'"),
     ],
 )

@@ -84,7 +84,7 @@ def test_what_comes_to_another_branch_while_an_app_is_deleted_keeps_it(three):
         return gone
 
     apps.delete_instances_here = create_meanwhile
-    with pytest.raises(Conflict, match=r"another branch at this moment: w4\. Try again"):
+    with pytest.raises(Conflict, match="has just changed these instances: w4\\. Try again"):
         three["b1"].operator.apps.delete("shop", force=True)
     assert three["b1"].service.apps.names() == ["shop"]
 

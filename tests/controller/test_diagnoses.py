@@ -112,14 +112,14 @@ def test_an_instance_and_an_app_are_as_stuck_as_their_queues(town):
 def test_a_task_is_found_at_its_worker_though_no_event_told_of_it(town):
     runs(town, HeldTask(uuid=TASK, name="mail", holding=Holding.ACTIVE, began_at=0.0))
     diagnoses = town["b1"].service.diagnoses
-    assert "w1 runs mail" in diagnoses.why(TASK).state
-    assert "w1 runs mail" not in diagnoses.why("mail").state
+    assert "w1 has been running mail" in diagnoses.why(TASK).state
+    assert "w1 has been running mail" not in diagnoses.why("mail").state
 
 
 def test_a_task_that_nobody_has_may_wait_in_any_stuck_queue(town):
     runs(town)
     found = town["b1"].service.diagnoses.why(str(uuid4()))
-    assert "No worker has it" in found.state
+    assert "No worker has received it" in found.state
 
 
 def test_what_nobody_knows_is_told_to_be_unknown(town):
@@ -158,7 +158,7 @@ def test_where_the_leader_is_away_the_branch_that_is_asked_finds_out_itself(town
     for subject in ("lonely", ""):
         found = town[asker].service.diagnoses.why(subject)
         assert cause(found) is Cause.NO_CONSUMER
-        assert "which reads their events, was not reached" in found.unknown[0]
+        assert "which reads the task events, cannot be reached)" in found.unknown[0]
 
 
 def test_a_broker_that_is_away_is_the_cause(town):

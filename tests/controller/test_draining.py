@@ -265,7 +265,7 @@ def test_it_is_evened_out_once_at_a_time_and_moves_that_fail_are_counted(town):
     both = gevent.joinall([gevent.spawn(rebalance, town) for _ in range(2)], timeout=5.0)
     assert sorted(each.successful() for each in both) == [False, True]
     eventually(lambda: town["b1"].service.moves._moving)
-    with pytest.raises(Conflict, match="rebalanced from here already"):
+    with pytest.raises(Conflict, match="already rebalancing"):
         rebalance(town)
     assert rebalance(town, dry_run=True)
     opened.set()
@@ -331,7 +331,9 @@ def test_only_a_branch_that_is_gone_is_deleted(failed):
     here = failed["b2"]
     for state in (BranchState.ALIVE, BranchState.SUSPECT, BranchState.LEAVING):
         failed.change("b3", state=state)
-        with pytest.raises(Conflict, match=f"'b3' is {state}, and only one that has failed or"):
+        with pytest.raises(
+            Conflict, match=f"'b3' is {state}, and only a branch that has failed or"
+        ):
             here.operator.draining.delete_branch("b3")
     with pytest.raises(NotFound):
         here.operator.draining.delete_branch("b9")
@@ -343,7 +345,7 @@ def test_only_a_branch_that_is_gone_is_deleted(failed):
 
 def test_what_is_pinned_to_a_failed_branch_can_be_moved(failed):
     move = failed["b2"].operator.moves.move
-    with pytest.raises(Conflict, match="Name the branch"):
+    with pytest.raises(Conflict, match="name the new branch"):
         move("w5", branch=None)
     moved = move("w5", branch="b3").record
     assert (moved.owner, moved.home, moved.pinned) == ("b3", "b3", True)

@@ -41,7 +41,7 @@ def test_every_call_says_what_it_is_made_of():
 def test_only_what_is_in_the_table_is_performed(town):
     perform = town["b1"].operator.perform
     for method in ("stop", "later", "put_app", "_commit", "nothing"):
-        with pytest.raises(NotSupported, match="is not a call that branch 'b1' performs"):
+        with pytest.raises(NotSupported, match="Branch 'b1' does not know the call"):
             perform(method, {})
     for arguments in ({}, {"name": "w1", "wait_s": 1.0, "more": 1}):
         with pytest.raises(ProtocolError, match="wait_here takes name, wait_s"):

@@ -166,7 +166,7 @@ def test_a_branch_that_is_full_or_not_there_takes_nothing(house):
     with pytest.raises(Conflict, match="'b2' is not alive, but failed"):
         _put(house, "w2", branch="b2")
     house.members.change("b1", state=BranchState.LEAVING)
-    with pytest.raises(Conflict, match="no other living branch"):
+    with pytest.raises(Conflict, match="No other branch is alive"):
         _put(house, "w2")
 
 
@@ -181,9 +181,11 @@ def test_a_broker_too_many_is_refused(house, monkeypatch):
 
 #: What to do about an instance whose branch has failed, by whether it is pinned to that.
 _WAY_OUT = {
-    False: "'b2', which is to do this, has failed.*Start it, or try again when another branch has",
-    True: "'b2', which is to do this, has failed.*'w1' is pinned to it, so no other branch takes "
-    "it over. Start that branch or.*move the instance",
+    False: "'b2', which has failed.*Start it, or try again when another branch has",
+    True: (
+        "'b2', which has failed.*'w1' is pinned to it, so no other branch takes it over. Start "
+        "that branch or.*move the instance"
+    ),
 }
 
 
@@ -223,7 +225,7 @@ def test_instances_are_listed_and_found_by_app_or_without(house):
     find = house.service.find.instance
     assert find("w1") == find("w1", "shop") == record
     for name, app, why in (
-        ("w1", "bar", "There is one in the app 'shop'"),
+        ("w1", "bar", "The app 'shop' has an instance of that name"),
         ("w1", "nope", "no app named 'nope'"),
         ("w9", None, "no instance named"),
     ):
@@ -279,7 +281,7 @@ def test_a_worker_runs_on_where_its_application_cannot_be_loaded_any_more(house)
     house.supervisor.runs("w1")
     house.operator.instances.restart("w1")
     house.code.there.clear()
-    with pytest.raises(Conflict, match=r"runs on as it was.*No module named 'shop'"):
+    with pytest.raises(Conflict, match="keeps running unchanged.*No module named 'shop'"):
         house.operator.instances.restart("w1")
     assert house.supervisor.restarted == ["w1"]
     house.supervisor.statuses.clear()

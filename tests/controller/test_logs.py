@@ -112,7 +112,7 @@ def test_a_reader_waits_for_a_branch_that_is_away_and_goes_on_where_the_worker_i
     reader = read(town["b2"], follow=True)
     assert reader.next() == ""
     town.cut.add("b1")
-    assert reader.next(3) == "-- cyme: branch b1 cannot be asked; waiting for it --\n"
+    assert reader.next(3) == "-- cyme: branch b1 cannot be reached; waiting for it --\n"
     town.cut.clear()
     town.slow.add("b1")
     assert reader.next() == ""

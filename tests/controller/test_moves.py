@@ -40,7 +40,9 @@ def test_an_instance_moves_wherever_that_is_asked_and_both_sides_record_it(town,
     assert (record.owner, record.home, record.epoch, record.pinned) == ("b2", "b2", 2, False)
     assert town["b2"].members.taken == ["w1"]
     assert town["b1"].last_event().reason == "handed over to branch 'b2' by otto"
-    assert town["b2"].last_event().reason == "move from branch 'b1' to here asked by otto"
+    assert (
+        town["b2"].last_event().reason == "move from branch 'b1' to this branch requested by otto"
+    )
     for _ in ("b3 may not have heard, and asks b1", "b3 has heard, and asks b2"):
         told = town["b3"].operator.events.history("shop", "w1")
         assert [(event.branch, event.kind) for event in told] == [
@@ -60,7 +62,7 @@ def test_without_a_branch_it_goes_where_it_fits(town):
     with pytest.raises(Conflict, match="All branches are drained"):
         move(town)
     town.change("b2", state=BranchState.LEFT)
-    with pytest.raises(Conflict, match="no other living branch"):
+    with pytest.raises(Conflict, match="No other branch is alive"):
         move(town)
 
 
@@ -85,7 +87,7 @@ def test_what_runs_away_from_its_home_stays_where_it_is_moved_to(town):
     written = move(town, branch="b2")
     assert written.changed
     assert (written.record.home, written.record.owner) == ("b2", "b2")
-    assert "not to return to branch 'b1', by otto" in town["b2"].last_event().reason
+    assert "here instead of returning to branch 'b1' by otto" in town["b2"].last_event().reason
     assert not move(town, branch="b2", asked="b2").changed
 
 
@@ -117,7 +119,7 @@ def test_what_runs_away_from_its_home_is_pinned_where_it_runs(town, was_pinned):
     pin(town, pinned=was_pinned)
     lend(town, "b2")
     town["b2"].members.fenced = True
-    with pytest.raises(Unavailable, match="asking the others which instances it owns"):
+    with pytest.raises(Unavailable, match="synchronizing with the cluster"):
         pin(town)
     town["b2"].members.fenced = False
     record = pin(town)
@@ -194,7 +196,7 @@ def test_what_moves_must_be_there_and_known_to_its_branch(town):
             move(town, name, branch)
     for fenced in ("b1", "b2"):
         town[fenced].members.fenced = True
-        with pytest.raises(Unavailable, match=f"'{fenced}' has just started, or stood still"):
+        with pytest.raises(Unavailable, match=f"'{fenced}' has just started or was suspended"):
             move(town, branch="b2")
         town[fenced].members.fenced = False
     assert town.owner("w1") == "b1"

@@ -129,7 +129,7 @@ def test_queues_that_an_application_declares_are_known_without_a_record(house):
     assert house.service.find.queue("shop", "mail").exchange == "post"
     with pytest.raises(NotFound):
         house.service.queues.told("shop", "mail")
-    with pytest.raises(Conflict, match="declares the queue 'mail' itself"):
+    with pytest.raises(Conflict, match="declares the queue 'mail'"):
         admin.queues.delete("shop", "mail")
     tried = house.service.dry_run(ADMIN).put_instance
     tried("shop", "w2", {"queues": ["mail"]}, branch=None)

@@ -99,7 +99,7 @@ def test_an_earlier_branch_neither_drives_nor_holds_a_release_up(town):
 
     def without_releases(branch, call, arguments):
         if branch == old:
-            raise NotSupported(f"{call} is not a call")
+            raise NotSupported(f"does not know the call {call}")
         return carry(branch, call, arguments)
 
     for house in town:

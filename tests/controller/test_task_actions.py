@@ -90,7 +90,7 @@ def test_the_group_of_a_task_is_told_though_a_branch_is_silent(town):
 
     def silent(*_):
         here.clock.advance(ASK_S)
-        raise DeadlineExceeded("It took too long.")
+        raise DeadlineExceeded("The request timed out.")
 
     here.members.answer = silent
     task = TaskSighting(uuid="a", state="STARTED", group="g")
@@ -173,7 +173,7 @@ def test_failed_tasks_that_match_run_again_once(town):
     assert (done.matched, done.sent, done.not_kept, done.by) == (3, 2, 1, "otto")
     assert kept.resent == ["a", "b"]
     assert [each.id for each in kept.kept] == ["x", "b"], "what failed again stays"
-    with pytest.raises(Conflict, match="Nothing was kept"):
+    with pytest.raises(Conflict, match="was not kept"):
         town["b1"].operator.task_retries.retry("gone")
 
 
@@ -356,7 +356,7 @@ def test_a_retry_that_goes_on_can_be_stopped(town):
     retries, wanted = town["b1"].operator.task_retries, TaskFilter(limit=10)
     retries.retry_all(wanted, rate=0.01, dry_run=False)
     eventually(lambda: kept.resent == ["a"])
-    with pytest.raises(Conflict, match="being run again already"):
+    with pytest.raises(Conflict, match="already under way"):
         retries.retry_all(wanted, rate=1.0, dry_run=False)
     (stopped,) = retries.stop_all()
     assert (stopped.state, stopped.sent) == (RetryState.STOPPED, 1)
@@ -395,7 +395,7 @@ def test_workers_are_told_though_the_branch_that_was_to_does_not_answer(town):
 
 def test_a_task_that_is_over_is_not_cancelled(town):
     tell(town, ("a", TaskEventKind.SUCCEEDED))
-    with pytest.raises(Conflict, match="is over: it is SUCCESS"):
+    with pytest.raises(Conflict, match="has already ended: it is SUCCESS"):
         cancel(town["b1"], "a")
     assert revoked(town) == []
 

@@ -38,7 +38,7 @@ def test_refuses_queues_that_nobody_declared(house):
 
 def test_an_instance_on_another_broker_is_not_reached_through_the_app(house):
     house.put("w1", broker=Broker("amqp://other//"))
-    with pytest.raises(Conflict, match="another broker"):
+    with pytest.raises(Conflict, match="a different broker"):
         _send(house, "dq.w1")
 
 

@@ -52,7 +52,7 @@ class Town:
         if branch in self.cut:
             raise OwnerUnreachable(f"Branch {branch!r} cannot be asked.")
         if branch in self.slow:
-            raise DeadlineExceeded("It took too long.")
+            raise DeadlineExceeded("The request timed out.")
         described = CALLS[call]
         given = calls.decode_arguments(
             calls.encode(dict(arguments)), described.arguments, described.required

@@ -57,7 +57,7 @@ def test_any_branch_shows_the_tasks_that_were_seen_lately(town):
 
 
 def test_a_task_that_nobody_saw_is_not_found(town):
-    with pytest.raises(NotFound, match="as long as a branch remembers"):
+    with pytest.raises(NotFound, match="only for a limited time"):
         town["b1"].service.task_reports.find("nothing")
 
 

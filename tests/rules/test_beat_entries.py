@@ -113,9 +113,9 @@ def test_what_runs_once_is_sent_though_its_time_is_over_but_not_again():
 
 
 def test_what_cyme_cannot_send_says_why():
-    with pytest.raises(InvalidRequest, match="made anew"):
-        taken(BeatEntry(name="s", why="its arguments are made anew for each run"))
-    with pytest.raises(InvalidRequest, match="'s' of the app already"):
+    with pytest.raises(InvalidRequest, match="computed for each run"):
+        taken(BeatEntry(name="s", why="its arguments are computed for each run"))
+    with pytest.raises(InvalidRequest, match="already has a schedule 's'"):
         taken(entry(), replace(BLANK, task="mine"))
 
 

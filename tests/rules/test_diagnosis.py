@@ -81,7 +81,7 @@ def unrun(exception, name="mail", **facts):
 
 
 STUCK = {
-    "the broker is away": (
+    "the broker cannot be reached": (
         facts(failure="Connection refused", failure_s=60.0),
         Cause.BROKER_AWAY, "amqp://mq// cannot be used: Connection refused.", "",
     ),
@@ -95,10 +95,10 @@ STUCK = {
     ),
     "Redis has too many clients": (
         facts(failure="max number of clients reached"),
-        Cause.BROKER_FULL, "no more connections", "",
+        Cause.BROKER_FULL, "refuses new connections", "",
     ),
     "RabbitMQ blocks who publishes": (
-        facts(failure="it takes no messages, as it is short of memory or disk"),
+        facts(failure="it refuses messages because it is short of memory or disk"),
         Cause.BROKER_FULL, "RabbitMQ is short of memory", "rabbitmq-diagnostics alarms",
     ),
     "nobody consumes": (
@@ -123,7 +123,7 @@ STUCK = {
     ),
     "a worker runs without the consumer that it is to have": (
         facts(worker(said={"queues": ("mails",)}), queue={"consumers": 0}),
-        Cause.NO_CONSUMER, "w1 runs, and does not consume from orders", "cyme restart w1",
+        Cause.NO_CONSUMER, "w1 is running, but does not consume from orders", "cyme restart w1",
     ),
     "the only slot is busy": (
         facts(worker("w1", active(720.0), reserved()), usual_s={"mail": 500.0}),
@@ -152,7 +152,7 @@ STUCK = {
             worker("w1", active(0.1)), depth=9000,
             queue={"in_rate": 50.0, "out_rate": 20.0, "per_minute": 1200.0, "is_growing": True},
         ),
-        Cause.SLOTS_BUSY, "More tasks come than go", "cyme scale shop 4 --like w1",
+        Cause.SLOTS_BUSY, "Tasks arrive faster than they finish", "cyme scale shop 4 --like w1",
     ),
     "a solo worker is silent while it works": (
         facts(worker(answers=False, is_silent=True, reason="it runs a task")),
@@ -163,7 +163,7 @@ STUCK = {
             worker("w1", active(61.0), answers=False, is_silent=True, slots=20), worker("w2"),
             depth=0,
         ),
-        Cause.TASK_HANGS, "w1 hangs: one of its tasks keeps all others from going on.",
+        Cause.TASK_HANGS, "w1 hangs: one of its tasks blocks all the others.",
         "cyme restart w1 --stop-timeout 0",
     ),
     "messages wait for a worker whose greenlets are held up, by what no event told of": (
@@ -176,7 +176,7 @@ STUCK = {
     ),
     "one worker holds what others could do": (
         facts(worker("w1", active(60.0), reserved("a"), reserved("b")), worker("w2"), depth=0),
-        Cause.TASKS_HELD, "w1 holds 2 tasks that w2 could do.", "cyme restart w1",
+        Cause.TASKS_HELD, "w1 has reserved 2 tasks that w2 could run.", "cyme restart w1",
     ),
     "a worker takes nothing": (
         facts(worker("w1", took_s=60.0), queue={"consumers": 0}),
@@ -193,11 +193,11 @@ STUCK = {
     ),
     "RabbitMQ ended a delivery, as the log tells": (
         facts(worker("w1", active(60.0), timeouts=2)),
-        Cause.CONSUMER_TIMEOUT, "takes tasks away from w1", "rabbitmqctl",
+        Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
     ),
     "a task outlasts RabbitMQ's consumer_timeout": (
         facts(worker("w1", active(HOUR_S)), depth=0),
-        Cause.CONSUMER_TIMEOUT, "takes tasks away from w1", "rabbitmqctl",
+        Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
     ),
     "a task outlasts the visibility_timeout of Redis": (
         facts(worker("w1", active(2 * HOUR_S)), depth=0, driver="redis"),
@@ -222,27 +222,29 @@ STUCK = {
     ),
     "a rate limit fills a worker": (
         facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
-        Cause.PREFETCH_FULL, "The rate limit of mail holds w1 up: 1/m.",
+        Cause.PREFETCH_FULL, "The rate limit of mail (1/m) slows down w1.",
         "cyme scale shop 4 --like w1",
     ),
     "a rate limit may fill a worker whose events do not come": (
         facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
         Cause.PREFETCH_FULL, "The rate limit of mail", "cyme scale shop 4 --like w1",
     ),
-    "a task ends each worker that takes it": (
+    "a task crashes each worker that runs it": (
         facts(down(InstanceState.BACKOFF, failures=2), tasks=(troubled(deliveries=3),)),
-        Cause.TASK_ENDS_WORKERS, "The task mail ends each worker", "cyme cancel t9",
+        Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
     ),
     "a worker was killed, and Redis keeps its tasks": (
         facts(
             worker(), depth=0, driver="redis", stranded=(troubled(queue="orders", at_s=720.0),)
         ),
-        Cause.TASKS_STRANDED, "w1 ended with 1 task of orders in hand; Redis delivers them again",
+        Cause.TASKS_STRANDED, (
+            "w1 ended with 1 task of orders unacknowledged; Redis delivers them again"
+        ),
         "cyme logs w1",
     ),
     "a task ends the processes of a pool": (
         facts(worker(losses=3), depth=0, tasks=(troubled(deliveries=4),)),
-        Cause.TASK_ENDS_WORKERS, "The task mail ends each worker", "cyme cancel t9",
+        Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
     ),
     "tasks went to the broker of the app, and its workers have another": (
         facts(queue={"consumed_at": ("w1 on redis://other",)}),
@@ -268,7 +270,7 @@ STUCK = {
     },
     "its only instance cannot be asked": (
         facts(down(InstanceState.UNKNOWN)), Cause.INSTANCE_NOT_RUNNING,
-        "No worker of orders is known to run: w1 cannot be asked.", "cyme describe instance w1",
+        "No worker of orders is known to run: w1 cannot be reached.", "cyme describe instance w1",
     ),
     "the branch of its only instance has failed": (
         facts(down(InstanceState.UNKNOWN, lost_branch="b1")),
@@ -278,11 +280,11 @@ STUCK = {
     ),
     "one of its workers was given up, and others do the rest": (
         facts(down(InstanceState.DISABLED), worker("w2"), depth=0),
-        Cause.INSTANCE_NOT_RUNNING, "w1 was given up.", "cyme start w1",
+        Cause.INSTANCE_NOT_RUNNING, "w1 is disabled after repeated failures.", "cyme start w1",
     ),
     "the gravest state of several is told": (
         facts(down(InstanceState.STOPPED), down(InstanceState.DISABLED, "w2")),
-        Cause.INSTANCE_NOT_RUNNING, "w2 was given up", "cyme start w2",
+        Cause.INSTANCE_NOT_RUNNING, "w2 is disabled after repeated failures", "cyme start w2",
     ),
 }  # fmt: skip
 
@@ -320,7 +322,7 @@ WELL = {
         worker("w1", took_s=60.0), queue={"depth_before": 9}
     ),
     "somebody asked for its worker, which does other things": facts(
-        worker(), depth=None, queue={"error": "it is not on the broker yet"}
+        worker(), depth=None, queue={"error": "it does not exist on the broker yet"}
     ),
     "a burst has just come": facts(
         worker("w1", active(0.1)), depth=900, queue={"done_lately": 3, "in_rate": 90.0}
@@ -369,8 +371,8 @@ def test_a_queue_that_is_not_stuck_has_no_cause(name):
 def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
     found = diagnose(facts(driver="redis"))
     assert not found.findings[0].is_certain
-    assert "No worker of Cyme consumes" in found.findings[0].reason
-    assert "workers that Cyme does not manage consume from orders" in found.unknown[0]
+    assert "No managed worker consumes" in found.findings[0].reason
+    assert "unmanaged workers consume from orders" in found.unknown[0]
     seen = diagnose(facts(down(InstanceState.STOPPED)))
     assert [each.is_certain for each in together([found, seen]).findings] == [True, False]
 
@@ -378,7 +380,13 @@ def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
 @pytest.mark.parametrize(
     ("depth", "state"),
     [
-        (806, "806 messages in orders, 195 tasks done in the last minute: work for 4 min."),
+        (
+            806,
+            (
+                "806 messages in orders, 195 tasks done in the last minute: the backlog will take "
+                "4 min."
+            ),
+        ),
         (0, "orders is empty, 195 tasks done in the last minute."),
     ],
 )
@@ -393,18 +401,18 @@ def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
             facts(worker("w1"), worker("w2"), depth=0),
             queues=(
                 QueueFacts(name="orders", depth=3, done_lately=12, consumers=2),
-                QueueFacts(name="mails", error="it is not on the broker yet"),
+                QueueFacts(name="mails", error="it does not exist on the broker yet"),
                 *(QueueFacts(name=f"q{number}", error="there are too many") for number in range(9)),
             ),
-            gaps=("what w3 would say",),
+            gaps=("the state of w3",),
         )
     )
     assert "w1 and w2 run" in told.ruled_out
-    assert "the broker answers and takes messages" in told.ruled_out
+    assert "the broker answers and accepts messages" in told.ruled_out
     assert told.state == "3 messages in orders, 12 tasks done in the last minute."
-    assert "what w3 would say" in told.unknown
+    assert "the state of w3" in told.unknown
     assert told.unknown[-2:] == (
-        "how many messages wait in mails: it is not on the broker yet",
+        "how many messages wait in mails: it does not exist on the broker yet",
         "how many messages wait in q0, q1, q2, q3, q4 and 4 more: there are too many",
     )
 
@@ -416,21 +424,21 @@ def test_the_evidence_of_an_instance_is_as_old_as_what_was_heard_of_it():
 
 
 ONE_TASK = {
-    "runs": (worker("w1", active(5.0)), "w1 runs mail for 5 s, usually 3 s.", None),
+    "runs": (worker("w1", active(5.0)), "w1 has been running mail for 5 s, usually 3 s.", None),
     "hangs": (worker("w1", active(500.0)), "", Cause.TASK_HANGS),
-    "waits for a slot": (
+    "waits for one of its slots": (
         worker("w1", active(500.0, uuid="other"), reserved("t1")),
-        "w1 has it, and does other tasks first.",
+        "w1 has reserved it, and runs other tasks first.",
         Cause.SLOTS_BUSY,
     ),
     "waits for its ETA": (
         worker("w1", scheduled(600.0, "t1")),
-        "w1 has it, and waits 10 min more for its ETA.",
+        "w1 has reserved it, and its ETA is in 10 min.",
         None,
     ),
     "waits in its queue": (
         down(InstanceState.STOPPED),
-        "No worker has it: it waits in its queue, or was sent elsewhere.",
+        "No worker has received it: it waits in its queue, or was sent elsewhere.",
         Cause.INSTANCE_NOT_RUNNING,
     ),
 }

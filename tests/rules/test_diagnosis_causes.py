@@ -57,7 +57,7 @@ STUCK = {
     ),
     "each task that runs has sent one that has not begun": (
         idle(worker("w1", active(40.0), reserved()), parents={"t1"}),
-        Cause.SUBTASK_DEADLOCK, "subtasks that get no slot",
+        Cause.SUBTASK_DEADLOCK, "subtasks that have no free slot",
     ),
     "the prefetch count is below the slots": (
         facts(worker("w1", active(0.5), said=FIVE | {"prefetch": 1}), queue={"depth_before": 5}),
@@ -73,11 +73,13 @@ STUCK = {
     ),
     "short tasks come faster than they go": (
         facts(worker("w1", reserved()), depth=900, queue={"is_growing": True, "per_minute": 99.0}),
-        Cause.SLOTS_BUSY, "busy with short tasks, and 901 more wait. More tasks come than go.",
+        Cause.SLOTS_BUSY, (
+            "busy with short tasks, and 901 more wait. Tasks arrive faster than they finish."
+        ),
     ),
     "a worker without events falls behind": (
         facts(worker("w1", active(1.0), is_heard=False), queue={"is_growing": True}),
-        Cause.SLOTS_BUSY, "More tasks come than go.",
+        Cause.SLOTS_BUSY, "Tasks arrive faster than they finish.",
     ),
     "a worker's process is stopped": (
         facts(worker(answers=False, took_s=60.0), queue={"depth_before": 5}),
@@ -85,11 +87,11 @@ STUCK = {
     ),
     "a rate limit keeps tasks at their worker for hours": (
         idle(worker(said={"rate_limits": {"mail": "1/h"}}, seen=(reserved(),))),
-        Cause.PREFETCH_FULL, "The rate limit of mail holds w1 up: 1/h.",
+        Cause.PREFETCH_FULL, "The rate limit of mail (1/h) slows down w1.",
     ),
     "a task rejects itself for ever": (
         idle(tasks=(TroubledTask(uuid="t9", name="mail", instance="w1", deliveries=40),)),
-        Cause.TASK_LOOPS, "goes back to its queue again and again",
+        Cause.TASK_LOOPS, "is requeued repeatedly",
     ),
     "the serializer is not accepted": (
         idle(not_run=(unrun("ContentDisallowed('pickle')"),)),
@@ -97,14 +99,16 @@ STUCK = {
     ),
     "a message is no task": (
         idle(not_run=(unrun("UnknownMessage()", ""),)),
-        Cause.MESSAGE_REFUSED, "w1 refuses messages: they are no valid tasks.",
+        Cause.MESSAGE_REFUSED, "w1 refuses messages: they are not valid tasks.",
     ),
     "tasks expire": (
         idle(not_run=(unrun(EXPIRED),)), Cause.TASKS_EXPIRED, "w1 discards mail",
     ),
     "two apps share a queue": (
         idle(worker(), of_bank(), not_run=(unrun(UNKNOWN, "bill", queue=""),)),
-        Cause.QUEUE_SHARED, "The apps bank and shop share the queue orders: w1 of shop takes bill",
+        Cause.QUEUE_SHARED, (
+            "The apps bank and shop share the queue orders: w1 of shop receives bill"
+        ),
     ),
     "one worker of an app runs older code": (
         idle(worker(), replace(of_bank(), app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
@@ -128,7 +132,7 @@ STUCK = {
     ),
     "an unmanaged worker throws tasks away": (
         facts(unmanaged=stranger(failures={"NotRegistered": 401}), driver="redis"),
-        Cause.UNMANAGED_WORKER, "throws away",
+        Cause.UNMANAGED_WORKER, "discards",
     ),
     "an unmanaged worker runs a beat": (
         idle(unmanaged=stranger(), beats={"old@m"}, has_schedules=True),
@@ -210,7 +214,7 @@ def test_nothing_is_found_where_all_is_well(name):
 
 def test_the_state_counts_the_tasks_in_the_queue_and_at_workers():
     found = diagnose(facts(worker("w1", active(1.0), *SIX), depth=2))
-    assert found.state == "8 tasks of orders wait: 2 in the queue, 6 taken by workers."
+    assert found.state == "8 tasks of orders wait: 2 in the queue, 6 reserved by workers."
 
 
 @pytest.mark.parametrize(

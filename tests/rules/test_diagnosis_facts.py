@@ -175,7 +175,10 @@ def test_of_a_worker_that_is_silent_its_events_tell():
         ({"state": "FAILURE", "exception": "OSError()"}, "mail has failed on w1: OSError()."),
         (
             {"state": "FAILURE", "exception": "Lost('(SIGKILL)')"},
-            "mail has failed on w1: Lost('(SIGKILL)'), as the kernel does where memory runs out.",
+            (
+                "mail has failed on w1: Lost('(SIGKILL)'), possibly because the machine ran out of "
+                "memory."
+            ),
         ),
         ({"state": "REVOKED", "instance": None, "name": ""}, "The task was revoked."),
     ],

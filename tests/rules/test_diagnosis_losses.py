@@ -61,11 +61,13 @@ STUCK = {
         Cause.SLOTS_UNUSED, "Raise worker_proc_alive_timeout",
     ),
     "a pool takes no tasks": (
-        idle(worker("w1", reserved(), took_s=30.0)), Cause.SLOTS_UNUSED, "its pool takes none",
+        idle(worker("w1", reserved(), took_s=30.0)), Cause.SLOTS_UNUSED, (
+            "its pool does not accept them"
+        ),
     ),
     "the user may not read the queue": (
         facts(worker(said={"queues": ()}, refused={"orders": DENIED}), queue={"consumers": 0}),
-        Cause.NO_CONSUMER, f"RabbitMQ refuses the queue orders to w1: {DENIED}.",
+        Cause.NO_CONSUMER, f"RabbitMQ does not let w1 use the queue orders: {DENIED}.",
     ),
     "the sender has other priority steps": (
         idle(strays=(PRIORITY,), known_tasks={"mail"}), Cause.SENT_ELSEWHERE, "same priority_steps",

@@ -90,7 +90,7 @@ def test_retries_without_a_success_are_a_finding_unless_the_task_only_waits(exce
     broker = Broker().run(".")
     for retries in range(8):
         broker.tell("retried", "t", exception=exception, retries=retries, after_s=5.0)
-    assert ("retried again and again" in broker.reason()) is is_found
+    assert ("retried repeatedly and never" in broker.reason()) is is_found
 
 
 def test_tasks_that_were_not_run_are_kept_until_they_run():

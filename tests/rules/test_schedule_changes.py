@@ -30,7 +30,7 @@ def test_runs_count_from_the_last_change_of_when_they_come():
     [
         ({"every_s": 5.0}, "task", "missing"),
         ({"task": "t"}, "cron", "missing"),
-        ({"task": "t", "every_s": 5.0, "at": "2100-01-01"}, "every", "excludes"),
+        ({"task": "t", "every_s": 5.0, "at": "2100-01-01"}, "every", "cannot be combined"),
         ({"task": "t", "cron": "0 0 30 2 *"}, "cron", "no such day"),
         ({"task": "t", "at": "2001-01-01"}, "at", "past"),
         ({"task": "t", "every_s": 5.0, "args": ["x" * 40_000]}, "args", "more than"),

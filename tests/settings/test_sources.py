@@ -170,7 +170,7 @@ def test_a_file_that_cannot_be_read_is_a_complaint(tmp_path):
         load_from(None, {"CYME_CONFIG": "~nobody-here/cyme.toml"})
     binary = tmp_path / "binary.toml"
     binary.write_bytes(b"\xff\xff")
-    with pytest.raises(SettingsError, match="not text in UTF-8"):
+    with pytest.raises(SettingsError, match="not UTF-8 text"):
         load_from(file=binary)
     huge = tmp_path / "huge.toml"
     huge.write_bytes(b"#" * (1 << 21))

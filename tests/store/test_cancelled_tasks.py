@@ -54,7 +54,7 @@ def test_a_file_that_cannot_be_looked_at_is_told_and_passed_over(tmp_path, caplo
     opened(tmp_path / "none")
     assert caplog.messages == []
     opened(tmp_path / ("x" * 300))
-    assert "which tasks were cancelled cannot be read" in caplog.text
+    assert "cannot read the list of cancelled tasks" in caplog.text
 
 
 def test_what_cannot_be_written_is_not_cancelled(small_disk):

@@ -93,7 +93,7 @@ def test_a_log_is_followed_wherever_its_worker_runs_and_trouble_is_told(
 
     # The branch is started again, and its worker runs on.
     b1.stop()
-    follower.sees("-- cyme: branch b1 cannot be asked; waiting for it --")
+    follower.sees("-- cyme: branch b1 cannot be reached; waiting for it --")
     b1.start()
     follower.sees("-- cyme: branch b1 answers again --")
     target.answers = [(500, {})]

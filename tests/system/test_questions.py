@@ -133,7 +133,7 @@ class Scene:
 
     def run(self, line):
         ran = Cyme()(*shlex.split(line.format(room=self.room, **self.tasks)), code=None)
-        is_refused = "marks each task as delivered" in ran.err  # 'peek' on RabbitMQ
+        is_refused = "marks it as redelivered" in ran.err  # 'peek' on RabbitMQ
         assert ran.code != Exit.USAGE or is_refused, ran
         return ran
 

@@ -266,7 +266,7 @@ def test_a_branch_that_hangs_keeps_nobody_from_finding_out(redis_url):
             for subject in ("orders", ""):
                 told = Shop(asked, redis_url).why(subject)
                 assert "no-consumer" in [each["cause"] for each in told["findings"]], told
-                missing += [gap for gap in told["unknown"] if "reads their events" in gap]
+                missing += [gap for gap in told["unknown"] if "reads the task events" in gap]
             hanging.wake()
             know_each_other([one, two])
         # One of them reads the events of the broker, so the other does without these.

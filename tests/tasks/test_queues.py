@@ -50,7 +50,7 @@ def test_a_queue_that_is_there_otherwise_is_consumed_from_as_it_is(
     app = celery_app(rabbitmq_url)
     app.conf.task_queue_max_priority = 5
     consumed(app, [plain, {**other, "exchange_type": "direct"}], monkeypatch)
-    assert caplog.text.count("as it is on the broker") == 3
+    assert caplog.text.count("as the broker has it") == 3
     with app.connection_for_read() as connection:
         consumer = app.amqp.TaskConsumer(connection.channel())
         consumer.consume()

@@ -128,7 +128,7 @@ def test_a_queue_whose_node_is_down_is_not_missing(connection, monkeypatch):
     assert error_of(unique("absent")) == MISSING
     monkeypatch.setattr(Channel, "queue_declare", refuse)
     assert error_of("q").startswith(UNREACHABLE)
-    with pytest.raises(Conflict, match="Start the node"):
+    with pytest.raises(Conflict, match="Start the RabbitMQ node"):
         compare(Queue("q"), connection)
-    with pytest.raises(Conflict, match="Start the node"):
+    with pytest.raises(Conflict, match="Start the RabbitMQ node"):
         declare(Queue("q"), connection.channel())

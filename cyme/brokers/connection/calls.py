@@ -58,7 +58,7 @@ _SCRIPT_DENIED = re.compile("script can't (?:run|publish)")
 _NO_SCRIPTS = re.compile("unknown command .eval", re.IGNORECASE)
 
 #: What RabbitMQ tells of an alarm: nothing that is published arrives until it is over.
-BLOCKED = "it takes no messages, as it is short of memory or disk"
+BLOCKED = "it refuses messages because it is short of memory or disk"
 
 #: A timeout is divided into so many steps; however long one takes, it counts as one.
 _STEPS = 10
@@ -193,7 +193,7 @@ def reason_of(failure: object, url: str) -> str:
     """
     told = _PIPELINE.sub("", str(failure)) or type(failure).__name__
     if _errno_of(failure) in _ENDED:
-        told = "it ended the connection"
+        told = "it closed the connection"
     elif missing := missing_permission(failure):
         told = missing
     elif _LOGIN_REFUSED.search(told):

@@ -127,6 +127,6 @@ def leave(
                 step()
             except Exception:
                 # It is over for us, whatever the broker says to that.
-                logger.debug("taking leave of a broker failed", exc_info=True)
+                logger.debug("closing a broker connection failed", exc_info=True)
             else:
                 return

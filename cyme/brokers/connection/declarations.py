@@ -110,13 +110,13 @@ def _refusals(name: str) -> Iterator[None]:
 
 def _unreachable(name: str, error: NotFound) -> Conflict:
     return Conflict(
-        f"The queue {name!r} exists, but the broker cannot reach it: {error.reply_text}. "
-        "Start the node of RabbitMQ that has it."
+        f"The queue {name!r} exists, but the broker cannot reach it: {error.reply_text}. Start "
+        "the RabbitMQ node that hosts it."
     )
 
 
 def _refused(name: str, reason: object) -> BrokerRefused:
     return BrokerRefused(
-        f"The broker does not accept the declaration of the queue {name!r}: {reason}. "
-        "Change its exchange, exchange_type or options, or delete what stands in its way."
+        f"The broker does not accept the declaration of the queue {name!r}: {reason}. Change its "
+        "exchange, exchange_type or options, or delete the conflicting queue or exchange."
     )

@@ -108,7 +108,9 @@ class CeleryControl:
         ]
         self._ask(kinds, timeout_s)
         if not all(kind.is_answered for kind in kinds):
-            raise DeadlineExceeded(f"The worker {node} did not tell its tasks in {timeout_s:g} s.")
+            raise DeadlineExceeded(
+                f"The worker {node} did not report its tasks within {timeout_s:g} s."
+            )
         answers = [answer for kind in kinds for answer in kind.answers.values()]
         return sum(len(answer) for answer in answers if isinstance(answer, list))
 

@@ -72,5 +72,5 @@ def _fault_in(info: dict[str, Any]) -> str:
         return "it is a read-only replica"
     is_full = 0 < info.get("maxmemory", 0) <= info.get("used_memory", 0)
     if is_full and info.get("maxmemory_policy") == "noeviction":
-        return "it has reached its maxmemory, and may evict nothing"
+        return "it has reached its maxmemory and cannot evict keys"
     return ""

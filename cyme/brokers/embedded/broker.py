@@ -176,7 +176,7 @@ class EmbeddedBroker:
                 break
             place = place.moved()
         raise EmbeddedBrokerFailed(
-            f"The embedded broker {program} ended as soon as it was started. "
+            f"The embedded broker {program} ended right after its start. "
             f"{self._directory.log_tail()}"
         )
 
@@ -216,8 +216,8 @@ class EmbeddedBroker:
                 return service
             if time.monotonic() > deadline:
                 raise EmbeddedBrokerFailed(
-                    "The embedded broker runs but does not answer in time: it is loading its data "
-                    "or hangs. Wait, or end it with 'cyme-branch broker stop'. "
+                    "The embedded broker runs but does not answer in time: it is loading its "
+                    "data, or it hangs. Wait, or stop it with 'cyme-branch broker stop'. "
                     f"{self._directory.log_tail()}"
                 )
             time.sleep(POLL_S)
@@ -237,7 +237,7 @@ class EmbeddedBroker:
             else:
                 return
         raise EmbeddedBrokerFailed(
-            f"The embedded broker in {self._directory.path} cannot be ended; end its process "
+            f"The embedded broker in {self._directory.path} cannot be stopped; end its process "
             "yourself."
         )
 
@@ -294,7 +294,7 @@ def _returned(place: Rendezvous, program: Path) -> Rendezvous:
     while not is_free(place.port):
         if time.monotonic() > until:
             logger.warning(
-                "port %d of the embedded broker was taken by another program: the broker moves",
+                "another program uses port %d, so the embedded broker moves to another port",
                 place.port,
             )
             place = place.moved()

@@ -174,11 +174,10 @@ class BrokerDirectory:
             directory.mkdir(mode=0o700, exist_ok=True)
         status = self.path.lstat()
         if not stat.S_ISDIR(status.st_mode):
-            raise NotADirectoryError("it is a link to another place")
+            raise NotADirectoryError("it is a symbolic link")
         if status.st_uid != os.geteuid():
             raise PermissionError(
-                f"it belongs to the user with the number {status.st_uid}, and the branch runs as "
-                f"{os.geteuid()}"
+                f"it belongs to uid {status.st_uid}, and the branch runs as {os.geteuid()}"
             )
         self.path.chmod(0o700)
 
@@ -200,7 +199,7 @@ class BrokerDirectory:
         """Return a sentence that ends with the last lines of the log."""
         lines = self.log.read_text(errors="replace").splitlines() if self.log.exists() else []
         if not lines:
-            return f"Its log {self.log} says nothing."
+            return f"Its log {self.log} is empty."
         return "\n".join([f"Its log {self.log} ends:", *lines[-TAIL_LINES_MAX:]])
 
 

@@ -164,4 +164,4 @@ if __name__ == "__main__":
     except ConnectionError:
         pass  # it ended while it was asked
     except (OSError, Refused) as exc:
-        sys.exit(f"nobody looks whether the broker is in use: {exc}")
+        sys.exit(f"the check for an unused broker has stopped: {exc}")

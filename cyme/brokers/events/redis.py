@@ -118,7 +118,7 @@ class RedisSubscription:
 
     def _ask_for_life(self, sock: Any) -> None:
         if self._is_asked:
-            raise TimeoutError(f"it says nothing for {2 * SILENCE_S:g} s")
+            raise TimeoutError(f"it has been silent for {2 * SILENCE_S:g} s")
         self._is_asked = True
         sock.settimeout(WRITE_TIMEOUT_S)
         sock.sendall(b"PING\r\n")

@@ -45,7 +45,7 @@ def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker
                     else:
                         found[broker] = connection.default_channel.client.info("server")["run_id"]
             except BrokerUnavailable as exc:
-                logger.debug("the place of a broker is not known: %s", exc.detail)
+                logger.debug("cannot identify a broker: %s", exc.detail)
     return found
 
 

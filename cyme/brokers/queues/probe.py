@@ -48,8 +48,9 @@ class KombuProbe:
                 raise Conflict(f"Nothing was removed from the queue {queue!r}: {observed.error}.")
             if observed.depth > count_max:
                 raise Conflict(
-                    f"The queue {queue!r} holds {observed.depth} messages by now, many more than "
-                    "you expect; nothing was removed. Look again, and expect as many as there are."
+                    f"The queue {queue!r} now has {observed.depth} messages, many more than you "
+                    "expected, so nothing was removed. Check the queue, and purge it with the "
+                    "current count."
                 )
             try:
                 return int(channel.queue_purge(queue))

@@ -32,7 +32,7 @@ MESSAGE_BYTES_MAX = 256 * 1024
 AT_ONCE = 100
 
 #: What is said of a queue that does not exist.
-MISSING = "it is not on the broker yet; a worker that consumes from it makes it"
+MISSING = "it does not exist on the broker yet; the first worker that consumes from it creates it"
 
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """
@@ -77,7 +77,7 @@ def _by_amqp(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
             yield queue, QueueStatus(error=error)
         except ChannelError as exc:
             told = exc.reply_text or exc
-            yield queue, QueueStatus(error=f"the broker does not tell: {told}")
+            yield queue, QueueStatus(error=f"the broker does not report it: {told}")
         else:
             yield queue, QueueStatus(depth=told.message_count, consumers=told.consumer_count)
 
@@ -145,8 +145,8 @@ def waiting_tasks(channel: Any, kind: str, queue: str, count: int) -> Sequence[W
     """Return the first tasks of a queue, in the order in which workers take them."""
     if kind != "redis":
         raise NotSupported(
-            "This broker shows what waits only to who takes it, which marks each task as delivered "
-            "before. 'cyme why QUEUE' tells what is known of it without that."
+            "On this broker, reading a waiting task marks it as redelivered. 'cyme why QUEUE' "
+            "shows what is known without reading the queue."
         )
     found: list[WaitingTask] = []
     for step in channel.priority_steps:

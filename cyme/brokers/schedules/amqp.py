@@ -84,8 +84,8 @@ RESUMES_MAX: Final = 10
 RESUME_S: Final = 0.02
 
 _PARTIAL_COMMIT: Final = "partial tx completion"
-_BARRED: Final = "its exchange is missing, or the user of the broker may not write to it"
-_REJECTED: Final = "its queue rejected it, as a full queue with overflow=reject-publish does"
+_BARRED: Final = "its exchange is missing, or the broker user may not write to it"
+_REJECTED: Final = "its queue rejected it; the queue may be full, with overflow=reject-publish"
 
 
 class AmqpLease:
@@ -228,8 +228,8 @@ class AmqpLease:
 
     def _forbidden(self, queue: str) -> BrokerRefused:
         return BrokerRefused(
-            f"The user of {self._broker.masked_url} may not use the queue {queue!r}, which the "
-            "runs of schedules need. Let it configure, write and read that."
+            f"The user of {self._broker.masked_url} may not use the queue {queue!r}, which "
+            "schedules need. Grant the configure, write and read permissions for it."
         )
 
     def _begin(self) -> Moments:
@@ -380,7 +380,8 @@ def _why_rejected(together: int) -> str:
     if together == 1:
         return _REJECTED
     return (
-        f"a queue rejected one or more of {together} runs that were sent together, maybe this one"
+        f"a queue rejected one or more of {together} runs that were sent together, possibly this "
+        "one"
     )
 
 

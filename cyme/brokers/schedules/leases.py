@@ -22,6 +22,6 @@ def lease_of(cluster: str, branch_id: str, broker: Broker) -> Lease:
     if broker.scheme in REDIS_SCHEMES:
         return RedisLease(broker, name, place)
     raise NotSupported(
-        f"Schedules need RabbitMQ, Redis or Valkey; {broker.scheme}:// has no lease by which "
-        "one branch alone sends their runs."
+        f"Schedules need RabbitMQ, Redis or Valkey. {broker.scheme}:// has no lease to ensure "
+        "that only one branch sends each run."
     )

@@ -106,7 +106,7 @@ class ApplicationTasks:
         )
 
     def late_tasks(self, names: Collection[str]) -> frozenset[str]:
-        what, question = "say how it acknowledges tasks", {"names": sorted(names)}
+        what, question = "report how it acknowledges tasks", {"names": sorted(names)}
         answer = self._told(what, question, ANSWER_S, loaded_s_max=LOADED_S_MAX)
         return frozenset(answer["late"])
 
@@ -208,7 +208,7 @@ class ApplicationTasks:
     ) -> Mapping[str, Any]:
         """Return an answer that lasts for long, so that it is to be one of today's code."""
         loaded_s_max = 0.0 if is_new else inf
-        return self._told("say what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
+        return self._told("report what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
 
     def _told(
         self, what: str, question: Mapping[str, object], timeout_s: float, **how: Any
@@ -239,7 +239,7 @@ class ApplicationTasks:
             OSError: Its interpreter cannot be run.
         """
         if not self._turn.acquire(timeout=timeout_s):
-            raise RuntimeError("it is still busy with what it was asked before")
+            raise RuntimeError("it is still busy with an earlier request")
         try:
             if not self._is_loading and time.monotonic() - self._started_at > loaded_s_max:
                 self.close()
@@ -278,7 +278,7 @@ class ApplicationTasks:
             if time.monotonic() - self._started_at < LOAD_S_MAX:
                 raise RuntimeError(STILL_LOADING)
             self.close()
-            raise RuntimeError(f"it was not loaded within {LOAD_S_MAX:g} s")
+            raise RuntimeError(f"it did not load within {LOAD_S_MAX:g} s")
         self._started_at, self._is_loading = time.monotonic(), False
         return self._exchange(b"", SEND_S_MIN)
 

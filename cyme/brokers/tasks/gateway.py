@@ -82,7 +82,7 @@ class CeleryTaskGateway:
         self._connections = ConnectionCache()
         self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
-            self._prune, period_s=PRUNE_PERIOD_S, what="removing results that have expired"
+            self._prune, period_s=PRUNE_PERIOD_S, what="removing expired results"
         )
 
     def start(self) -> None:
@@ -99,7 +99,7 @@ class CeleryTaskGateway:
         try:
             self._kept.prune_results(self._clock.wall())
         except CymeError as exc:
-            logger.warning("results that have expired are removed later: %s", exc)
+            logger.warning("expired results will be removed later: %s", exc)
 
     # --- what holds connections: one for each place ----------------------------------------------
 

@@ -12,8 +12,10 @@ UNREADABLE = TaskOutcome(
     state=TaskState.FAILURE,
     result={
         "exc_type": "ResultUnreadable",
-        "exc_message": "The worker stored the result in another form than JSON. Set "
-        "result_serializer to json in the worker's application.",
+        "exc_message": (
+            "The result is not stored as JSON. Set result_serializer to json in the worker's "
+            "application."
+        ),
     },
 )
 

@@ -218,7 +218,7 @@ class ReplyResults:
         self._came.append(message)
         task_id = str(message.properties.get("correlation_id"))
         if origin_hint(task_id) != self._hint:
-            logger.warning("a reply to %r came here, which no task of ours has", task_id)
+            logger.warning("received a reply to %r, which is not a task of this branch", task_id)
             return
         payload = _payload(message)
         outcome = outcome_of(payload)
@@ -255,7 +255,7 @@ class ReplyResults:
         told = exc if isinstance(exc, CymeError) else unavailable(self._broker.url, exc)
         self._failure = str(told)
         self._tried.set()
-        logger.log(level, "results stay with the broker for the moment: %s", self._failure)
+        logger.log(level, "results stay on the broker for now: %s", self._failure)
 
 
 def _payload(message: Message) -> bytes:

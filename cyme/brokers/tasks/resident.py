@@ -57,7 +57,7 @@ class ResidentApplication:
             BrokerUnavailable: No interpreter runs, and the application cannot be loaded.
         """
         if not self._loading.acquire(timeout=timeout_s):
-            raise BrokerUnavailable(f"The application {source.celery_app!r} is still being loaded.")
+            raise BrokerUnavailable(f"The application {source.celery_app!r} is still loading.")
         try:
             return self._updated(source, (source, version), timeout_s)
         finally:
@@ -92,7 +92,7 @@ class ResidentApplication:
             self._broken = code, self._clock.monotonic() + retry_s, exc.detail
             if earlier is None:
                 raise
-            logger.warning("The code that was loaded before goes on. %s", exc.detail)
+            logger.warning("The previously loaded code stays in use. %s", exc.detail)
             return earlier
         replaced, self._current, self._code = self._current, new, code
         if replaced is not None:

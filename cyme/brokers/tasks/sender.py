@@ -92,10 +92,10 @@ class TaskSender:
                 self._declare(queues)
                 self._publish(task)
             if self._returned:
-                why = ", and its options let only a worker that consumes from it create it"
+                why = ", and its options allow only a consuming worker to create it"
                 raise BrokerRefused(
-                    f"No queue takes what is sent to {task.routing_key!r}: it does not exist"
-                    f"{why if queues else ''}."
+                    f"No queue receives messages sent to {task.routing_key!r}: the queue does not "
+                    f"exist{why if queues else ''}."
                 )
 
     def declare(self, queue: Declaration, *, timeout_s: float) -> None:
@@ -236,7 +236,7 @@ class TaskSender:
             )
         except MessageNacked as exc:
             raise BrokerRefused(
-                f"The broker does not take a message for the queue {task.routing_key!r}: it is "
+                f"The broker refuses a message for the queue {task.routing_key!r}: the queue is "
                 "full, or cannot be written."
             ) from exc
 
@@ -246,7 +246,7 @@ class TaskSender:
 
     def _on_blocked(self, _reason: str) -> None:
         self._is_blocked = True
-        raise self._blocked("The task is delivered when that is over.")
+        raise self._blocked("The task will be delivered when the broker recovers.")
 
     def _on_unblocked(self) -> None:
         # Over this connection it confirms what was sent before; the next task takes another one.

@@ -41,9 +41,8 @@ def reader_of(place: Broker) -> ApplicationSource:
     """
     if place.scheme.lower() in PICKLING_SCHEMES:
         raise NotSupported(
-            f"Results cannot be read from a result backend of the kind {place.scheme!r}: it keeps "
-            "them in a form that runs code when it is read. Use redis:// or rpc:// as "
-            "result_backend."
+            f"Cyme does not read results from a {place.scheme!r} result backend, because reading "
+            "its format can run code. Use redis:// or rpc:// as result_backend."
         )
     env = (("CELERY_RESULT_BACKEND", place.url), ("CYME_SETS_RESULT_BACKEND", "1"))
     return ApplicationSource(celery_app="cyme.tasks", python=sys.executable, env=env)

@@ -70,7 +70,7 @@ class AlertCopies:
             try:
                 answer = self._send(life[0], copied)
             except CymeError as exc:  # it may run an older Cyme
-                logger.debug("branch %s takes no alerts: %s", life[0], exc.detail)
+                logger.debug("cannot copy alerts to branch %s: %s", life[0], exc.detail)
                 return
             assert isinstance(answer, tuple)
             ended.update(answer)

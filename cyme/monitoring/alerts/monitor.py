@@ -38,7 +38,7 @@ class AlertMonitor(PeriodicTask):
         journal: Journal,
         targets: AlertTargets,
     ) -> None:
-        super().__init__(self.poll, period_s=PERIOD_S, what="looking for trouble")
+        super().__init__(self.poll, period_s=PERIOD_S, what="checking the conditions of alerts")
         self._sources = sources
         self._cluster = cluster
         self._journal = journal

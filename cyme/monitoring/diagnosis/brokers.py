@@ -16,27 +16,33 @@ from cyme.monitoring.diagnosis.words import counted, duration, listed
 _SHORT_OF: Final = (
     (
         re.compile(r"not allowed when used memory"),
-        "Redis is out of memory: it has reached its maxmemory, and may evict nothing",
+        "Redis is out of memory: it has reached its maxmemory and cannot evict keys",
         "redis-cli info memory",
-        "Raise maxmemory, or remove what does not belong there: results expire by result_expires.",
+        (
+            "Raise maxmemory, or delete keys that do not belong there. Results expire after "
+            "result_expires."
+        ),
     ),
     (
         re.compile(r"MISCONF"),
-        "Redis cannot write to its disk, and takes no messages",
+        "Redis cannot write to its disk and refuses messages",
         "redis-cli info persistence",
-        "Make room on the disk of the broker.",
+        "Free space on the broker's disk.",
     ),
     (
         re.compile(r"max number of clients|connection limit|connection_max"),
-        "The broker takes no more connections",
+        "The broker refuses new connections",
         "",
-        "Raise maxclients (Redis) or the connection limit (RabbitMQ), or find who opens so many.",
+        (
+            "Raise maxclients (Redis) or the connection limit (RabbitMQ), or find the program that "
+            "opens so many connections."
+        ),
     ),
     (
         re.compile(r"short of memory or disk"),
-        "RabbitMQ is short of memory or disk, and takes no messages",
+        "RabbitMQ is short of memory or disk and refuses messages",
         "rabbitmq-diagnostics alarms",
-        "Make room, or purge queues that nobody needs. It goes on by itself then.",
+        "Free memory or disk space, or purge unused queues. RabbitMQ then accepts messages again.",
     ),
 )
 
@@ -55,7 +61,7 @@ def broker_trouble(facts: Facts) -> Finding | None:
     if not facts.failure:
         return None
     since = f", for {duration(facts.failure_s)} so far" if facts.failure_s else ""
-    evidence = (Evidence(f"{facts.broker} says: {facts.failure}{since}"),)
+    evidence = (Evidence(f"{facts.broker} reports: {facts.failure}{since}"),)
     for pattern, reason, command, advice in _SHORT_OF:
         if pattern.search(facts.failure):
             return Finding(
@@ -70,15 +76,21 @@ def broker_trouble(facts: Facts) -> Finding | None:
         return Finding(
             cause=Cause.BROKER_AWAY,
             broker=facts.broker,
-            reason=f"The broker {facts.broker} is a read-only replica, and takes no messages.",
+            reason=f"The broker {facts.broker} is a read-only replica and refuses messages.",
             evidence=evidence,
             command="redis-cli info replication",
-            advice="Name the primary in the broker URL, or use a sentinel:// URL, which follows "
-            "a failover.",
+            advice=(
+                "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
+                "failover."
+            ),
         )
     is_refused = "refuses the login" in facts.failure
     mend = "Correct the password in its URL" if is_refused else "Start it, or correct its URL"
-    lasts = f"it has failed for {duration(facts.failure_s)}" if since else "it was tried just now"
+    lasts = (
+        f"it has failed for {duration(facts.failure_s)}"
+        if since
+        else "the last attempt has just failed"
+    )
     return Finding(
         cause=Cause.BROKER_AWAY,
         broker=facts.broker,
@@ -98,8 +110,10 @@ def key_taken(case: Case) -> Verdict:
         reason=f"The key of the queue {case.queue.name} in Redis is not a list: another program "
         "uses that name.",
         evidence=(Evidence(case.queue.error),),
-        advice="Rename or delete the key, and give that program a database of its own. Until then "
-        "no task can be sent to the queue, and its workers fail.",
+        advice=(
+            "Rename or delete the key, and give that program its own database. Until then, no task "
+            "can be sent to the queue, and its workers fail."
+        ),
     )
 
 
@@ -123,8 +137,10 @@ def sent_elsewhere(case: Case) -> Verdict:
     if queue.depth and queue.consumed_at and not case.workers and not queue.consumers:
         return Finding(
             cause=Cause.SENT_ELSEWHERE,
-            reason=f"Tasks were sent to {case.facts.broker}, and the workers of {queue.name} "
-            f"consume from another broker: {listed(queue.consumed_at)}.",
+            reason=(
+                f"Tasks were sent to {case.facts.broker}, but the workers of {queue.name} consume "
+                f"from another broker: {listed(queue.consumed_at)}."
+            ),
             evidence=case.evidence(),
             remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
             advice=_SAME_BROKER,
@@ -135,8 +151,10 @@ def sent_elsewhere(case: Case) -> Verdict:
     is_priority = all(each.is_priority for each in strays)
     return Finding(
         cause=Cause.SENT_ELSEWHERE,
-        reason=f"Tasks wait in {listed([each.place for each in strays])}, where the workers of "
-        f"{queue.name} do not look.",
+        reason=(
+            f"Tasks wait in {listed([each.place for each in strays])}, which the workers of "
+            f"{queue.name} do not read."
+        ),
         evidence=(
             *(
                 Evidence(f"{counted(each.depth, 'message')} in {queue.name}, {each.place}")
@@ -167,7 +185,9 @@ def backend_down(backend: BackendFault) -> Finding:
         f"{backend.fault}.",
         evidence=(Evidence(f"it is the result backend of {listed(backend.instances)}"),),
         remedy=Remedy(Action.DESCRIBE_APP, app=backend.app),
-        advice="Start it, or correct result_backend. Until then tasks are slow or fail as they "
-        "store their results, and chords do not finish.",
+        advice=(
+            "Start it, or correct result_backend. Until then, tasks are slow or fail when they "
+            "store their results, and chords do not finish."
+        ),
         instances=backend.instances,
     )

@@ -25,10 +25,10 @@ DEFAULT_QUEUE: Final = "celery"
 
 #: How instances are that do not run, and what mends that; of several the first here is told of.
 _DOWN: Final = {
-    InstanceState.DISABLED: ("was given up", Action.START),
+    InstanceState.DISABLED: ("is disabled after repeated failures", Action.START),
     InstanceState.BACKOFF: ("failed and waits for its next start", Action.LOGS),
     InstanceState.UNRESPONSIVE: ("does not answer", Action.RESTART),
-    InstanceState.UNKNOWN: ("cannot be asked", Action.DESCRIBE_INSTANCE),
+    InstanceState.UNKNOWN: ("cannot be reached", Action.DESCRIBE_INSTANCE),
     InstanceState.STOPPED: ("is stopped", Action.START),
     InstanceState.STOPPING: ("is stopping", Action.START),
     InstanceState.STARTING: ("is starting", Action.LOGS),
@@ -71,14 +71,15 @@ def instance_down(worker: WorkerFacts) -> Finding:
     remedy = Remedy(action, app=worker.app, instances=(worker.instance,))
     advice = ""
     if worker.state is InstanceState.DISABLED:
-        advice = "Mend the cause before you start it again."
+        advice = "Fix the cause before you start it again."
     if worker.lost_branch:
         how = f"is on the branch {worker.lost_branch}, which has failed"
         remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)
         advice = (
-            "Start the branch again on its machine. Workers that ended with it run elsewhere soon."
+            "Start the branch again on its machine. Other branches will soon take over the workers "
+            "that ended with it."
         )
-    told = f"{worker.instance} is in the state {worker.state} for {duration(worker.state_s)}"
+    told = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
     return Finding(
         cause=Cause.INSTANCE_NOT_RUNNING,
         app=worker.app,
@@ -141,7 +142,7 @@ def _consumers(case: Case) -> str:
     if case.consuming:
         return f"{does(names(case.consuming), 'consume')} from {queue.name}"
     if case.unmanaged:
-        return f"{does(case.unmanaged, 'consume')} from {queue.name}, unmanaged by Cyme"
+        return f"{does(case.unmanaged, 'consume')} from {queue.name} (not managed by Cyme)"
     if queue.consumers:
         count = counted(queue.consumers, "consumer")
         if silent := [each for each in case.workers if each.state in _MAY_CONSUME]:
@@ -185,7 +186,10 @@ def _left_out(case: Case) -> Finding:
     if refusal := worker.refused.get(case.queue.name):
         return Finding(
             cause=Cause.NO_CONSUMER,
-            reason=f"RabbitMQ refuses the queue {case.queue.name} to {worker.instance}: {refusal}.",
+            reason=(
+                f"RabbitMQ does not let {worker.instance} use the queue {case.queue.name}: "
+                f"{refusal}."
+            ),
             evidence=case.evidence(f"{worker.instance} runs without that queue"),
             remedy=worker.remedy(Action.LOGS),
             advice="Correct the permissions of the user (rabbitmqctl set_permissions), or the "
@@ -195,7 +199,10 @@ def _left_out(case: Case) -> Finding:
     consumed = worker.answer.queues if worker.answer else ()
     return Finding(
         cause=Cause.NO_CONSUMER,
-        reason=f"{worker.instance} runs, and does not consume from {case.queue.name} as it should.",
+        reason=(
+            f"{worker.instance} is running, but does not consume from {case.queue.name} as it "
+            "should."
+        ),
         evidence=case.evidence(f"{worker.instance} consumes from {listed(consumed) or 'no queue'}"),
         remedy=worker.remedy(Action.RESTART),
         instances=names(case.running),
@@ -207,8 +214,8 @@ def unknown(case: Case) -> Iterator[str]:
     queue = case.queue
     if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
         yield (
-            f"whether workers that Cyme does not manage consume from {queue.name}: this broker "
-            "counts no consumers"
+            f"whether unmanaged workers consume from {queue.name} (this broker does not count "
+            "consumers)"
         )
 
 
@@ -224,4 +231,4 @@ def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
 
 def _worker(case: Case) -> str:
     """Return whose consumers are known: those of all where the broker counts them."""
-    return "worker" if case.facts.driver == "amqp" else "worker of Cyme"
+    return "worker" if case.facts.driver == "amqp" else "managed worker"

@@ -63,7 +63,7 @@ from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.vitals import TaskSighting
 
 RULES: Final[tuple[Rule, ...]] = (
-    lambda _case: "the broker answers and takes messages",  # or nothing else would be asked
+    lambda _case: "the broker answers and accepts messages",  # or nothing else would be asked
     queue_unreachable,
     key_taken,
     not_running,
@@ -100,7 +100,7 @@ _OVER: Final = {
 def diagnose(facts: Facts) -> Diagnosis:
     trouble = broker_trouble(facts)
     if trouble is not None:
-        gap = f"the queues and workers on {facts.broker}: the broker cannot be used"
+        gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
         return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
     queues = together(_of_queue(Case.of(facts, queue)) for queue in facts.queues)
     told = {name for found in queues.findings for name in found.instances}
@@ -168,14 +168,14 @@ def _state(case: Case) -> str:
         wait = "waits" if case.waiting == 1 else "wait"
         state = (
             f"{counted(case.waiting, 'task')} of {queue.name} {wait}: {queue.depth} in the queue, "
-            f"{case.reserved} taken by workers"
+            f"{case.reserved} reserved by workers"
         )
     elif not queue.depth:
         state = f"{queue.name} is empty"
     if queue.done_lately:
         state += f", {counted(queue.done_lately, 'task')} done in the last minute"
     if 0 < queue.done_lately < case.waiting:
-        state += f": work for {duration(60 * case.waiting / queue.done_lately)}"
+        state += f": the backlog will take {duration(60 * case.waiting / queue.done_lately)}"
     return f"{state}."
 
 
@@ -198,16 +198,20 @@ def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
             about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
             state = f"It was never sent. {why_not_sent(failed)} The task was {failed.uuid}."
             return replace(queues, findings=about, state=state)
-    return replace(queues, state="No worker has it: it waits in its queue, or was sent elsewhere.")
+    return replace(
+        queues, state="No worker has received it: it waits in its queue, or was sent elsewhere."
+    )
 
 
 def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) -> Diagnosis:
     about = tuple(each for each in queues.findings if task.uuid in each.tasks)
     if task.holding is Holding.RESERVED:
-        return replace(queues, state=f"{worker.instance} has it, and does other tasks first.")
+        return replace(
+            queues, state=f"{worker.instance} has reserved it, and runs other tasks first."
+        )
     if task.holding is Holding.SCHEDULED:
         soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
-        state = f"{worker.instance} has it, and waits {soon} more for its ETA."
+        state = f"{worker.instance} has reserved it, and its ETA is in {soon}."
         return replace(queues, findings=about, state=state)
     if hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
         about = (task_hangs(facts, worker, task),)
@@ -224,5 +228,5 @@ def over(task: TaskSighting, now: float) -> str:
     where = f" on {task.instance}" if task.instance else ""
     why = f": {task.exception}" if task.exception and task.state == "FAILURE" else ""
     if "(SIGKILL)" in why:
-        why += ", as the kernel does where memory runs out"
+        why += ", possibly because the machine ran out of memory"
     return f"{task.name or 'The task'} {_OVER[task.state]}{where}{ago}{why}."

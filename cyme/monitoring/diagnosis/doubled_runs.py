@@ -51,7 +51,10 @@ def comes_every(tasks: Iterable[SeenTask], period_s: float, now: float) -> bool:
 def doubled(facts: Facts, schedule: DoubledSchedule) -> Finding:
     nodes = sorted(facts.beats) or [each.node for each in facts.unmanaged if each.answers]
     suspects = (Evidence(f"workers that Cyme does not manage: {listed(nodes)}"),) if nodes else ()
-    seen = f"{schedule.task} comes every {duration(schedule.period_s)} beside the runs of Cyme"
+    seen = (
+        f"{schedule.task} arrives every {duration(schedule.period_s)}, in addition to the runs "
+        "that Cyme sends"
+    )
     return Finding(
         cause=Cause.BEAT_DOUBLED,
         app=schedule.app,

@@ -66,13 +66,15 @@ def tasks_failing(failing: FailingName, now: float) -> Finding | None:
     if whole.failed >= ONLY_FAILURES_MIN and not (whole.succeeded or by_chance):
         return _finding(failing, whole, "lately", failing.earlier, now)
     if its.retries >= FAILURES_MIN and now - its.succeeded_at >= RETRYING_S:
-        reason = f"{failing.name} is retried again and again, and no task of it succeeds."
+        reason = f"{failing.name} is retried repeatedly and never succeeds."
         return replace(
             _about(failing, reason, f"{its.retries} retries since the last success", now),
             remedy=None,  # no task has failed yet, so the list of failed tasks is empty
             command=f"cyme describe task {quote(failing.uuid)}",
-            advice="The tasks go on by themselves once the cause is corrected. retry_backoff and "
-            "max_retries limit the load meanwhile.",
+            advice=(
+                "The tasks succeed on a later retry once the cause is corrected. Until then, "
+                "retry_backoff and max_retries limit the load."
+            ),
         )
     return None
 

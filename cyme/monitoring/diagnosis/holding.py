@@ -27,7 +27,10 @@ def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
     """Return since when a worker runs a task, and how long it usually takes."""
     usual_s = facts.usual_s.get(task.name)
     usually = "" if usual_s is None else f", usually {duration(usual_s)}"
-    return f"{worker.instance} runs {task.name} for {duration(facts.age(task.began_at))}{usually}"
+    return (
+        f"{worker.instance} has been running {task.name} for "
+        f"{duration(facts.age(task.began_at))}{usually}"
+    )
 
 
 def tasks_held(case: Case) -> Verdict:
@@ -46,22 +49,28 @@ def tasks_held(case: Case) -> Verdict:
     if not holder or not waiting[holder]:
         return None
     if not idle:
-        return "no worker is idle while others hold tasks"
+        return "no worker is idle while others have reserved tasks"
     count = len(waiting[holder])
     wait = "waits" if count == 1 else "wait"
     busy = next(each for each in case.consuming if each.instance == holder)
     return Finding(
         cause=Cause.TASKS_HELD,
-        reason=f"{holder} holds {counted(count, 'task')} that {listed(names(idle))} could do.",
+        reason=(
+            f"{holder} has reserved {counted(count, 'task')} that {listed(names(idle))} could run."
+        ),
         evidence=(
-            Evidence(f"{holder} has taken {counted(count, 'task')} that {wait} for a slot of it"),
+            Evidence(
+                f"{holder} has reserved {counted(count, 'task')} that {wait} for one of its slots"
+            ),
             Evidence(runs_text(case.facts, busy, busy.active[0])),
             Evidence(f"{does(names(idle), 'idle')}"),
         ),
         remedy=busy.remedy(Action.RESTART),
-        advice="The restart gives them back to the queue. Set worker_prefetch_multiplier=1, and "
-        "task_acks_late=True for tasks that may run twice, so that a worker takes no more than it "
-        "can do.",
+        advice=(
+            "A restart returns them to the queue. To stop workers from reserving more than they "
+            "can run, set worker_prefetch_multiplier=1, and task_acks_late=True if the tasks may "
+            "run twice."
+        ),
         instances=(holder, *names(idle)),
         tasks=tuple(task.uuid for task in waiting[holder][:_TOLD_MAX]),
     )
@@ -118,15 +127,19 @@ def _full_of_etas(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> Find
     soonest = f", the first in {duration(min(etas) - case.facts.now)}" if etas else ""
     return Finding(
         cause=Cause.PREFETCH_FULL,
-        reason=f"{worker.instance} is full of tasks that wait for their ETA, and takes no others.",
+        reason=(
+            f"{worker.instance} is full of tasks that wait for their ETA, and receives no others."
+        ),
         evidence=case.evidence(
-            f"{worker.instance} holds {counted(answer.scheduled, 'task')} with an ETA or "
+            f"{worker.instance} has reserved {counted(answer.scheduled, 'task')} with an ETA or "
             f"countdown{soonest}",
-            f"it takes {counted(answer.prefetch or 0, 'message')} at most",
+            f"it reserves at most {counted(answer.prefetch or 0, 'message')}",
         ),
         remedy=case.one_more(worker),
-        advice="Send tasks with an ETA to a queue with workers of its own, or raise "
-        "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for them.",
+        advice=(
+            "Send tasks with an ETA to a queue that has its own workers, or raise "
+            "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for such tasks."
+        ),
         instances=(worker.instance,),
     )
 
@@ -135,14 +148,18 @@ def _full_of_limited(
     case: Case, worker: WorkerFacts, limits: Mapping[str, str], held: Sequence[HeldTask]
 ) -> Finding:
     name = held[0].name if held else next(iter(limits))
-    waits = f"{counted(len(held), 'task')} of {worker.instance} held back by it"
+    waits = f"the rate limit delays {counted(len(held), 'task')} on {worker.instance}"
     return Finding(
         cause=Cause.PREFETCH_FULL,
-        reason=f"The rate limit of {name} holds {worker.instance} up: {limits[name]}.",
-        evidence=case.evidence(waits if held else f"{worker.instance} idles, though messages wait"),
+        reason=f"The rate limit of {name} ({limits[name]}) slows down {worker.instance}.",
+        evidence=case.evidence(
+            waits if held else f"{worker.instance} is idle, although messages wait"
+        ),
         remedy=case.one_more(worker),
-        advice=f"The limit holds for each worker. Raise the rate_limit of {name}, or send it to a "
-        "queue of its own.",
+        advice=(
+            f"The limit applies to each worker. Raise the rate_limit of {name}, or send the task "
+            "to its own queue."
+        ),
         instances=(worker.instance,),
         tasks=tuple(each.uuid for each in held[:_TOLD_MAX]),
         is_certain=bool(held),
@@ -169,11 +186,14 @@ def consumer_stalled(case: Case) -> Verdict:
         cause=Cause.CONSUMER_STALLED,
         reason=f"{does(names(stalled), 'take')} nothing from {case.queue.name}, though idle.",
         evidence=case.evidence(
-            f"{stalled[0].instance} answers, lists {case.queue.name} and holds no task", *counts
+            f"{stalled[0].instance} answers, reports that it consumes from {case.queue.name}, and "
+            "has no tasks", *counts
         ),
         remedy=Remedy(Action.RESTART, app=stalled[0].app, instances=names(stalled)),
-        advice="Celery's workers come to that after some lost connections. Cyme mends it by itself "
-        "within about two minutes.",
+        advice=(
+            "This happens to Celery workers after some lost connections. Cyme repairs it "
+            "automatically within about two minutes."
+        ),
         instances=names(stalled),
     )  # fmt: skip
 

@@ -46,7 +46,10 @@ def queue_full(case: Case) -> Verdict:
         remedy=case.one_more(case.consuming[0])
         if case.consuming
         else Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
-        advice="Add workers, or raise the limit. Only a dead letter exchange keeps those messages.",
+        advice=(
+            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
+            "letter exchange."
+        ),
     )
 
 
@@ -68,7 +71,10 @@ def messages_expire(case: Case) -> Verdict:
         f"{duration(ttl_s)}.",
         evidence=case.evidence(_never_received(tasks).text),
         remedy=Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
-        advice="Add workers, or raise the limit. Only a dead letter exchange keeps those messages.",
+        advice=(
+            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
+            "letter exchange."
+        ),
         tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
         is_certain=False,
     )
@@ -95,8 +101,10 @@ def lost_with_worker(case: Case) -> Verdict:
                     Evidence(f"the last failure of {worker.instance}: {worker.failure}"),
                 ),
                 remedy=worker.remedy(Action.LOGS),
-                advice="Memory is the usual cause. Route the task to a queue with a worker of its "
-                "own, so that other tasks are not lost with it.",
+                advice=(
+                    "The usual cause is lack of memory. Route the task to a queue with its own "
+                    "worker, so that other tasks are not lost with it."
+                ),
                 instances=(worker.instance,),
                 tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
             )
@@ -125,7 +133,7 @@ def other_consumer(case: Case) -> Verdict:
             _never_received(tasks),
         ),
         command="rabbitmqctl list_consumers -p VHOST",
-        advice="Stop that program. The messages that it has not acknowledged come back then.",
+        advice="Stop that program. Its unacknowledged messages then return to the queue.",
         tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
         is_certain=False,
     )
@@ -143,7 +151,7 @@ def unrouted(facts: Facts) -> Finding | None:
         cause=Cause.SENT_ELSEWHERE,
         app=app,
         name=names[0],
-        reason=f"The route of {listed(names)} leads to no queue of the workers.",
+        reason=f"The route of {listed(names)} leads to no queue that workers consume from.",
         evidence=(
             _never_received(tasks),
             Evidence("the sender named an exchange and no queue, and all queues are empty"),

@@ -31,7 +31,7 @@ _REFUSED: Final = {
         "Check the serializer of the sender, and that the workers can import what it pickles.",
     ),
 }
-_NO_TASK: Final = ("they are no valid tasks", "Find the program that publishes to this queue.")
+_NO_TASK: Final = ("they are not valid tasks", "Find the program that publishes to this queue.")
 
 
 def not_run(facts: Facts) -> Iterator[Finding]:
@@ -64,7 +64,9 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
         return _shared(worker, other, tasks) if queues & worker.queues & other.queues else None
     alike = near(task.name, worker.registered)
     known = f"; it knows {listed(alike)}" if alike else ""
-    others = [Evidence(f"{each.instance} knows it, and runs other code") for each in knowing[:1]]
+    others = [
+        Evidence(f"{each.instance} knows the task, and runs different code") for each in knowing[:1]
+    ]
     return _about(
         Cause.TASK_NOT_REGISTERED,
         worker,
@@ -72,9 +74,11 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
         f"{worker.instance} does not know the task {task.name}, and does not run it{known}.",
         evidence=(_count(tasks, "failed as not registered"), *others),
         remedy=Remedy(Action.RESTART_APP, app=worker.app),
-        advice="Workers know the tasks of the code that they were started with. If the restart "
-        "does not help, import the task's module in the application (include, autodiscover_tasks). "
-        "Then 'cyme retry' sends the tasks again.",
+        advice=(
+            "A worker knows only the tasks of the code that it started with. If a restart does not "
+            "help, import the task's module in the application (include, autodiscover_tasks). Then "
+            "'cyme retry' sends the tasks again."
+        ),
     )
 
 
@@ -85,14 +89,16 @@ def _shared(worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask])
         worker,
         tasks,
         f"The apps {other.app} and {worker.app} share the queue {queue}: {worker.instance} of "
-        f"{worker.app} takes {tasks[0].name}, which it does not know.",
+        f"{worker.app} receives {tasks[0].name}, which it does not know.",
         evidence=(
             _count(tasks, "failed as not registered"),
             Evidence(f"{other.instance} of {other.app} knows it, and consumes from {queue} too"),
         ),
         remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
-        advice="Give each application a queue of its own (task_default_queue), or its own virtual "
-        "host or database. Then 'cyme retry' sends the tasks again.",
+        advice=(
+            "Give each application its own queue (task_default_queue), virtual host or database. "
+            "Then 'cyme retry' sends the tasks again."
+        ),
     )
 
 
@@ -119,8 +125,8 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
         Cause.TASKS_EXPIRED,
         worker,
         tasks,
-        f"{worker.instance} discards {tasks[0].name}: the tasks have expired before it can begin "
-        "them.",
+        f"{worker.instance} discards {tasks[0].name}: the tasks expire before the worker can "
+        "start them.",
         evidence=(_count(tasks, "expired"),),
         remedy=Remedy(Action.DESCRIBE_INSTANCE, app=worker.app, instances=(worker.instance,)),
         advice="Send them with a later 'expires', or add workers. If they expire at once, compare "
@@ -143,8 +149,10 @@ def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
             *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
         ),
         remedy=Remedy(Action.RETRY, app=worker.app, task=task.uuid),
-        advice="Correct the cause first. A chain goes on when the failed task succeeds; a chord "
-        "that has failed must be sent anew. An error callback (link_error) can react to both.",
+        advice=(
+            "Correct the cause first. A chain continues when the failed task succeeds; a failed "
+            "chord must be sent again. An error callback (link_error) can react to both."
+        ),
     )
 
 

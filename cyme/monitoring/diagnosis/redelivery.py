@@ -45,13 +45,15 @@ def consumer_timeout(case: Case) -> Verdict:
     if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
         held = []  # the type of the queue is not known, so a long task alone is no evidence
     if not (told or held):
-        return "RabbitMQ ended no delivery for its consumer_timeout"
+        return "no delivery exceeded RabbitMQ's consumer_timeout"
     worker = told[0] if told else held[0][0]
     tasks = [task for _, task in held] or list(worker.active)
     return Finding(
         cause=Cause.CONSUMER_TIMEOUT,
-        reason=f"RabbitMQ takes tasks away from {worker.instance} that are not acknowledged within "
-        "its consumer_timeout, and delivers them again.",
+        reason=(
+            f"RabbitMQ redelivers tasks that {worker.instance} does not acknowledge within the "
+            "consumer_timeout."
+        ),
         evidence=(
             *(
                 Evidence(f"{each.instance} logged {counted(each.timeouts, 'such timeout')}")
@@ -60,8 +62,10 @@ def consumer_timeout(case: Case) -> Verdict:
             *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
         ),
         command="rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, 86400000).'",
-        advice="Write consumer_timeout = 86400000 into rabbitmq.conf too, or acknowledge long "
-        "tasks early (task_acks_late=False).",
+        advice=(
+            "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
+            "early (task_acks_late=False)."
+        ),
         instances=names(told) or (worker.instance,),
         tasks=tuple(each.uuid for each in tasks[:1]),
         is_certain=bool(told),
@@ -70,7 +74,7 @@ def consumer_timeout(case: Case) -> Verdict:
 
 def _unacknowledged(case: Case, task: HeldTask) -> str:
     for_s = duration(case.facts.age(task.began_at))
-    return f"{task.name} runs for {for_s} and is not acknowledged ({task.uuid})"
+    return f"{task.name} has been running for {for_s} and is not acknowledged ({task.uuid})"
 
 
 def visibility_timeout(case: Case) -> Verdict:
@@ -90,7 +94,7 @@ def visibility_timeout(case: Case) -> Verdict:
             deliveries = max(often.get(task.uuid, 1), copies[task.uuid])
             if held_s > limit_s or copies[task.uuid] > 1:
                 return _redelivered(worker, task, held_s, deliveries)
-    return "no task outlasts the visibility_timeout of Redis"
+    return "no task exceeds the visibility_timeout of Redis"
 
 
 def _limit_s(worker: WorkerFacts) -> float:
@@ -107,12 +111,16 @@ def _held_s(case: Case, task: HeldTask) -> float:
 
 def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries: int) -> Finding:
     waits = task.holding is Holding.SCHEDULED
-    does = f"waits {duration(held_s)} more for its ETA" if waits else f"runs for {duration(held_s)}"
+    does = (
+        f"waits {duration(held_s)} more for its ETA"
+        if waits
+        else f"has been running for {duration(held_s)}"
+    )
     times = f"it was delivered {deliveries} times"
     limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
     reason = f"Redis delivers {task.name} again while {worker.instance} still has it: {limit}."
     if waits and deliveries == 1:
-        reason = f"{task.name} {does}, and Redis will deliver it again before that: {limit}."
+        reason = f"{task.name} {does}, and Redis will deliver it again before it ends: {limit}."
     return Finding(
         cause=Cause.VISIBILITY_TIMEOUT,
         reason=reason,
@@ -121,8 +129,10 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
             *([Evidence(times)] if deliveries > 1 else []),
         ),
         remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
-        advice="Set broker_transport_options = {'visibility_timeout': SECONDS} of the application, "
-        "and of the sender, to more than the longest task runs and the longest countdown.",
+        advice=(
+            "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application and "
+            "in the sender. SECONDS must exceed the longest task and the longest countdown."
+        ),
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )
@@ -139,7 +149,7 @@ def task_ends_workers(case: Case) -> Verdict:
             return _ends(task, worker)
         if task.deliveries >= LOOPS_MIN and task.at_s < MINUTE_S:
             return _loops(task, worker)
-    return "no task came back after it had ended its worker"
+    return "no task was redelivered after it crashed its worker"
 
 
 def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
@@ -147,7 +157,7 @@ def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
     return Finding(
         cause=Cause.TASK_LOOPS,
         name=task.name,
-        reason=f"The task {task.name} goes back to its queue again and again, and never ends.",
+        reason=f"The task {task.name} is requeued repeatedly and never ends.",
         evidence=(Evidence(seen, task.at_s),),
         remedy=worker.remedy(Action.CANCEL, task.uuid),
         advice="It raises Reject(requeue=True), or it fails with task_acks_on_failure_or_timeout "
@@ -165,7 +175,7 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
     )
     return Finding(
         cause=Cause.TASK_ENDS_WORKERS,
-        reason=f"The task {task.name} ends each worker that takes it, and comes back.",
+        reason=f"The task {task.name} crashes each worker that runs it, and is delivered again.",
         evidence=(
             Evidence(
                 f"{task.uuid} was delivered {counted(task.deliveries, 'time')}, last to "
@@ -175,8 +185,10 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
             Evidence(ended),
         ),
         remedy=worker.remedy(Action.CANCEL, task.uuid),
-        advice=f"Then see in 'cyme logs {worker.instance}' what its worker ran out of: memory is "
-        "the usual cause.",
+        advice=(
+            f"Then look for the cause in 'cyme logs {worker.instance}'. Usually the worker ran out "
+            "of memory."
+        ),
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )
@@ -192,15 +204,19 @@ def tasks_stranded(case: Case) -> Verdict:
     left_s = max(0.0, limit_s - max(each.at_s for each in tasks))
     return Finding(
         cause=Cause.TASKS_STRANDED,
-        reason=f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} in hand; "
-        f"Redis delivers them again in {duration(left_s)}.",
+        reason=(
+            f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
+            f"unacknowledged; Redis delivers them again in {duration(left_s)}."
+        ),
         evidence=tuple(
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
             for each in tasks[:_TOLD_MAX]
         ),
         remedy=Remedy(Action.LOGS, app=case.queue.app, instances=(instance,)),
-        advice="That is the visibility_timeout of the application: shorten it, but not below the "
-        "longest task and countdown. Find out what ended the worker.",
+        advice=(
+            "That delay is the application's visibility_timeout. You can shorten it, but not below "
+            "the longest task and countdown. Find out why the worker ended."
+        ),
         instances=(instance,),
         tasks=tuple(each.uuid for each in tasks),
     )

@@ -88,9 +88,11 @@ def _all_busy(case: Case) -> Finding | None:
         reason += f" for {duration(same_s)}"
     reason += f", and {case.waiting} more {'waits' if case.waiting == 1 else 'wait'}."
     if case.queue.is_growing and not is_held_up:
-        reason += " More tasks come than go."
+        reason += " Tasks arrive faster than they finish."
     hanging = next((task for _, task in running if hangs(facts, task)), None)
-    advice = "" if hanging is None else "It runs much longer than usual: see where it hangs."
+    advice = (
+        "" if hanging is None else "The task runs much longer than usual: check where it hangs."
+    )
     if is_held_up and (oldest := running[0][1]).name not in facts.usual_s and not advice:
         advice = (
             f"No run of {oldest.name} is known to have ended. If it hangs, "
@@ -138,12 +140,16 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
     task_names = listed(list(dict.fromkeys(task.name for _, task in running)))
     return Finding(
         cause=Cause.SUBTASK_DEADLOCK,
-        reason=f"{_which(len(running))} busy with {task_names}, waiting for the results of "
-        "subtasks that get no slot.",
+        reason=(
+            f"{_which(len(running))} busy with {task_names}, waiting for the results of subtasks "
+            "that have no free slot."
+        ),
         evidence=_evidence(case, running),
         remedy=case.one_more(case.consuming[0]),
-        advice="More slots help only until they are full of such tasks too. Use a chain or a chord "
-        "in place of get(), or route the subtasks to a queue with workers of its own.",
+        advice=(
+            "More slots help only until such tasks fill them too. Use a chain or a chord instead "
+            "of get(), or route the subtasks to a queue that has its own workers."
+        ),
         instances=names(case.consuming),
         tasks=tuple(task.uuid for _, task in running[:_TOLD_MAX]),
         is_certain=is_certain,
@@ -161,15 +167,20 @@ def pool_stalled(case: Case) -> Verdict:
 
 
 def _pool_stalled(case: Case, worker: WorkerFacts) -> Finding:
-    seen = [f"{worker.instance} runs no task, and took the last {duration(worker.took_s or 0)} ago"]
-    why, action, advice = "its pool takes none", Action.RESTART, ""
+    seen = [
+        (
+            f"{worker.instance} runs no task, and received its last one "
+            f"{duration(worker.took_s or 0)} ago"
+        )
+    ]
+    why, action, advice = "its pool does not accept them", Action.RESTART, ""
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
-        why, action = "the processes of its pool are killed before they have started", Action.LOGS
+        why, action = "its pool processes are killed before they have started", Action.LOGS
         advice = "Raise worker_proc_alive_timeout, or do less in worker_process_init."
     return Finding(
         cause=Cause.SLOTS_UNUSED,
-        reason=f"{worker.instance} does not begin the tasks that it has taken: {why}.",
+        reason=f"{worker.instance} does not start the tasks that it has reserved: {why}.",
         evidence=case.evidence(*seen),
         remedy=worker.remedy(action),
         advice=advice,
@@ -182,7 +193,9 @@ def slots_unused(case: Case) -> Verdict:
     for worker in case.consuming:
         answer, slots = worker.answer, worker.slots_max or 1
         if answer and 0 < len(answer.active) < slots and _leaves_slots(case, worker, answer):
-            takes = f"it takes {counted(answer.prefetch or 0, 'message')} at most (prefetch count)"
+            takes = (
+                f"it reserves at most {counted(answer.prefetch or 0, 'message')} (prefetch count)"
+            )
             return Finding(
                 cause=Cause.SLOTS_UNUSED,
                 reason=f"{worker.instance} uses {len(answer.active)} of its {slots} slots, "
@@ -192,8 +205,10 @@ def slots_unused(case: Case) -> Verdict:
                     *([takes] if answer.prefetch else []),
                 ),
                 remedy=worker.remedy(Action.RESTART),
-                advice="A worker that scales its pool can stay small after a lost connection. "
-                "Set min_concurrency to max_concurrency if that happens again.",
+                advice=(
+                    "An autoscaling worker can stay small after a lost connection. If that happens "
+                    "again, set min_concurrency to max_concurrency."
+                ),
                 instances=(worker.instance,),
             )
     return None
@@ -228,14 +243,17 @@ def _blocks(case: Case, worker: WorkerFacts) -> Finding:
     name = worker.instance
     return Finding(
         cause=Cause.TASK_HANGS,
-        reason=f"{name} hangs: one of its tasks keeps all others from going on.",
+        reason=f"{name} hangs: one of its tasks blocks all the others.",
         evidence=case.evidence(
             *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
             f"{name} does not answer meanwhile",
         ),
         remedy=worker.remedy(Action.RESTART_NOW),
-        advice="That drops the tasks that it runs. Code in C that waits stops all greenlets of a "
-        f"worker, the pool prefork does not mind. 'cyme stack {name}' shows where it hangs.",
+        advice=(
+            "That drops the worker's running tasks. A blocking call in C code stops all greenlets "
+            f"of a worker; the prefork pool does not have this problem. 'cyme stack {name}' shows "
+            "where it hangs."
+        ),
         instances=(name,),
         tasks=tuple(task.uuid for task in running),
     )
@@ -248,8 +266,10 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
         reason=f"{worker.instance} is busy, and does not answer meanwhile.",
         evidence=(Evidence(worker.reason, age_s=worker.heard_s), *case.evidence()),
         remedy=worker.remedy(Action.STACK),
-        advice="A solo worker answers between two tasks only. The stack shows what it does; the "
-        "pool prefork or threads lets it answer.",
+        advice=(
+            "A solo worker answers only between tasks. The stack shows what it is doing. With the "
+            "prefork or threads pool, it would answer during a task too."
+        ),
         instances=(worker.instance,),
         is_certain=False,
     )
@@ -272,8 +292,10 @@ def task_hangs(facts: Facts, worker: WorkerFacts, task: HeldTask) -> Finding:
         reason=f"{task.name} runs much longer than usual on {worker.instance}.",
         evidence=(Evidence(f"{runs_text(facts, worker, task)} ({task.uuid})"),),
         remedy=worker.remedy(Action.STACK, task.uuid),
-        advice=f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; a "
-        "time limit does so by itself (task_time_limit).",
+        advice=(
+            f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; "
+            "task_time_limit ends such tasks automatically."
+        ),
         instances=(worker.instance,),
         tasks=(task.uuid,),
     )

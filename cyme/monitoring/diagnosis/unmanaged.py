@@ -20,9 +20,9 @@ def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
     queues = listed(contested or worker.shared_queues)
     has_beat = worker.node in facts.beats
     if worker.shared_queues and (worker.discarded or (worker.missing_tasks and contested)):
-        harm = f"takes tasks from {queues} and throws away those that it cannot run"
+        harm = f"takes tasks from {queues} and discards those that it cannot run"
     elif has_beat and facts.has_schedules:
-        harm = "runs a beat of its own (-B), so periodic tasks are sent twice"
+        harm = "runs its own beat (-B), so periodic tasks are sent twice"
     elif contested and (worker.taken or worker.sends_events):
         harm = f"takes tasks from {queues}"
     else:
@@ -30,8 +30,8 @@ def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
     process = f"it is process {worker.pid}, and has run for {duration(worker.uptime_s or 0.0)}"
     seen = (
         *worker.problems,
-        has_beat and "it runs a beat of its own (-B), which sends periodic tasks too",
-        worker.taken and f"it has begun {counted(worker.taken, 'task')}",
+        has_beat and "it runs its own beat (-B), which also sends periodic tasks",
+        worker.taken and f"it has started {counted(worker.taken, 'task')}",
         worker.pid and process,
     )
     age_s = facts.age(worker.seen_at)
@@ -43,6 +43,8 @@ def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
         reason=f"{worker.node}, a worker that Cyme does not manage, {harm}.",
         evidence=tuple(Evidence(each, age_s) for each in seen if each and isinstance(each, str)),
         command="cyme get unmanaged-workers",
-        advice="Stop it on its machine, or give it queues of its own. It may run other code than "
-        "the workers of Cyme, and a restart by Cyme does not reach it.",
+        advice=(
+            "Stop it on its machine, or give it its own queues. It may run different code from "
+            "Cyme's workers, and Cyme does not restart it."
+        ),
     )

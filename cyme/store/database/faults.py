@@ -12,7 +12,7 @@ class FaultKind(StrEnum):
     """The meanings."""
 
     FULL = "there is no room left"
-    BUSY = "another program holds it"
+    BUSY = "another program has locked it"
     REFUSED = "it refuses the content"
     LOST = "it cannot be reached or used"
 

@@ -103,7 +103,7 @@ def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Re
 def broker_row(broker: Broker) -> Row:
     """Return the row of a broker; errors as of ``row_of``."""
     if not parts_of(broker.url).scheme:
-        raise InvalidRequest.of("broker", "is not a URL that can be taken apart")
+        raise InvalidRequest.of("broker", "is not a valid URL")
     row: Row = {name: getattr(broker, name) for name in _BROKER_COLUMNS}
     _check(row)
     return {"digest": broker_digest(broker.url), **row}

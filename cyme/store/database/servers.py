@@ -64,8 +64,8 @@ class _Server(Backend):
         host, port = parts.hostname, parts.port or self.default_port
         if not self._database or not host:
             raise SettingsError(
-                f"A database on a server is named by {parts.scheme}://USER:PASSWORD@HOST:PORT/"
-                f"NAME; this URL has no {'host' if not host else 'database name'}."
+                f"The URL of a database server is {parts.scheme}://USER:PASSWORD@HOST:PORT/NAME; "
+                f"this URL has no {'host' if not host else 'database name'}."
             )
         self.name = f"{parts.scheme}://{host}:{port}/{self._database}"
         self._options: dict[str, Any] = {**self.defaults, **more, "host": host, "port": port}
@@ -87,14 +87,14 @@ class _Server(Backend):
 
     def advice(self, error: BaseException) -> str:
         return (
-            f"The database {self.name} cannot be used: {first_line(error)}. Look whether the "
-            "server runs, and whether user, password, database name and options in --db are right."
+            f"The database {self.name} cannot be used: {first_line(error)}. Check that the server "
+            "runs, and check the user, password, database name and options in --db."
         )
 
     def _locked(self) -> DirectoryLocked:
         return DirectoryLocked(
-            f"Another branch uses the database {self.name}. Stop it first, or give this one a "
-            "database of its own with --db."
+            f"Another branch uses the database {self.name}. Stop it first, or give this branch "
+            "its own database with --db."
         )
 
 
@@ -120,8 +120,8 @@ class Postgres(_Server):
         if self._shares_sessions(db):
             db.close()
             raise DatabaseUnusable(
-                f"The database {self.name} is reached through a pool of transactions, where no "
-                "branch can keep others out. Name the server itself in --db, or a pool with "
+                f"The database {self.name} is behind a pool in transaction mode, where a branch "
+                "cannot lock it. Point --db at the server itself, or at a pool with "
                 "pool_mode=session."
             )
         if "options" not in self._options:  # which say it themselves

@@ -57,7 +57,7 @@ class Sqlite(Backend):
         path = os.fsdecode(unquote_to_bytes(parts.path))
         if parts.netloc or parts.query or not path.strip("/"):
             raise SettingsError(
-                "A SQLite database is named by sqlite:/// and an absolute path, as in "
+                "A SQLite URL is sqlite:/// and an absolute path, as in "
                 "sqlite:///var/lib/cyme/cyme.sqlite"
             )
         # Four slashes are the spelling of other tools.
@@ -92,9 +92,9 @@ class Sqlite(Backend):
             )
         except (OSError, peewee.PeeweeException) as exc:
             raise DatabaseUnusable(
-                f"The database {self.name} must be migrated, and no backup of it can be made in "
-                f"{self._backup_dir} ({first_line(exc)}); nothing was changed. Make room or mend "
-                "the permissions there, then start again."
+                f"The database {self.name} must be migrated, but its backup cannot be written to "
+                f"{self._backup_dir} ({first_line(exc)}); nothing was changed. Free disk space or "
+                "fix the permissions there, then start again."
             ) from exc
 
     def settle(self, db: peewee.Database) -> None:
@@ -129,8 +129,8 @@ class Sqlite(Backend):
         if code & 0xFF in _DAMAGED:
             return self._damaged(first_line(error))
         return (
-            f"The database {self.name} cannot be opened: {first_line(error)}. Look at its "
-            "permissions and those of its directory, and at the space on its disk."
+            f"The database {self.name} cannot be opened: {first_line(error)}. Check the "
+            "permissions of the file and its directory, and the free disk space."
         )
 
     def close(self) -> None:
@@ -174,8 +174,8 @@ class Sqlite(Backend):
 
     def _damaged(self, said: str) -> str:
         return (
-            f"The database {self.name} is damaged ({said}). Move it away and put a backup in its "
-            f"place, or start without it. {_backups_told(self._backup_dir)}"
+            f"The database {self.name} is damaged ({said}). Move it away, then restore a backup or "
+            f"start without it. {_backups_told(self._backup_dir)}"
         )
 
 

@@ -127,8 +127,8 @@ def test_no_reason_tells_a_password(secret):
 def test_a_connection_that_was_ended_is_told_in_words(number):
     wrapped = RuntimeError("transport failed")
     wrapped.__cause__ = OSError(number, "hush")
-    assert reason_of(OSError(number, "hush"), BROKER.url) == "it ended the connection"
-    assert reason_of(wrapped, BROKER.url) == "it ended the connection"
+    assert reason_of(OSError(number, "hush"), BROKER.url) == "it closed the connection"
+    assert reason_of(wrapped, BROKER.url) == "it closed the connection"
     refused = ConnectionRefusedError(errno.ECONNREFUSED, "Connection refused")
     assert "refused" in reason_of(refused, BROKER.url)
     assert reason_of(KeyError(), BROKER.url) == "KeyError"

@@ -161,7 +161,7 @@ def test_says_why_it_cannot_look(tmp_path):
         text=True,
     )
     assert ran.returncode == 1
-    assert "nobody looks whether the broker is in use" in ran.stderr
+    assert "the check for an unused broker has stopped" in ran.stderr
     assert "Traceback" not in ran.stderr
 
 

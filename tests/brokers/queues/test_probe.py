@@ -74,8 +74,8 @@ def test_a_queue_that_is_not_there_costs_the_others_nothing(rabbitmq_url, probe_
         seen = probe.poll([missing, there, missing + "2"], timeout_s=T)
         assert seen[there].depth == 3
         assert seen[missing].depth is None
-        assert "not on the broker yet" in seen[missing].error
-        assert "not on the broker yet" in seen[missing + "2"].error
+        assert "not exist on the broker yet" in seen[missing].error
+        assert "not exist on the broker yet" in seen[missing + "2"].error
 
 
 @pytest.mark.rabbitmq
@@ -85,14 +85,14 @@ def test_rabbitmq_counts_consumers_and_shows_nothing_of_another_connections_queu
     probe, name, exclusive = probe_of(rabbitmq_url), unique("consumed"), unique("exclusive")
     with kombu.Connection(rabbitmq_url) as connection:
         kombu.Queue(exclusive, exclusive=True)(connection.channel()).declare()
-        assert "does not tell" in probe.poll([exclusive], timeout_s=T)[exclusive].error
-        with pytest.raises(Conflict, match=r"Nothing was removed .* does not tell"):
+        assert "does not report it" in probe.poll([exclusive], timeout_s=T)[exclusive].error
+        with pytest.raises(Conflict, match="Nothing was removed .* does not report"):
             probe.purge(exclusive, count_max=0, timeout_s=T)
         fill(rabbitmq_url, name, 0)
         assert probe.poll([name], timeout_s=T)[name].consumers == 0
         with kombu.Consumer(connection, [kombu.Queue(name)], callbacks=[print]):
             assert probe.poll([name], timeout_s=T)[name].consumers == 1
-    with pytest.raises(NotSupported, match="marks each task as delivered"):
+    with pytest.raises(NotSupported, match="marks it as redelivered"):
         probe.waiting(name, count=3, timeout_s=T)
 
 
@@ -185,7 +185,7 @@ def test_purges_nothing_where_there_is_more_than_expected(url, probe):
     name = unique("grown")
     fill(url, name, 5)
 
-    with pytest.raises(Conflict, match="holds 5 messages by now"):
+    with pytest.raises(Conflict, match="now has 5 messages"):
         probe.purge(name, count_max=4, timeout_s=T)
     assert depths(probe, name) == [5]
 

@@ -114,7 +114,7 @@ def test_a_program_that_has_ended_is_started_again(shop, keep):
 
 @pytest.mark.parametrize(
     ("backend", "note"),
-    [("rpc://", "back to who sent the task"), ("disabled://", "no result_backend")],
+    [("rpc://", "returns results to the sender"), ("disabled://", "no result_backend")],
 )
 def test_says_why_no_result_can_be_read(load, backend, note):
     results = load(APPLICATION, BACKEND=backend).results
@@ -164,7 +164,7 @@ def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
     monkeypatch.setattr(application, "ANSWER_S", 0.5)
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.2)
     shop = load("import time; time.sleep(99)")
-    with pytest.raises(RuntimeError, match=r"not loaded within 0.2 s"):
+    with pytest.raises(RuntimeError, match="not load within 0.2 s"):
         shop.poll(["a"])
     assert shop._process is None
 
@@ -197,5 +197,8 @@ def test_what_the_task_does_not_take_is_refused(shop):
         InvalidRequest, match=r"name: the application has no such task; did you mean shop\.add"
     ):
         shop.send(request("shop.tasks.add"), timeout_s=60)
-    with shop._turn, pytest.raises(BrokerUnavailable, match="not say what it sends: it is still"):
+    with (
+        shop._turn,
+        pytest.raises(BrokerUnavailable, match="not report what it sends: it is still"),
+    ):
         shop.beat_schedule("", is_new=True, is_dry_run=False, timeout_s=0.0)

@@ -144,7 +144,7 @@ def test_what_beat_would_send_is_told_with_when_it_did_last(load, tmp_path):
     assert {name: each.why for name, each in entries.items() if each.why} == {
         "office": "Cyme does not know schedules of the kind OfficeHours",
         "misspelt": "it names no schedule",
-        "text": "its schedule '5' is no number, timedelta or crontab",
+        "text": "its schedule '5' is not a number, timedelta or crontab",
         "holidays": "Cyme does not know schedules of the kind Holidays",
         "wrong": "report() missing 1 required positional argument: 'day'",
     }
@@ -243,10 +243,10 @@ def test_a_wrong_row_is_named_and_left_as_it_is_and_the_others_are_read(load, dj
         entries = entries_of(beat(sender, is_dry_run=is_dry_run))
         wrong = ("quotes", "text", "listed", "headers", "never", "nowhere")
         assert [entries[name].why.partition(":")[0] for name in wrong] == [
-            "its args are no JSON",
-            "its args are no JSON list",
-            "its kwargs are no JSON object",
-            "its headers are no JSON",
+            "its args are not a JSON",
+            "its args are not a JSON list",
+            "its kwargs are not a JSON object",
+            "its headers are not a JSON",
             "it has no interval, crontab, solar or clocked schedule",
             "Invalid timezone 'Mars/Base'",
         ]

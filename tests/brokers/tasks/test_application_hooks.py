@@ -119,7 +119,7 @@ def test_hooks_are_found_and_not_run(load, acts):
         "signalled": ("stamp receives before_task_publish", True),
         "routed": ("a function in task_routes chooses the queue", False),
         "serialized": ("the serializer own is the application's own", False),
-        "lazy": ("its arguments are made anew for each run", False),
+        "lazy": ("its arguments are computed for each run", False),
     }
     names = [name for name in entries if name != "lazy"]
     prepared = shop.prepare([TaskRequest(id="", name=name) for name in names], timeout_s=60)

@@ -96,7 +96,7 @@ class TestOnRabbitMQ:
 
     def test_what_no_queue_takes_is_refused(self, gateway):
         lost = queue(unique("lost"), options={"exclusive": True})
-        with pytest.raises(BrokerRefused, match="No queue takes"):
+        with pytest.raises(BrokerRefused, match="No queue receives"):
             gateway.send(lost)
 
     def test_messages_and_queues_survive_the_broker(self, gateway, idle, url):

@@ -116,7 +116,7 @@ def test_a_task_that_was_written_down_goes_where_it_says(gateway, idle, url):
     assert (message.headers["id"], message.payload[0]) == ("t1", [1])
     if url.startswith("amqp"):
         nowhere = replace(run, routing_key=unique("nowhere"))
-        with pytest.raises(BrokerRefused, match="No queue takes"):
+        with pytest.raises(BrokerRefused, match="No queue receives"):
             gateway.gateway.send_prepared(nowhere, broker=gateway.broker, timeout_s=SEND_S)
 
 
@@ -181,7 +181,7 @@ def test_a_broker_that_is_short_of_memory_is_sent_one_task_and_no_others(
     gateway.send(idle)
     proxy.freeze()
     gevent.spawn_later(0.1, say, proxy, BLOCKED)
-    with pytest.raises(BrokerUnavailable, match=r"short of memory.*is delivered when"):
+    with pytest.raises(BrokerUnavailable, match="short of memory.*will be delivered when"):
         gateway.send(idle)
     with pytest.raises(BrokerUnavailable, match=r"short of memory.*was not sent"):
         gateway.send(idle)

@@ -311,7 +311,7 @@ def test_targets_are_told_what_happened_where(lookout, monkeypatch, caplog):
         "branch": "b1",
         "cluster": "test",
     }
-    assert "looking for trouble failed" in caplog.text
+    assert "checking the conditions of alerts failed" in caplog.text
 
 
 @pytest.mark.parametrize(

@@ -163,7 +163,7 @@ def test_a_backup_is_made_before_a_step(sqlite_url, tmp_path, database):
 def test_nothing_is_changed_where_no_backup_can_be_made(sqlite_url, tmp_path, database):
     database(sqlite_url).close(T)
     (tmp_path / "backups").touch()
-    with pytest.raises(DatabaseUnusable, match="no backup"):
+    with pytest.raises(DatabaseUnusable, match="its backup cannot be written"):
         database(sqlite_url, migrations=LATER)
     database(sqlite_url)
 

@@ -124,7 +124,7 @@ def test_says_what_is_wrong_when_it_cannot_connect(server_url, change, database)
         "database": server_url + "_nowhere",
         "port": server_url.replace(":5432", ":1").replace(":3306", ":1"),
     }[change]
-    with pytest.raises(DatabaseUnusable, match="Look whether the server runs") as caught:
+    with pytest.raises(DatabaseUnusable, match="Check that the server runs") as caught:
         database(url)
     assert "s3cret" not in caught.value.detail
 
@@ -135,7 +135,7 @@ def test_what_takes_connections_and_says_nothing_holds_no_start_up(scheme, datab
     started = time.monotonic()
     with socket.create_server(("127.0.0.1", 0)) as silent:
         port = silent.getsockname()[1]
-        with pytest.raises(DatabaseUnusable, match="Look whether the server runs"):
+        with pytest.raises(DatabaseUnusable, match="Check that the server runs"):
             database(f"{scheme}://u@127.0.0.1:{port}/x?connect_timeout=2")
     assert time.monotonic() - started < 10
 

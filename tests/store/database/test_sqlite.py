@@ -145,7 +145,7 @@ def test_waits_for_another_program_and_then_gives_up(
     store = database(sqlite_url)
     shell = sqlite3.connect(sqlite_path, isolation_level=None)
     shell.execute("BEGIN IMMEDIATE")
-    with pytest.raises(StorageUnavailable, match="another program holds it"):
+    with pytest.raises(StorageUnavailable, match="another program has locked it"):
         store.write([app()], timeout_s=T)
     shell.execute("COMMIT")
     shell.close()

@@ -62,7 +62,7 @@ def test_a_bounded_number_of_each_kind_is_held(record_store, clock, monkeypatch,
     assert record_store.merge([*apps, instance, *queues], 1.0) == [apps[1], instance, *queues[2:]]
     assert [record_store.count(kind, deleted=False) for kind in (App, Instance, Queue)] == [2, 1, 3]
     assert record_store.merge([TAKEN], 1.0) == [], "what is known may change"
-    told = "records of other branches are dropped: there are too many to hold"
+    told = "records of other branches are dropped: the limit on the number of records is reached"
     assert caplog.messages == [told]
     clock.advance(DROPPED_TOLD_PERIOD_S)
     assert record_store.merge([apps[1]], 1.0) == [apps[1]]

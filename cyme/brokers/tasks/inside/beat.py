@@ -64,7 +64,7 @@ def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry
             raise ValueError(f"it names no {needed}")
     schedule = fields["schedule"]
     if not (isinstance(schedule, (Number, timedelta)) or hasattr(schedule, "is_due")):
-        raise ValueError(f"its schedule {schedule!r} is no number, timedelta or crontab")
+        raise ValueError(f"its schedule {schedule!r} is not a number, timedelta or crontab")
     entry = ScheduleEntry(**{**fields, "name": name, "app": app})
     call = as_from_beat(entry.task, entry.args or (), entry.kwargs, entry.options)
     # Objects in arguments and options have no JSON, so the application looks the entry up.
@@ -77,7 +77,7 @@ def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry
 def as_from_beat(task: Any, args: Any, kwargs: Any, options: Any) -> Call:
     """Return a call with the header by which a task can tell that it is a periodic one."""
     if not isinstance(task, str):
-        raise TypeError(f"its task is a {type(task).__name__}, and no name")
+        raise TypeError(f"its task is a {type(task).__name__}, not a name")
     headers = {**(options.get("headers") or {}), "celery_beat_task": True}
     return Call(task, list(args), dict(kwargs), {**options, "headers": headers})
 

@@ -49,4 +49,7 @@ def _warning(scheduler: str) -> str:
         if scheduler.startswith(_REDBEAT)
         else f"{scheduler} may keep entries of its own"
     )
-    return f"{keeps}, which Cyme does not read. They end with beat: create schedules for them first"
+    return (
+        f"{keeps}, which Cyme does not read. They stop when beat stops, so create schedules for "
+        "them first"
+    )

@@ -139,10 +139,10 @@ def _column(row: Any, name: str, kind: type[Any]) -> Any:
     try:
         value = json.loads(getattr(row, name) or "null") or kind()
     except ValueError as exc:
-        raise ValueError(f"its {name} are no JSON: {exc}") from None
+        raise ValueError(f"its {name} are not JSON: {exc}") from None
     if not isinstance(value, kind):
         wanted = "list" if kind is list else "object"
-        raise TypeError(f"its {name} are no JSON {wanted}")
+        raise TypeError(f"its {name} are not a JSON {wanted}")
     return value
 
 

@@ -33,7 +33,7 @@ _PUBLISHING = (
     "timeout",
 )
 
-_LAZY = Hook("its arguments are made anew for each run", may_change_arguments=True)
+_LAZY = Hook("its arguments are computed for each run", may_change_arguments=True)
 
 
 class Call(NamedTuple):

@@ -42,7 +42,7 @@ def why_not_kept(app: Any) -> str:
     if isinstance(app.backend, DisabledBackend):
         return "the application has no result_backend, so results are not kept"
     if isinstance(app.backend, RPCBackend):
-        return "the application sends results back to who sent the task (rpc://) and keeps none"
+        return "the application returns results to the sender (rpc://) and does not store them"
     return ""
 
 

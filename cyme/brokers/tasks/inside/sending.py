@@ -153,7 +153,7 @@ def _sent(app: Any, call: Call, task_id: str) -> dict[str, Any]:
         return _not_sent(error)
     if returned and returned != task_id:
         return {"declined": f"apply_async returned the task {returned} instead"}
-    return {"declined": "apply_async published no message, as it does while a lock is taken"}
+    return {"declined": "apply_async published no message, for example because a lock is held"}
 
 
 def _not_sent(error: Exception) -> dict[str, Any]:
