@@ -36,7 +36,7 @@ def test_says_the_cause_first_then_what_speaks_for_it_and_what_mends_it(cli, bra
     lines = cli("why orders", code=Exit.FAILED).lines
     assert lines[:4] == [
         "The only slot is busy with mail for 60 s, and 5 more wait.",
-        f"  w1 runs mail for 60 s ({TASK})",
+        f"  w1 has been running mail for 60 s ({TASK})",
         "  5 messages in orders",
         "  -> cyme scale shop 2 --like w1",
     ]

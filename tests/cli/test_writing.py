@@ -205,7 +205,7 @@ def test_moves_drains_and_spreads(cli, branch):
     ran = cli("move w1 branch1")
     assert ran.err == "The instance w1 was on the branch branch1 already, and stays there.\n"
     ran = cli("drain branch1 --dry-run", code=1)
-    assert "No other branch is alive" in ran.out
+    assert "no other living branch" in ran.out
     assert ran.err == "1 cannot move.\n"
     cli("set instance w1 pinned=true")
     ran = cli("drain branch1", code=1)

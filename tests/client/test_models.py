@@ -66,7 +66,7 @@ def test_an_instance_moves_and_a_branch_is_drained(client):
     assert branch.refresh().drained
     branch.undrain()
     assert not branch.refresh().drained
-    with pytest.raises(Conflict, match="drain it"):
+    with pytest.raises(Conflict, match="Drain it"):
         branch.delete()
 
 

@@ -281,7 +281,7 @@ def test_a_worker_runs_on_where_its_application_cannot_be_loaded_any_more(house)
     house.supervisor.runs("w1")
     house.operator.instances.restart("w1")
     house.code.there.clear()
-    with pytest.raises(Conflict, match="keeps running unchanged.*No module named 'shop'"):
+    with pytest.raises(Conflict, match=r"keeps running unchanged.*No module named 'shop'"):
         house.operator.instances.restart("w1")
     assert house.supervisor.restarted == ["w1"]
     house.supervisor.statuses.clear()

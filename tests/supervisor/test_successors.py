@@ -94,7 +94,7 @@ def test_a_worker_goes_on_while_its_successor_could_not_start(world):
     running(world, "w1")
     old = world.workers.of("w1")
     world.workers.obstacles["w1"] = "the disk is full"
-    with pytest.raises(Conflict, match=r"runs on as it was.*the disk is full"):
+    with pytest.raises(Conflict, match=r"keeps running unchanged.*the disk is full"):
         world.service.instances.restart("w1", caller=ADMIN)
     world.put("w1", pool="threads")
     world.pass_time(30)

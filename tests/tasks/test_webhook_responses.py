@@ -140,7 +140,7 @@ def test_a_resolver_that_hangs_fails_at_the_deadline(monkeypatch):
     hangs = Event()
     monkeypatch.setattr("cyme.tasks.connections.socket.getaddrinfo", lambda *_, **__: hangs.wait(9))
     began = time.monotonic()
-    with pytest.raises(WebhookFailed, match="looked up"):
+    with pytest.raises(WebhookFailed, match="lookup of the host"):
         webhook("http://slow.test/", timeout_s=0.2)
     assert time.monotonic() - began < 5
     hangs.set()

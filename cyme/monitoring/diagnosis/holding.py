@@ -63,7 +63,7 @@ def tasks_held(case: Case) -> Verdict:
                 f"{holder} has reserved {counted(count, 'task')} that {wait} for one of its slots"
             ),
             Evidence(runs_text(case.facts, busy, busy.active[0])),
-            Evidence(f"{does(names(idle), 'idle')}"),
+            Evidence(f"{does(names(idle), 'have')} nothing to run"),
         ),
         remedy=busy.remedy(Action.RESTART),
         advice=(

@@ -86,7 +86,7 @@ def test_rabbitmq_counts_consumers_and_shows_nothing_of_another_connections_queu
     with kombu.Connection(rabbitmq_url) as connection:
         kombu.Queue(exclusive, exclusive=True)(connection.channel()).declare()
         assert "does not report it" in probe.poll([exclusive], timeout_s=T)[exclusive].error
-        with pytest.raises(Conflict, match="Nothing was removed .* does not report"):
+        with pytest.raises(Conflict, match=r"Nothing was removed .* does not report"):
             probe.purge(exclusive, count_max=0, timeout_s=T)
         fill(rabbitmq_url, name, 0)
         assert probe.poll([name], timeout_s=T)[name].consumers == 0

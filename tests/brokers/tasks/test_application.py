@@ -164,7 +164,7 @@ def test_an_application_that_loads_for_ever_is_given_up(load, monkeypatch):
     monkeypatch.setattr(application, "ANSWER_S", 0.5)
     monkeypatch.setattr(application, "LOAD_S_MAX", 0.2)
     shop = load("import time; time.sleep(99)")
-    with pytest.raises(RuntimeError, match="not load within 0.2 s"):
+    with pytest.raises(RuntimeError, match=r"not load within 0.2 s"):
         shop.poll(["a"])
     assert shop._process is None
 

@@ -181,7 +181,7 @@ def test_a_broker_that_is_short_of_memory_is_sent_one_task_and_no_others(
     gateway.send(idle)
     proxy.freeze()
     gevent.spawn_later(0.1, say, proxy, BLOCKED)
-    with pytest.raises(BrokerUnavailable, match="short of memory.*will be delivered when"):
+    with pytest.raises(BrokerUnavailable, match=r"short of memory.*will be delivered when"):
         gateway.send(idle)
     with pytest.raises(BrokerUnavailable, match=r"short of memory.*was not sent"):
         gateway.send(idle)
