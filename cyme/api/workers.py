@@ -79,6 +79,7 @@ class AppReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, ca
     told: Sequence[str]
     instances: Sequence[str]
     paused_queues: Sequence[str]
+    follows_beat: bool
     version: int
     created_at: datetime
     updated_at: datetime

@@ -21,6 +21,7 @@ class Action(StrEnum):
     UPDATE = "update"
     MOVE = "move"
     DELETE = "delete"
+    TAKE_OVER = "take-over"  # the periodic tasks of an app, from Celery's beat
 
 
 class Kind(StrEnum):
@@ -86,6 +87,8 @@ class Change:
     @property
     def title(self) -> str:
         """What is done to what: ``update instance shop/w1``."""
+        if self.action == Action.TAKE_OVER:
+            return f"take over the periodic tasks of {self.app} from beat"
         what = self.name if self.kind == Kind.APP else f"{self.app}/{self.name}"
         return f"{self.action} {self.kind} {what}"
 
@@ -134,6 +137,7 @@ class Plan:
             Action.UPDATE: "to change",
             Action.MOVE: "to move",
             Action.DELETE: "to delete",
+            Action.TAKE_OVER: "to take over",
         }
         counted = [(self.count(action), word) for action, word in words.items()]
         counted.append((len(self.restarts), "to restart"))

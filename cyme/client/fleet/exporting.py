@@ -15,7 +15,7 @@ from urllib.parse import quote
 
 from cyme.client.client import Client
 from cyme.client.errors import NotFound
-from cyme.client.fleet.model import SECTIONS, Fleet, Parameters
+from cyme.client.fleet.model import FOLLOWS_BEAT, SECTIONS, Fleet, Parameters
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
@@ -36,6 +36,18 @@ class Exported:
     variables: Mapping[str, str | None] = field(repr=False)
 
 
+class Secret(str):
+    """A value that becomes a reference to a variable, whatever its name is."""
+
+    __slots__ = ()
+
+
+class Verbatim(str):
+    """A value that is written as it is, because it has its references already."""
+
+    __slots__ = ()
+
+
 def export(client: Client, apps: Collection[str] | None = None) -> Exported:
     """Return a fleet file of what a cluster runs, or of some of its apps."""
     fleet = observe(client)
@@ -52,7 +64,8 @@ def written(fleet: Fleet) -> Exported:
     writer = _Writer()
     tables: dict[tuple[str, ...], Mapping[str, Any]] = {}
     for name, app in sorted(fleet.apps.items()):
-        tables["apps", name] = writer.parameters(app.parameters, name)
+        following = {FOLLOWS_BEAT: True} if app.follows_beat else {}
+        tables["apps", name] = {**following, **writer.parameters(app.parameters, name)}
         for section in SECTIONS:
             for each, parameters in sorted((getattr(app, section) or {}).items()):
                 tables["apps", name, section, each] = writer.parameters(parameters, name, each)
@@ -96,13 +109,17 @@ class _Writer:
         return value
 
     def _variable_of(self, name: str, value: str, path: tuple[str, ...]) -> str:
-        if value == MASK or is_secret_name(name):
+        if isinstance(value, Verbatim):
+            return value
+        if value == MASK or is_secret_name(name) or isinstance(value, Secret):
             known = None if value == MASK else value
             return f"${{{self._refer((*path, name), known)}}}"
         return self._text(value, (*path, name))
 
     def _text(self, text: str, path: tuple[str, ...]) -> str:
         """Return a text with the passwords in its URLs as references."""
+        if isinstance(text, Verbatim):
+            return text
         found = []
         end = 0
         for word in _URL_WORD.finditer(text):

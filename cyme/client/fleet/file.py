@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from cyme.client.fleet.model import (
+    FOLLOWS_BEAT,
     SECTIONS,
     WORKER_PARAMETERS,
     Fleet,
@@ -104,7 +105,9 @@ class _Reader:
     def _app(self, name: str, table: Mapping[str, Any]) -> FleetApp:
         where = f"apps.{_key(name)}"
         own = {key: value for key, value in table.items() if key not in SECTIONS}
-        known = [*WORKER_PARAMETERS, *SECTIONS]
+        if own.pop(FOLLOWS_BEAT, True) is not True:
+            self._fault(where, FOLLOWS_BEAT, "must be true, or be left out")
+        known = [*WORKER_PARAMETERS, *SECTIONS, FOLLOWS_BEAT]
         parameters = self._parameters(where, own, WORKER_PARAMETERS, known)
         sections = {
             section: {
@@ -117,7 +120,7 @@ class _Reader:
         if "schedules" in sections:
             said = sections["schedules"].items()
             sections["schedules"] = {each: without_defaults(found) for each, found in said}
-        return FleetApp(parameters, **sections)
+        return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, **sections)
 
     def _tables(self, table: str, key: str, value: Any) -> Mapping[str, Mapping[str, Any]]:
         """Return the tables in a table, by their names."""

@@ -43,6 +43,8 @@ SECTIONS: Mapping[str, Mapping[str, type]] = {
     "schedules": SCHEDULE_PARAMETERS,
 }
 
+FOLLOWS_BEAT = "follows_beat"
+
 _SCHEDULE_DEFAULTS: Parameters = {
     "args": [],
     "kwargs": {},
@@ -85,6 +87,8 @@ class FleetApp:
     queues: Mapping[str, Parameters] = field(default_factory=dict, repr=False)
     instances: Mapping[str, Parameters] = field(default_factory=dict, repr=False)
     schedules: Mapping[str, Parameters] | None = field(default=None, repr=False)
+    #: Whether Cyme sends the entries of its application's beat. A plan never turns that off.
+    follows_beat: bool = field(default=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,6 +11,7 @@ from cyme.client.client import Client
 from cyme.client.errors import NotFound, NotSupported
 from cyme.client.fleet.masks import compared
 from cyme.client.fleet.model import (
+    FOLLOWS_BEAT,
     QUEUE_PARAMETERS,
     SCHEDULE_PARAMETERS,
     WORKER_PARAMETERS,
@@ -52,6 +53,7 @@ def _observed(client: Client) -> Fleet:
                 queues.get(app.name, {}),
                 instances.get(app.name, {}),
                 schedules.get(app.name, {}),
+                follows_beat=bool(app.info.get(FOLLOWS_BEAT)),
             )
             for app in apps
         }

@@ -127,7 +127,7 @@ def _needs(change: Change, missing: Change) -> bool:
         return False
     match missing.kind:
         case Kind.APP:
-            return change.kind != Kind.APP
+            return change.kind != Kind.APP or change.action == Action.TAKE_OVER
         case Kind.QUEUE:
             return missing.name in _queues_of(change)
     return change.kind == missing.kind and change.name == missing.name
@@ -159,6 +159,20 @@ def _perform(client: Client, change: Change) -> None:
             with suppress(NotFound):  # somebody else did it
                 model = section.get(change.name)
                 model.delete(if_match=model.etag)
+        case Action.TAKE_OVER:
+            _take_over(client, change.app)
+
+
+def _take_over(client: Client, app: str) -> None:
+    """Take over all entries of beat or none, so that no later plan hides a missing one."""
+    schedules = client.apps.of(app).schedules
+    refused = [each for each in schedules.take_over(dry_run=True) if each["done"] == "refused"]
+    if refused:
+        raise InvalidRequest(
+            f"Cyme cannot send the entry {refused[0]['entry']!r}, so it sends none: "
+            f"{refused[0]['why']}. 'cyme take-over {app}' takes over the others."
+        )
+    schedules.take_over()
 
 
 def _section(client: Client, change: Change) -> Apps | Queues | Instances | Schedules:
@@ -198,7 +212,8 @@ def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[F
     Room on the branches, and what else the moment decides, is not known beforehand. A branch that
     cannot try changes, or not so many, refuses nothing here.
     """
-    members = {"changes": [_tried(each) for each in plan.changes]}
+    tried = [_tried(each) for each in plan.changes if each.action != Action.TAKE_OVER]
+    members = {"changes": tried}
     try:
         refused = client.calls.value("POST", "/cluster/trial/", members=members, is_idempotent=True)
     except (InvalidRequest, NotFound, NotSupported, TooLarge):

@@ -13,6 +13,7 @@ from typing import Any
 
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan, Prune
 from cyme.client.fleet.model import (
+    FOLLOWS_BEAT,
     INSTANCE_PARAMETERS,
     QUEUE_PARAMETERS,
     SCHEDULE_PARAMETERS,
@@ -67,6 +68,11 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
         for kind, app, name in _ordered(now.keys() - then.keys(), first=-1)
         if _is_pruned(kind, wanted.apps.get(app), prune)
     ]
+    changes += [
+        Change(Action.TAKE_OVER, Kind.APP, name, name)
+        for name, app in sorted(wanted.apps.items())
+        if app.follows_beat and not current.apps.get(name, FleetApp()).follows_beat
+    ]
     created = {
         each.name for each in changes if each.kind == Kind.INSTANCE and each.action == Action.CREATE
     }
@@ -85,8 +91,10 @@ def applied(fleet: Fleet, plan: Plan) -> Fleet:
             things.pop(key, None)
         else:
             things[key] = _written(things.get(key, {}), change.parameters)
+    following = {name for name, app in fleet.apps.items() if app.follows_beat}
+    following |= {each.app for each in plan.changes if each.action == Action.TAKE_OVER}
     apps: dict[str, dict[str, Any]] = {
-        app: {"parameters": things[kind, app, app], "schedules": {}}
+        app: {"parameters": things[kind, app, app], "schedules": {}, FOLLOWS_BEAT: app in following}
         for kind, app, _ in things
         if kind == Kind.APP
     }

@@ -195,3 +195,13 @@ def test_tells_whose_worker_restarts_for_it(changes, restarting):
     wanted = Fleet({"shop": FleetApp(**{**fields, **changes})})  # type: ignore[arg-type]
     told = plan(current, wanted, Prune.ALL).restarts
     assert sorted(told) == sorted(f"shop/{name}" for name in restarting)
+
+
+def test_beat_is_taken_over_last_and_once_and_is_never_given_back():
+    wanted = shop(follows_beat=True)
+    planned = plan(Fleet(), wanted)
+    assert planned.changes[-1].title == "take over the periodic tasks of shop from beat"
+    following = applied(Fleet(), planned)
+    assert following.apps["shop"].follows_beat
+    assert not plan(following, wanted)
+    assert not plan(following, shop(), Prune.ALL)
