@@ -7,13 +7,19 @@ import sys
 from collections.abc import Sequence
 
 from cyme.testing.simulation.faults import FAULTS
+from cyme.testing.simulation.release_scenario import violation_of
 from cyme.testing.simulation.run import RunResult, branches_of, events_of, shrink, simulate
 from cyme.testing.simulation.transcript import Transcript
+
+#: A long run prints its progress after each this many seeds.
+_PROGRESS_SEEDS = 10_000
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run the simulator; return 1 if a rule was broken."""
     given = _parser().parse_args(arguments)
+    if given.releases:
+        return _run_releases(range(given.seed, given.seed + given.seeds), is_quiet=given.quiet)
     branches = branches_of(given.seed) if given.branches is None else given.branches
     events = events_of(given.seed, branches, kinds=given.faults, until=given.until)
     transcript = Transcript(None if given.quiet else _say, messages=given.trace)
@@ -31,6 +37,19 @@ def main(arguments: Sequence[str] | None = None) -> int:
         )
     _say(_summary(result))
     return 1 if result.violation is not None else 0
+
+
+def _run_releases(seeds: range, *, is_quiet: bool) -> int:
+    say = _say if len(seeds) == 1 and not is_quiet else None
+    broken = 0
+    for count, seed in enumerate(seeds, start=1):
+        if (violation := violation_of(seed, say)) is not None:
+            broken += 1
+            _say(f"seed {seed}: VIOLATION: {violation}")
+        if count % _PROGRESS_SEEDS == 0 or count == len(seeds):
+            _say(f"seeds {seeds[0]} to {seed}: {broken} broke a rule")
+            sys.stdout.flush()
+    return 1 if broken else 0
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -56,6 +75,12 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--quiet", action="store_true", help="tell the result only")
     parser.add_argument(
         "--shrink", action="store_true", help="find the fewest events that break the same rule"
+    )
+    parser.add_argument(
+        "--releases", action="store_true", help="run the fast scenario of releases alone"
+    )
+    parser.add_argument(
+        "--seeds", type=int, default=1, help="with --releases: run this many, from --seed on"
     )
     return parser
 

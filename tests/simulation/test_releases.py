@@ -4,10 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.models import releases
+from cyme.models import records, releases
+from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState
 from cyme.supervisor.rules import rollout
+from cyme.testing.__main__ import main
 from cyme.testing.simulation import releases as simulated
+from cyme.testing.simulation.release_scenario import violation_of
 from cyme.testing.simulation.run import simulate
 
 SEEDS = range(60)
@@ -54,3 +57,54 @@ def test_a_mistake_in_the_rules_is_found(monkeypatch, module, name, mistake, rul
     monkeypatch.setattr(module, name, mistake)
     violations = (simulate(seed).violation for seed in SEEDS)
     assert any(each is not None and each.rule == rule for each in violations)
+
+
+# --- the fast scenario ----------------------------------------------------------------------------
+
+MANY_SEEDS = range(2000)
+
+
+def test_the_laws_of_releases_hold_for_many_seeds():
+    assert [(seed, broken) for seed in MANY_SEEDS if (broken := violation_of(seed))] == []
+
+
+def test_a_seed_of_the_fast_scenario_repeats_itself_and_the_seeds_reach_every_state():
+    once, again = [], []
+    for lines in (once, again):
+        for seed in range(100):
+            violation_of(seed, lines.append)
+    assert once == again
+    assert all(any(f"): {state}," in line for line in once) for state in ReleaseState)
+
+
+def takes_the_last_record(release):
+    return release.stamp
+
+
+def writes_with_a_fresh_stamp(app, spec, writer):
+    return next_version(app, writer.stamp, writer.now, spec=spec)
+
+
+@pytest.mark.parametrize(
+    ("module", "name", "mistake", "rule"),
+    [
+        (releases, "STARTED_WITH", ("workdir",), "no worker has half a release"),
+        (releases, "LIMITS", (), "no worker keeps half a release"),
+        (releases, "released", follows_the_app, "one release runs at a time"),
+        (releases, "_is_everywhere", lambda _: True, "broken code stays with the first worker"),
+        (releases, "_with_spec", writes_with_a_fresh_stamp, "the last request wins"),
+        (records, "_progress", takes_the_last_record, "a release only moves forward"),
+        (rollout, "next_step", never_ends, "everything settles"),
+    ],
+)
+def test_the_fast_scenario_finds_a_mistake(monkeypatch, module, name, mistake, rule):
+    monkeypatch.setattr(module, name, mistake)
+    assert any((each := violation_of(seed)) and each.rule == rule for seed in MANY_SEEDS)
+
+
+def test_the_command_runs_a_range_of_seeds_and_names_those_that_fail(monkeypatch, capsys):
+    assert main(["--releases", "--seed", "5", "--seeds", "3"]) == 0
+    assert capsys.readouterr().out == "seeds 5 to 7: 0 broke a rule\n"
+    monkeypatch.setattr(releases, "STARTED_WITH", ("workdir",))
+    assert main(["--releases", "--seed", "0"]) == 1
+    assert "seed 0: VIOLATION: no worker has half a release" in capsys.readouterr().out

@@ -14,4 +14,7 @@ replay::
 * ``faults``: what happens by a seed;
 * ``watch``: what must hold at every step; ``quiescence``: what must hold in the end;
 * ``run``: a seed from its beginning to its result.
+
+``release_scenario`` runs releases alone, a hundred times faster (``--releases``). It shares its
+callers and code with ``releases`` (``release_requests``).
 """

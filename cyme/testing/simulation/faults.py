@@ -9,7 +9,7 @@ from random import Random
 
 from cyme.models.sync_items import Key
 from cyme.testing.simulation.network import Wall, Weather, one_way, split
-from cyme.testing.simulation.releases import REQUESTS
+from cyme.testing.simulation.release_requests import REQUESTS
 from cyme.testing.simulation.service import APP
 from cyme.testing.simulation.world import World
 

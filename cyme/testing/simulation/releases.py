@@ -1,64 +1,35 @@
-"""Releases on a simulated branch: the real rules, with simple code, workers and reports.
-
-Every change sets two settings to one mark, such as ``crashes-7``. The mark's first word says how
-the code behaves. A worker whose two settings differ would run half of a release.
-"""
+"""Releases on a branch of the whole simulator: the real rules, with simple workers and reports."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from cyme.errors import Conflict
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
-from cyme.models.changes import next_version
 from cyme.models.member import PRESENT
-from cyme.models.records import (
-    App,
-    BranchId,
-    Record,
-    Release,
-    ReleaseKind,
-    ReleaseState,
-    Revision,
-    WorkerSpec,
-)
-from cyme.models.releases import OPEN, Places, RolloutOptions, Writer
+from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, WorkerSpec
+from cyme.models.releases import OPEN, Writer
 from cyme.monitoring.leader import leader_of
-from cyme.supervisor.rules.rollout import (
-    BranchReport,
-    CodeCheck,
-    Fleet,
-    WorkerProgress,
-    is_loaded,
-    next_step,
-)
-from cyme.supervisor.rules.task_comparison import Comparison
+from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
+from cyme.testing.simulation.release_requests import (
+    CODE,
+    behaviour_of,
+    check_of,
+    comparison_of,
+    mark_of,
+    progress_of,
+    requested,
+    spec_of,
+    started_again,
+)
 from cyme.testing.simulation.service import APP
 from cyme.testing.simulation.watch import Violation
 
 if TYPE_CHECKING:
     from cyme.testing.simulation.life import Life
     from cyme.testing.simulation.world import World
-
-#: What callers do. ``set-unreleased`` is a change of the app by an earlier Cyme.
-REQUESTS = ("deploy", "set", "set-unreleased", "rollback")
-
-#: How code behaves; most of it is good.
-CODE = ("good", "good", "good", "unloadable", "crashes", "fails", "hangs")
-
-_OPTIONS = RolloutOptions(watch_s=3.0, start_timeout_s=4.0)
-
-
-def mark_of(spec: WorkerSpec) -> str:
-    return spec.workdir or "good"
-
-
-def behaviour_of(spec: WorkerSpec) -> str:
-    return mark_of(spec).partition("-")[0]
 
 
 class SimulatedReleases:
@@ -74,9 +45,13 @@ class SimulatedReleases:
         return found if isinstance(found, App) else None
 
     @property
-    def latest(self) -> Release | None:
+    def _known(self) -> list[Release]:
         known = (each for each in self._disk.records.values() if isinstance(each, Release))
-        return max(known, key=lambda each: each.number, default=None)
+        return sorted(known, key=lambda each: -each.number)
+
+    @property
+    def latest(self) -> Release | None:
+        return next(iter(self._known), None)
 
     def spec_for(self, instance: str) -> WorkerSpec:
         """Return what this branch starts the worker of an instance with."""
@@ -90,55 +65,18 @@ class SimulatedReleases:
     # --- what callers ask -------------------------------------------------------------------------
 
     def request(self, kind: str, value: float) -> None:
-        app, latest = self.app, self.latest
+        app = self.app
         if app is None or self._is_writing:
             return
-        mark = f"{CODE[int(value * len(CODE))]}-{self._world.next_number()}"
-        spec = replace(app.spec, workdir=mark, env=(("MARK", mark),))
-        running, writer = releases.current(app, latest), self._writer()
-        if kind == "deploy":
-            revisions = releases.deployed(running, spec, self._next_number, Places())
-            self._write(self._starting(app, revisions, ReleaseKind.DEPLOY))
-        elif kind == "rollback":
-            self._roll_back(app, running)
-        else:
-            after = next_version(app, writer.stamp, writer.now, spec=spec)
-            started = self._starting(after, releases.changed(running, after), ReleaseKind.CHANGE)
-            self._write([after, *(started if kind == "set" else ())], acknowledged=after)
-
-    def _roll_back(self, app: App, running: Revision) -> None:
-        latest = self.latest
-        if latest is None or latest.state is ReleaseState.REVERTING:
-            return
-        if latest.state in OPEN or releases.is_blocked(latest):
-            step = releases.taken_back(latest, "somebody", latest.at_a_time)
-            self._write(releases.stepping(app, latest, step, self._writer()))
-        elif latest.state is ReleaseState.DONE:
-            try:
-                revisions = releases.rolled_back(running, latest, self._next_number)
-            except Conflict:
-                return
-            self._write(self._starting(app, revisions, ReleaseKind.ROLLBACK))
-
-    def _starting(
-        self, app: App, revisions: tuple[Revision, Revision], kind: ReleaseKind
-    ) -> list[Record]:
-        number, writer = self._next_number, self._writer()
-        options = replace(_OPTIONS, at_a_time=("1", "2", "50%")[number % 3])
-        release = releases.new_release(
-            app, number, revisions, writer, kind=kind, by="somebody", options=options
-        )
-        return releases.starting(app, self.latest, release, writer)
-
-    @property
-    def _next_number(self) -> int:
-        return 1 if self.latest is None else self.latest.number + 1
+        spec = spec_of(CODE[int(value * len(CODE))], self._world.next_number())
+        if records := requested(kind, spec, app, self._known, self._writer()):
+            self._write(records, acknowledged=records[0] if kind.startswith("set") else None)
 
     def _writer(self) -> Writer:
         stamp = self._life.service.next_stamp()
         return Writer(stamp=stamp, now=self._world.timeline.now + self._life.machine.skew_s + 1e9)
 
-    def _write(self, records: Sequence[Record], acknowledged: App | None = None) -> None:
+    def _write(self, records: Sequence[Record], acknowledged: Record | None = None) -> None:
         def written(now_there: Sequence[Record]) -> None:
             self._is_writing = False
             self._life.perform(self._life.node.on_applied(self._life.now, now_there, here=True))
@@ -163,14 +101,12 @@ class SimulatedReleases:
             self._was_overtaken,
             releases.is_overtaken(app, release),
         )
-        is_active = release.state in OPEN or releases.is_blocked(release)
-        if not (is_active or self._was_overtaken) or not self._drives():
+        if not releases.needs_driver(app, release) or not self._drives():
             return
         fleet = self._fleet(release)
         if self._was_overtaken or releases.is_blocked(release):
             if was_overtaken if self._was_overtaken else is_loaded(fleet):
-                revisions = releases.changed(releases.current(app, release), app)
-                self._write(self._starting(app, revisions, ReleaseKind.CHANGE))
+                self._write(started_again(app, release, self._writer()))
         elif (step := next_step(release, fleet)) != release:
             self._write(releases.stepping(app, release, step, self._writer()))
 
@@ -203,40 +139,22 @@ class SimulatedReleases:
             for branch in sorted(present)
             if (other := self._reached(branch)) and other.releases.latest == release
         }
-        is_tried = any(
-            worker.is_current and releases.is_admitted(release, worker.instance)
-            for report in reports.values()
-            for worker in report.workers
-        )
-        fails = is_tried and behaviour_of(release.after.spec) == "fails"
         return Fleet(
             driver=BranchId(self._life.machine.branch),
             instances=sorted(instances, key=lambda each: each.name),
             reports=reports,
             silent=frozenset(present - reports.keys()),
-            tasks=Comparison(has_baseline=True, fault="failed its tasks" if fails else ""),
+            tasks=comparison_of(release, reports.values()),
         )
 
     def report(self, release: Release) -> BranchReport:
-        workers = self._world.broker.on(self._life.name)
-        error = "it does not load" if behaviour_of(release.after.spec) == "unloadable" else ""
-        return BranchReport(
-            check=CodeCheck(has_ended=True, error=error),
-            workers=tuple(self._progress(release, each) for each in workers),
+        now = self._world.timeline.now
+        workers = tuple(
+            progress_of(release, each.instance, each.spec, now - each.started_at)
+            for each in self._world.broker.on(self._life.name)
+            if each.phase is Phase.RUNNING
         )
-
-    def _progress(self, release: Release, worker: SimulatedWorker) -> WorkerProgress:
-        progress = WorkerProgress(instance=worker.instance)
-        if worker.phase is not Phase.RUNNING or worker.spec != self.spec_for(worker.instance):
-            return progress
-        age_s = self._world.timeline.now - worker.started_at
-        # Code that reached everyone unjudged has to pass here, or no way back would end.
-        match behaviour_of(worker.spec) if worker.spec != release.before.spec else "good":
-            case "crashes":
-                return replace(progress, failures=2, trouble="it crashes")
-            case "hangs":
-                return replace(progress, silent_s=age_s)
-        return replace(progress, is_current=True, up_s=age_s)
+        return BranchReport(check=check_of(release), workers=workers)
 
 
 # --- what must hold -------------------------------------------------------------------------------

@@ -1,0 +1,438 @@
+"""Releases alone, without the cluster's protocol, so that a seed takes about a millisecond.
+
+Two or three branches keep their records in a ``RecordIndex`` and join them with ``merged``. Callers
+deploy, change the app and go back, on any branch. The steps of the driver come from the real rules.
+Each record travels alone, and may be lost, late, doubled or overtaken. Branches are cut off, are
+killed between the reports and the write of a step, and lose their instances to other branches.
+
+The whole simulator (``run``) also has what this one only assumes: gossip and sync, failure
+detection, fences, takeovers by the real protocol, and full disks. Here a branch learns of an absent
+one at a random moment, and all records arrive once the faults have ended.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from functools import cache
+from random import Random
+
+from cyme.models import releases
+from cyme.models.records import (
+    App,
+    AppName,
+    BranchId,
+    Instance,
+    InstanceName,
+    Record,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+    Stamp,
+    WorkerSpec,
+    merged,
+)
+from cyme.models.releases import OPEN, Writer
+from cyme.store.index import RecordIndex
+from cyme.supervisor.rules import rollout
+from cyme.supervisor.rules.rollout import BranchReport, Fleet
+from cyme.testing.simulation.release_requests import (
+    CODE,
+    REQUESTS,
+    behaviour_of,
+    check_of,
+    comparison_of,
+    mark_of,
+    progress_of,
+    requested,
+    spec_of,
+    started_again,
+)
+from cyme.testing.simulation.watch import Violation
+
+APP = AppName("shop")
+
+#: A run has this many steps with faults, and at most this many requests.
+_STEPS = (8, 24)
+_REQUESTS_MAX = 3
+
+#: After the faults, a release must have ended within this many looks of its driver.
+_LOOKS_MAX = 40
+
+#: Probabilities: of a record, of a branch that has new records, and of a clock.
+_LOST, _DOUBLED, _PROMPT, _SKEWED = 0.2, 0.2, 0.8, 0.3
+
+_STATES = tuple(ReleaseState)
+_STEP_S = 5.0
+_SKEW_S = 60.0
+_FIRST_STAMP = Stamp(1, 0, "b1")
+_FIRST_APP = App(name=APP, spec=spec_of("good", 0), stamp=_FIRST_STAMP)
+
+Say = Callable[[str], None]
+
+
+class _Branch(RecordIndex):
+    """The records of a branch, which outlive it, and its workers, which do too."""
+
+    def __init__(self, name: str, skew_s: float, instances: Iterable[Instance]) -> None:
+        super().__init__(name)
+        self.skew_s = skew_s
+        self.stamp = _FIRST_STAMP
+        self.is_up = True
+        self.is_cut_off = False
+        self.is_reconciled = False
+        self.was_overtaken = False
+        #: The records that it has asked for reports on, and those reports.
+        self.asked: tuple[App, Release, Fleet] | None = None
+        self.known_app = _FIRST_APP
+        self.latest: Release | None = None
+        self.known_instances = list(instances)
+        #: The settings and the start of each worker, by its instance.
+        self.workers: dict[str, tuple[WorkerSpec, float]] = {
+            each.name: (_FIRST_APP.spec, 0.0) for each in instances if each.owner == name
+        }
+        self._put(_FIRST_APP)
+
+    def merge(self, record: Record) -> None:
+        if record is self.latest or record is self.known_app:
+            return
+        if isinstance(record, Instance):
+            known = self.known_instances
+            self.known_instances = [_joined(each, record) for each in known]
+        else:
+            mine = self.same(record)
+            if mine is record or (after := merged(mine, record)) is mine:
+                return
+            self._put(after)
+            self.stamp = max(self.stamp, after.stamp)
+            if isinstance(after, App):
+                self.known_app = after
+            else:
+                before, self.latest = self.latest, self.release(APP)
+                if before and self.latest and _place(self.latest) < _place(before):
+                    what = f"{self.branch_id} went from {before} to {self.latest}"
+                    raise Violation("a release only moves forward", what)
+        self.is_reconciled = False
+
+
+class ReleaseScenario:
+    """One seed. ``run`` raises ``Violation`` if a law of releases is broken."""
+
+    def __init__(self, seed: int, say: Say | None = None) -> None:
+        self._random = random = Random(seed)  # noqa: S311 - a seed must repeat itself
+        self._say = say
+        self._now = 100.0
+        names = ("b1", "b2", "b3")[: random.choice((2, 3, 3))]
+        owners = random.choices(names, k=random.choice((1, 2, 3, 3)))
+        self._instances = [_instance(number, owner) for number, owner in enumerate(owners)]
+        self._is_skewed = random.random() < _SKEWED
+        self._branches = {
+            name: _Branch(name, self._is_skewed * random.uniform(0, _SKEW_S), self._instances)
+            for name in names
+        }
+        self._ranked = list(self._branches.values())
+        self._under_way: list[tuple[_Branch, _Branch, Record]] = []
+        self._written: list[Record] = []
+        self._requests = 0
+        self._deployed: set[str] = set()  # the marks that came by a deploy
+        self._wanted: WorkerSpec | None = None  # of the last request, if nothing competes with it
+        self._wanted_deploy = 0  # its number, if that request is a deploy
+        self._is_calm = False
+
+    def run(self) -> None:
+        random, branches = self._random, self._ranked
+        self._request(random.choice(branches))
+        for action in random.choices(self._ACTIONS, k=random.randint(*_STEPS)):
+            self._now += _STEP_S * random.random()
+            branch = branches[int(random.random() * len(branches))]
+            if branch.is_up:
+                action(self, branch)
+            else:
+                self._tell(branch, "starts again")
+                branch.is_up = True
+        self._settle()
+
+    def _tell(self, branch: _Branch, what: str) -> None:
+        if self._say is not None:
+            self._say(f"{self._now:9.3f}  {branch.branch_id:<6} {what}")
+
+    # --- faults -----------------------------------------------------------------------------------
+
+    def _kill(self, branch: _Branch) -> None:
+        self._tell(branch, "is killed")
+        branch.is_up, branch.asked, branch.was_overtaken = False, None, False
+
+    def _cut_off(self, branch: _Branch) -> None:
+        branch.is_cut_off = not branch.is_cut_off
+        self._tell(branch, "is cut off" if branch.is_cut_off else "is connected again")
+
+    def _take_over(self, branch: _Branch) -> None:
+        for each in branch.known_instances:
+            if not _reaches(branch, self._branches[each.owner]):
+                self._write(branch, [replace(each, owner=branch.branch_id, epoch=each.epoch + 1)])
+                return
+
+    def _deliver(self, _branch: _Branch) -> None:
+        """Deliver some records that are under way, in any order."""
+        chance, under_way = self._random.random, self._under_way
+        for _ in range(min(3, len(under_way))):
+            index = int(chance() * len(under_way))
+            sender, receiver, record = (
+                under_way[index] if chance() < _DOUBLED else under_way.pop(index)
+            )
+            if chance() >= _LOST and _reaches(sender, receiver):
+                self._receive(receiver, record)
+
+    # --- records ----------------------------------------------------------------------------------
+
+    def _writer(self, branch: _Branch) -> Writer:
+        now = self._now + branch.skew_s
+        branch.stamp = branch.stamp.next(int(now * 1000), branch.branch_id)
+        return Writer(stamp=branch.stamp, now=now)
+
+    def _write(self, branch: _Branch, records: Iterable[Record]) -> None:
+        if self._wanted_deploy and branch.latest and branch.latest.number < self._wanted_deploy:
+            self._wanted = None  # an earlier release goes on there, and may write the app
+        for record in records:
+            if self._say is not None:
+                self._tell(branch, f"writes {_described(record)}")
+            branch.merge(record)
+            self._written.append(record)
+            for other in self._ranked:
+                if other is not branch:
+                    self._under_way.append((branch, other, record))
+        self._receive(branch)
+
+    def _receive(self, branch: _Branch, *records: Record) -> None:
+        for record in records:
+            if self._say is not None and branch.same(record) != record:
+                self._tell(branch, f"receives {_described(record)}")
+            branch.merge(record)
+        if not branch.is_reconciled and (self._is_calm or self._random.random() < _PROMPT):
+            self._reconcile(branch)
+
+    # --- callers ----------------------------------------------------------------------------------
+
+    def _request(self, branch: _Branch) -> None:
+        if self._requests == _REQUESTS_MAX:
+            return
+        self._requests += 1
+        kind = self._random.choice(REQUESTS if branch.latest else ("deploy", "set"))
+        spec = spec_of(self._random.choice(CODE), self._requests)
+        if kind in ("deploy", "rollback"):
+            # As ``Releases._at_driver``: the driver gets the caller's app, and writes.
+            asked, branch = branch, self._driver_for(branch)
+            self._receive(branch, asked.known_app)
+        # With skewed clocks the last writer need not be the last caller.
+        self._wanted = spec if kind.startswith("set") and not self._is_skewed else None
+        self._wanted_deploy = 0
+        knows_all = kind == "deploy" and all(
+            each.latest is branch.latest and each.known_app is branch.known_app
+            for each in self._ranked
+        )
+        self._tell(branch, f"is asked: {kind} {'' if kind == 'rollback' else mark_of(spec)}")
+        if kind == "deploy":
+            self._deployed.add(mark_of(spec))
+        known = branch.releases_of(APP)
+        self._write(branch, requested(kind, spec, branch.known_app, known, self._writer(branch)))
+        if knows_all and branch.latest is not None:
+            self._wanted, self._wanted_deploy = spec, branch.latest.number
+
+    # --- workers ----------------------------------------------------------------------------------
+
+    def _reconcile(self, branch: _Branch) -> None:
+        if branch.is_reconciled:
+            return
+        branch.is_reconciled = True
+        app, release, workers = branch.known_app, branch.latest, branch.workers
+        for instance in branch.known_instances:
+            name = instance.name
+            if instance.owner != branch.branch_id:
+                workers.pop(name, None)
+                continue
+            spec = releases.released(app, release, name).spec
+            running, started_at = workers.get(name, (None, 0.0))
+            if running is None or (running.workdir, running.env) != (spec.workdir, spec.env):
+                started_at = self._now
+                self._tell(branch, f"starts {name} with {mark_of(spec)}")
+            workers[name] = spec, started_at
+            self._check_worker(branch, name, spec)
+
+    def _check_worker(self, branch: _Branch, name: str, spec: WorkerSpec) -> None:
+        release, mark = branch.latest, mark_of(spec)
+        if spec.env != (("MARK", mark),):
+            raise Violation("no worker has half a release", f"{name} runs with {spec}")
+        if release is None:
+            return
+        if mark not in (mark_of(release.before.spec), mark_of(release.after.spec)):
+            raise Violation("one release runs at a time", f"{name} runs {mark} under {release}")
+        if mark in self._deployed and behaviour_of(spec) != "good":
+            is_on_trial = release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == mark
+            if not (is_on_trial and name == release.first and release.state in OPEN):
+                what = f"{name} runs {mark} under {release}"
+                raise Violation("broken code stays with the first worker", what)
+
+    def _report(self, branch: _Branch, release: Release) -> BranchReport:
+        workers = tuple(
+            progress_of(release, name, spec, self._now - started_at)
+            for name, (spec, started_at) in branch.workers.items()
+        )
+        return BranchReport(check=check_of(release), workers=workers)
+
+    # --- driving, as ``cyme.controller.release_driver`` does --------------------------------------
+
+    def _driver_for(self, branch: _Branch) -> _Branch:
+        driver = next(each for each in self._ranked if _reaches(branch, each))
+        if driver is not branch and driver.latest is not None:
+            self._receive(branch, driver.latest)
+        return driver
+
+    def _drive(self, branch: _Branch) -> None:
+        self._ask(branch)
+        self._step(self._driver_for(branch))
+
+    def _ask(self, branch: _Branch) -> None:
+        """Have the driver gather its reports. Anything may happen before it writes the step."""
+        branch = self._driver_for(branch)
+        app, release = branch.known_app, branch.latest
+        if branch.asked or release is None or not releases.needs_driver(app, release):
+            return
+        was_overtaken = branch.was_overtaken
+        branch.was_overtaken = releases.is_overtaken(app, release)
+        if not branch.was_overtaken:
+            branch.asked = app, release, self._fleet(branch, app, release)
+            return
+        self._catch_up(branch)
+        if was_overtaken and branch.latest is release:
+            self._write(branch, started_again(app, release, self._writer(branch)))
+
+    def _step(self, branch: _Branch) -> None:
+        if branch.asked is None:
+            return
+        (app, release, fleet), branch.asked = branch.asked, None
+        if branch.known_app is not app or branch.latest is not release:
+            return
+        if releases.is_blocked(release):
+            if rollout.is_loaded(fleet):
+                self._write(branch, started_again(app, release, self._writer(branch)))
+        elif (step := rollout.next_step(release, fleet)) is not release and step != release:
+            self._write(branch, releases.stepping(app, release, step, self._writer(branch)))
+
+    def _catch_up(self, branch: _Branch) -> None:
+        for other in self._ranked:
+            if other.latest is not None and _reaches(branch, other):
+                self._receive(branch, other.latest)
+
+    def _fleet(self, branch: _Branch, app: App, release: Release) -> Fleet:
+        reports: dict[BranchId, BranchReport] = {}
+        silent: set[BranchId] = set()
+        for owner in dict.fromkeys([each.owner for each in branch.known_instances]):
+            other = self._branches[owner]
+            if not _reaches(branch, other):
+                if self._random.getrandbits(1):  # it does not count as failed yet
+                    silent.add(owner)
+                continue
+            self._receive(other, app, release)
+            if other.latest is release:
+                reports[owner] = self._report(other, release)
+            else:
+                silent.add(owner)
+                self._catch_up(branch)
+        return Fleet(
+            driver=branch.branch_id,
+            instances=branch.known_instances,
+            reports=reports,
+            silent=frozenset(silent),
+            tasks=comparison_of(release, reports.values()),
+        )
+
+    # --- the end ----------------------------------------------------------------------------------
+
+    def _settle(self) -> None:
+        driver = self._ranked[0]
+        self._tell(driver, "all faults end")
+        self._is_calm = True
+        for branch in self._ranked:
+            branch.is_up, branch.is_cut_off, branch.asked = True, False, None
+            self._receive(branch, *reversed(self._written))
+        self._written.clear()
+        for _ in range(_LOOKS_MAX):
+            app, release = driver.known_app, driver.latest
+            assert release is not None
+            if release.state not in OPEN and not releases.is_overtaken(app, release):
+                for branch in self._ranked[1:]:
+                    self._receive(branch, *self._written)
+                self._check_end(app, release)
+                return
+            self._now += _STEP_S
+            self._drive(driver)
+        raise Violation("everything settles", f"{driver.latest}")
+
+    def _check_end(self, app: App, release: Release) -> None:
+        expected = release.before.spec if releases.is_blocked(release) else app.spec
+        if expected != spec_of(behaviour_of(expected), int(mark_of(expected).partition("-")[2])):
+            raise Violation("no worker keeps half a release", f"the app has {expected}")
+        for branch in self._ranked:
+            if (branch.known_app, branch.latest) != (app, release):
+                raise Violation("all branches agree", f"{branch.branch_id} has {branch.latest}")
+            for name, (spec, _) in branch.workers.items():
+                if spec != expected:
+                    raise Violation("no worker keeps half a release", f"{name} keeps {spec}")
+        wanted = self._wanted
+        if wanted is not None and behaviour_of(wanted) == "good" and expected != wanted:
+            what = f"{mark_of(wanted)} was asked for last, and the app has {mark_of(expected)}"
+            raise Violation("the last request wins", what)
+
+    #: What may happen in a step; the more often an action is listed, the likelier it is.
+    _ACTIONS = (
+        *[_drive] * 6,
+        *[_deliver] * 4,
+        *[_request] * 3,
+        *[_cut_off] * 2,
+        _ask,
+        _kill,
+        _take_over,
+        _reconcile,
+    )
+
+
+def violation_of(seed: int, say: Say | None = None) -> Violation | None:
+    """Run one seed, and return the law that it broke."""
+    try:
+        ReleaseScenario(seed, say).run()
+    except Violation as broken:
+        return broken
+    return None
+
+
+def _place(release: Release) -> tuple[int, float, int]:
+    return release.number, release.created_at, _STATES.index(release.state)
+
+
+def _reaches(one: _Branch, other: _Branch) -> bool:
+    return one is other or (other.is_up and not (one.is_cut_off or other.is_cut_off))
+
+
+@cache
+def _instance(number: int, owner: str) -> Instance:
+    branch = BranchId(owner)
+    name = InstanceName(f"w{number + 1}")
+    return Instance(name=name, app=APP, home=branch, owner=branch, spec=WorkerSpec())
+
+
+def _joined(mine: Instance, theirs: Instance) -> Instance:
+    both = merged(mine, theirs) if mine.name == theirs.name else mine
+    assert isinstance(both, Instance)
+    return both
+
+
+def _described(record: Record) -> str:
+    match record:
+        case Release(before=before, after=after):
+            marks = f"{mark_of(before.spec)} to {mark_of(after.spec)}"
+            where = f"first {record.first!r}, reached {record.reached!r}"
+            return f"{record.kind} {record.number} ({marks}): {record.state}, {where}"
+        case App(spec=spec):
+            return f"the app: {mark_of(spec)}, max_concurrency {spec.max_concurrency}"
+    assert isinstance(record, Instance)
+    return f"{record.name} on {record.owner}"
