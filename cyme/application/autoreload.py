@@ -13,7 +13,8 @@ from typing import Final
 
 from cyme.application.code_watch import Moments, moments
 from cyme.application.known import LoadedApplications
-from cyme.application.launch import source_of, told_spec
+from cyme.application.launch import source_of
+from cyme.application.released import wanted_spec
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -58,7 +59,8 @@ class Autoreload(PeriodicTask):
         """Look once, and restart the workers whose code has changed and can be loaded."""
         instances: dict[ApplicationSource, list[Instance]] = defaultdict(list)
         for instance in self._records.instances_owned():
-            source = source_of(told_spec(instance, self._records.app(instance.app)), self._python)
+            spec = wanted_spec(self._records, instance, self._records.app(instance.app))
+            source = source_of(spec, self._python)
             if source is not None:
                 instances[source].append(instance)
         for source, its in instances.items():

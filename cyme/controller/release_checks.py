@@ -31,7 +31,13 @@ from cyme.models.releases import Places
 from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
-from cyme.supervisor.rules.rollout import GATE_WAITS_S, BranchReport, CodeCheck, GateRun
+from cyme.supervisor.rules.rollout import (
+    GATE_WAITS_S,
+    BranchReport,
+    CodeCheck,
+    GateRun,
+    WorkerProgress,
+)
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -71,6 +77,8 @@ class _Work:
     gate_on: str = ""  # the instance that the gate was sent to
     gate: GateRun = field(default_factory=GateRun)
     is_hung_stopped: bool = False
+    #: When the first worker of each instance with the release answered, and its ``started_at``.
+    trials: dict[str, tuple[float, float | None]] = field(default_factory=dict)
 
 
 class ReleaseChecks(UseCases):
@@ -129,18 +137,34 @@ class ReleaseChecks(UseCases):
         if work is None or work.release != (release.number, release.created_at):
             work = self._works[app.name] = _Work(release=(release.number, release.created_at))
         instances = self._instances(app)
-        workers = tuple(self._supervisor.progress(each.name) for each in instances)
+        workers = tuple(self._progress(release, each.name, work) for each in instances)
         for instance, worker in zip(instances, workers, strict=True):
-            if (
-                instance.name == release.first != work.gate_on
-                and release.gate
-                and worker.is_current
-            ):
+            is_due = _awaits_gate(release, instance.name) and work.gate_on != instance.name
+            if is_due and worker.is_current:
                 work.gate_on, work.gate = instance.name, GateRun()
                 self._pool.spawn(self._run_gate, app, release, instance, work)
             if instance.name == release.hung:
                 self._stop_hung(instance.name, work)
         return BranchReport(check=self._check(app, release, work), workers=workers, gate=work.gate)
+
+    def _progress(self, release: Release, instance: str, work: _Work) -> WorkerProgress:
+        """Return the progress of an instance, counted from its first worker with the release.
+
+        A worker may be replaced without a failure, as for ``max_memory``. Its successor continues
+        the trial, which would otherwise never end.
+        """
+        worker = self._supervisor.progress(instance)
+        if not releases.is_admitted(release, instance):
+            work.trials.pop(instance, None)
+            return worker
+        if worker.is_current:
+            began = self._clock.monotonic() - worker.up_s, worker.started_at
+            work.trials.setdefault(instance, began)
+        if instance not in work.trials:
+            return worker
+        up_since, started_at = work.trials[instance]
+        up_s = self._clock.monotonic() - up_since if worker.is_current else 0.0
+        return replace(worker, up_s=up_s, started_at=started_at or worker.started_at)
 
     def forget(self, app: str) -> None:
         self._works.pop(app, None)
@@ -213,7 +237,13 @@ class ReleaseChecks(UseCases):
         new = replace(app, spec=instance.spec.over(release.after.spec))
         try:
             for run in self._gate_runs(new, release, instance):
-                if self._records.release(app.name) != release or work.gate_on != instance.name:
+                # The record may be another driver's version of the same step by now.
+                latest = self._records.release(app.name)
+                is_wanted = latest is not None and _awaits_gate(latest, instance.name)
+                if work is not self._works.get(app.name) or work.gate_on != instance.name:
+                    return
+                if not is_wanted:
+                    work.gate_on = ""  # the instance may become the first again
                     return
                 work.gate = replace(run, error=without_secrets(run.error, release))
         except CymeError as exc:
@@ -285,6 +315,10 @@ class ReleaseChecks(UseCases):
             if outcome.state.is_final:
                 return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
         return state, ""
+
+
+def _awaits_gate(release: Release, instance: str) -> bool:
+    return bool(release.gate) and release.state is ReleaseState.FIRST and release.first == instance
 
 
 def enabled(app: App, instances: list[Instance]) -> list[Instance]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
@@ -103,8 +104,7 @@ class ReleaseDriver(UseCases):
         app, release = self._records.app(name), self._records.release(name)
         if app is None or release is None:
             return bool(self._left_behind(name))
-        is_active = release.state in OPEN or releases.is_blocked(release)
-        return is_active or releases.is_overtaken(app, release)
+        return releases.needs_driver(app, release)
 
     def _left_behind(self, name: str) -> list[Release]:
         """Return the releases of an app that an earlier Cyme has deleted. They contain secrets."""
@@ -190,9 +190,10 @@ class ReleaseDriver(UseCases):
                 self._start_again(app, release, release.by)
             return STANDBY_S
         step = next_step(release, replace(fleet, tasks=self._tasks(release, fleet, attention)))
+        if step.state not in OPEN and (lost := stranded(release, fleet)):
+            ended = tuple(each.name for each in lost if self._shut_down(app, release, each))
+            step = replace(next_step(replace(release, tried=ended), fleet), tried=release.tried)
         if step != release:
-            if step.state not in OPEN:
-                self._shut_down(app, release, stranded(release, fleet))
             deadline = self._deadlines.after(WRITE_S)
             with self._writes.holding_app(name, deadline, alone=True):
                 if self._is_unchanged(app, release):
@@ -202,14 +203,21 @@ class ReleaseDriver(UseCases):
                     self._controller.releases.take_step(app, release, step, deadline)
         return 0.0
 
-    def _shut_down(self, app: App, release: Release, instances: Sequence[Instance]) -> None:
+    def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
+        """Shut a stranded worker down, unless its branch died before it restarted that worker."""
         new = replace(app, spec=release.after.spec)
-        for instance in instances:
-            broker = broker_of(instance, new, self._default_broker, self._records.said)
-            try:
-                self._brokers.control(broker).shutdown([instance.node], timeout_s=ASK_S)
-            except CymeError as exc:
-                logger.warning("worker %s was not shut down: %s", instance.node, exc.detail)
+        broker = broker_of(instance, new, self._default_broker, self._records.said)
+        control = self._brokers.control(broker)
+        with suppress(CymeError):  # a worker that hangs does not answer
+            uptime_s = control.stats(instance.node, timeout_s=ASK_S).get("uptime")
+            age_s = self._clock.wall() - release.created_at
+            if isinstance(uptime_s, int | float) and uptime_s > age_s:
+                return False
+        try:
+            control.shutdown([instance.node], timeout_s=ASK_S)
+        except CymeError as exc:
+            logger.warning("worker %s was not shut down: %s", instance.node, exc.detail)
+        return True
 
     def _is_unchanged(self, app: App, release: Release) -> bool:
         known = self._records.app(app.name), self._records.release(app.name)

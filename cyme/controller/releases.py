@@ -184,10 +184,7 @@ class Releases(UseCases):
 
     def undoable(self, app: str) -> Release | None:
         """Return the release that a rollback would take back now."""
-        known = self.all(app)
-        if known and (known[0].state in OPEN or releases.is_blocked(known[0])):
-            return known[0]
-        return next((each for each in known if each.state is ReleaseState.DONE), None)
+        return releases.undoable(self.all(app))
 
     def _undoable(self, app: App, number: int | None) -> Release:
         undone = self.undoable(app.name)

@@ -230,6 +230,9 @@ class ReleaseState(StrEnum):
     DONE = "done"
 
 
+_RANKS = {state: rank for rank, state in enumerate(ReleaseState)}
+
+
 class ReleaseKind(StrEnum):
     """The request that started a release."""
 
@@ -276,6 +279,7 @@ class Release:
     excused: tuple[str, ...] = ()  # instances that did not run before, and are not judged
     tried: tuple[str, ...] = ()  # all instances that have been ``first``
     has_passed: bool = False  # whether the first worker has passed
+    taken_back_by: str = ""  # the caller who stopped it; empty if nobody did
     hung: str = ""  # an instance whose new worker hangs, and would never end by itself
     stamp: Stamp
     version: int = 1
@@ -360,7 +364,7 @@ def _write_order(record: Record) -> tuple[Stamp, bool, bool]:
 
 def _progress(release: Release) -> tuple[float, bool, int, int, Stamp]:
     # Two branches may start different releases under one number. The later start wins as a whole.
-    rank = list(ReleaseState).index(release.state)
+    rank = _RANKS[release.state]
     return release.created_at, release.deleted, rank, release.version, release.stamp
 
 

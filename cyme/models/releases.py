@@ -34,8 +34,9 @@ from __future__ import annotations
 
 import math
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
+from operator import attrgetter
 from typing import Any
 
 from cyme.errors import Conflict, InvalidRequest
@@ -60,6 +61,9 @@ STARTED_WITH = tuple(
 
 #: These belong to a release when they change with it, because they must fit its pool.
 LIMITS = tuple(name for name, each in WORKER_PARAMETERS.items() if each.effect is Effect.POOL)
+
+_started_with = attrgetter(*STARTED_WITH)
+_limits = attrgetter(*LIMITS)
 
 #: As ``Release.reached``, it admits every instance: it sorts after all names.
 EVERYONE = "~"
@@ -152,11 +156,21 @@ def released(app: App, release: Release | None, instance: str) -> App:
 
 def _spec_with(app: App, release: Release, revision: Revision) -> WorkerSpec:
     # Limits that a caller has changed since apply at once, as all other settings do.
-    ours = [_values(side.spec, LIMITS) for side in (release.before, release.after)]
+    is_ours = _limits(app.spec) in (_limits(release.before.spec), _limits(release.after.spec))
     is_behind = release.state in OPEN or is_blocked(release) or app.stamp < release.app_stamp
-    has_limits = is_behind and _values(app.spec, LIMITS) in ours
-    names = (*STARTED_WITH, *LIMITS) if has_limits else STARTED_WITH
-    return replace(app.spec, **_values(revision.spec, names))
+    # The limits of another pool wait for the release of that pool, which may still be on its way.
+    is_other_pool = app.spec.pool != _expected(release).spec.pool
+    if (is_ours and is_behind) or is_other_pool:
+        return _taking(app.spec, revision.spec, (*STARTED_WITH, *LIMITS))
+    return _taking(app.spec, revision.spec, STARTED_WITH)
+
+
+def _taking(spec: WorkerSpec, source: WorkerSpec, names: Iterable[str]) -> WorkerSpec:
+    """Return a spec with some settings taken from another."""
+    if spec is source:
+        return spec
+    taken = replace(spec, **_values(source, names))
+    return source if taken == source else taken
 
 
 def _values(spec: WorkerSpec, names: Iterable[str]) -> dict[str, Any]:
@@ -165,10 +179,13 @@ def _values(spec: WorkerSpec, names: Iterable[str]) -> dict[str, Any]:
 
 def affects(release: Release, own: WorkerSpec) -> bool:
     """Return whether a release changes the worker of an instance with these own settings."""
-    before, after = (own.over(side.spec) for side in (release.before, release.after))
-    names = (*STARTED_WITH, *LIMITS)
-    is_new_code = release.before.code != release.after.code
-    return is_new_code or _values(before, names) != _values(after, names)
+    if release.before.code != release.after.code:
+        return True
+    before, after = release.before.spec, release.after.spec
+    return any(
+        getattr(before, name) != getattr(after, name) and getattr(own, name) is None
+        for name in (*LIMITS, *STARTED_WITH)
+    )
 
 
 def is_paced(release: Release, instance: str) -> bool:
@@ -187,14 +204,29 @@ def is_blocked(release: Release) -> bool:
     return release.state is ReleaseState.FAILED and release.is_declared
 
 
+def has_gone_wrong(release: Release) -> bool:
+    """Return whether a release was given up without a caller's request."""
+    states = (ReleaseState.REVERTING, ReleaseState.REVERTED, ReleaseState.FAILED)
+    return release.state in states and not release.taken_back_by and not is_blocked(release)
+
+
 def is_overtaken(app: App, release: Release) -> bool:
     """Return whether the app was changed without a release since this one."""
-    expected = release.after if release.is_declared else release.before
-    return app.stamp >= release.app_stamp and restarts_workers(expected.spec, app.spec)
+    return restarts_workers(_expected(release).spec, app.spec) and app.stamp >= release.app_stamp
+
+
+def _expected(release: Release) -> Revision:
+    """Return the revision whose settings the app's record had when the release last saw it."""
+    return release.after if release.is_declared else release.before
+
+
+def needs_driver(app: App, release: Release) -> bool:
+    """Return whether a branch has to look after an app's latest release."""
+    return release.state in OPEN or is_blocked(release) or is_overtaken(app, release)
 
 
 def restarts_workers(before: WorkerSpec, after: WorkerSpec) -> bool:
-    return _values(before, STARTED_WITH) != _values(after, STARTED_WITH)
+    return _started_with(before) != _started_with(after)
 
 
 # --- how a release starts ------------------------------------------------------------------------
@@ -344,12 +376,20 @@ def going_back(release: Release, reason: str) -> Release:
 
 def taken_back(release: Release, by: str, at_a_time: str) -> Release:
     """Return the step by which a caller takes back a release that is open or blocked."""
+    release = replace(release, taken_back_by=by)
     if is_blocked(release):
         return replace(
             release, is_declared=False, reason=f"{release.reason}; {by} set the app back"
         )
     reason = f"release {release.number} was taken back by {by}"
     return replace(going_back(release, reason), at_a_time=at_a_time)
+
+
+def undoable(known: Sequence[Release]) -> Release | None:
+    """Return the release that a rollback would take back; ``known`` has the latest first."""
+    if known and (known[0].state in OPEN or is_blocked(known[0])):
+        return known[0]
+    return next((each for each in known if each.state is ReleaseState.DONE), None)
 
 
 def can_go_back(release: Release) -> bool:

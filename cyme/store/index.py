@@ -87,6 +87,9 @@ class RecordIndex:
             return None
         return _alive(latest)
 
+    def latest_releases(self) -> list[Release]:
+        return [each for app in self._release_numbers if (each := self.release(app))]
+
     def release_or_tombstone(self, app: str) -> Release | None:
         """Return the release with the highest number, even of a deleted app of this name."""
         return self._all(Release, app).get(str(self._release_numbers.get(app)))

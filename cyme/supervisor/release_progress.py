@@ -12,6 +12,9 @@ from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 #: of them do not count against a release.
 PASSING_FAILURES_FREE = 3
 
+#: A worker is idle while it uses less than this share of one processor.
+IDLE_CPU_MAX = 0.005
+
 _FAILING = frozenset({InstanceState.BACKOFF, InstanceState.DISABLED, InstanceState.UNKNOWN})
 
 
@@ -30,6 +33,7 @@ def progress_of(
     if memory.state is InstanceState.STARTING:
         silent_since = memory.since
     status = managed.process_status
+    is_idle = managed.cpu is not None and managed.cpu < IDLE_CPU_MAX
     return WorkerProgress(
         instance=managed.name,
         is_current=is_new and is_running,
@@ -38,6 +42,7 @@ def progress_of(
         trouble=trouble,
         up_s=now - (memory.answered_since or memory.since) if is_new and is_running else 0.0,
         silent_s=now - silent_since if is_new and silent_since is not None else 0.0,
+        is_idle=is_idle and memory.state is InstanceState.STARTING,
         started_at=wall - status.age_s if is_new and status is not None else None,
         start_took_s=memory.start_took_s,
     )

@@ -8,10 +8,11 @@ from cyme.application.autoreload import Autoreload
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.models.application import Application
-from cyme.models.records import App, Instance, Stamp, WorkerSpec
+from cyme.models.records import App, Instance, ReleaseState, Stamp, WorkerSpec
 from cyme.store.records import RecordStore
 from cyme.testing.clock import FakeClock
 from cyme.testing.store import MemoryStore
+from tests.rules.releases import deploy
 
 STAMP = Stamp(1, 0, "b1")
 
@@ -21,12 +22,13 @@ class Applications:
 
     def __init__(self, path):
         self.path, self.broken = path, ""
-        self.application = self._read()
+        self.application, self.asked = self._read(), set()
 
     def _read(self):
         return Application(files=((str(self.path), self.path.stat().st_mtime_ns),))
 
     def known(self, source):
+        self.asked.add(source.workdir)
         return self.application
 
     def load(self, source):
@@ -48,6 +50,7 @@ class Project:
         ]
         records = RecordStore(MemoryStore([app, *instances]), clock, "b1")
         records.load()
+        self.records = records
         self.journal = Journal(clock, "b1")
         self.told = []
         self.journal.subscribe(self.told.append)
@@ -93,3 +96,11 @@ def test_code_that_cannot_be_loaded_restarts_nothing_until_it_can(project):
     project.applications.broken = ""
     project.change(2000)
     assert project.poll() == ["w1", "w2"]
+
+
+def test_each_worker_is_watched_in_the_directory_that_its_release_gives_it(project):
+    new = WorkerSpec(celery_app="shop", workdir="/srv/43")
+    app = project.records.app("shop")
+    project.records.apply([deploy(new, app=app, state=ReleaseState.FIRST, first="w2")])
+    project.poll()
+    assert project.applications.asked == {None, "/srv/43"}

@@ -83,7 +83,7 @@ ORDER = {
     "Release": (
         "app name kind by before after app_created_at app_stamp is_declared undoes gate at_a_time "
         "watch_s start_timeout_s state reason is_in_place first reached excused tried has_passed "
-        "hung stamp version created_at updated_at deleted"
+        "taken_back_by hung stamp version created_at updated_at deleted"
     ),
     "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
     "Revision": "spec code links",

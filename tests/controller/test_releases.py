@@ -1,14 +1,20 @@
 """Releases across branches: who drives, what each branch checks, and what old branches mean."""
 
+from dataclasses import replace
+
 import gevent
 import pytest
 
+from cyme.controller import release_checks
 from cyme.errors import NotSupported
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodePlace, RolloutOptions
+from cyme.supervisor.rules.rollout import WorkerProgress
+from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town
+from tests.waiting import eventually
 
 
 @pytest.fixture
@@ -109,3 +115,72 @@ def test_an_earlier_branch_neither_drives_nor_holds_a_release_up(town):
     done = driven(town[driver(town, asked)])
     assert done.state is ReleaseState.DONE
     assert f"the branches of w{old[1]} run an earlier Cyme" in done.reason
+
+
+def on_trial(town, **options):
+    """Start a deploy and take it to its first worker; return the driver and that worker's house."""
+    town["b1"].admin.releases.deploy("shop", {"pool": "threads"}, RolloutOptions(**options))
+    house = town[driver(town)]
+    return house, town[f"b{driven(house, 1).first[1]}"]
+
+
+def test_restarts_that_are_no_failures_do_not_keep_a_deploy_at_its_first_worker(town):
+    house, first = on_trial(town, watch_s=120.0)
+    first.supervisor.progress = lambda name: WorkerProgress(
+        instance=name, is_current=True, up_s=30.0, started_at=first.clock.wall() - 30.0
+    )
+    states = []
+    for _ in range(3):
+        states.append(driven(house, 1).state)
+        first.clock.advance(50.0)
+    assert states == [ReleaseState.FIRST, ReleaseState.FIRST, ReleaseState.RUNNING]
+
+
+def test_a_branch_that_restarts_sends_no_gate_that_has_passed(town):
+    house, first = on_trial(town, gate="shop.selftest")
+    passed = replace(house.records.release("shop"), state=ReleaseState.RUNNING, version=9)
+    report = first.service.release_checks.release_report_here
+    report(house.records.app("shop"), passed)
+    gevent.idle()
+    assert not first.tasks.requests
+
+
+def test_the_gate_goes_on_when_two_drivers_have_chosen_the_same_first_worker(town, monkeypatch):
+    monkeypatch.setattr(release_checks, "GATE_POLL_S", 0.001)
+    house, first = on_trial(town, gate="shop.selftest")
+    app, release = house.records.app("shop"), house.records.release("shop")
+    report = first.service.release_checks.release_report_here
+    report(app, release)
+    eventually(lambda: first.tasks.requests, timeout_s=5.0)
+    twin = replace(release, stamp=release.stamp.next(0, "b9"))
+    report(app, twin)
+    first.clock.advance(5.0)
+    eventually(lambda: report(app, twin).gate.waits_s >= 5.0, timeout_s=5.0)
+
+
+@pytest.mark.parametrize(
+    ("uptime", "pinned", "note"),
+    [
+        (20, False, "was asked to shut down"),
+        (None, False, "was asked to shut down"),
+        (20, True, "is pinned, and has no worker until its branch returns"),
+        (3600, False, ""),
+    ],
+)
+def test_a_stranded_worker_is_shut_down_unless_it_is_older_than_the_release(
+    town, monkeypatch, uptime, pinned, note
+):
+    ended = []
+    monkeypatch.setattr(FakeControl, "stats", lambda *_, **__: {"uptime": uptime})
+    monkeypatch.setattr(FakeControl, "shutdown", lambda _, nodes, **__: ended.extend(nodes))
+    house, first = on_trial(town)
+    name, gone = house.records.release("shop").first, first.records.branch_id
+    first.admin.instances.put("shop", name, {}, pinned=pinned)
+    town.gossip()
+    house.clock.advance(30.0)
+    town.change(gone, state=BranchState.FAILED)
+    house.admin.releases.roll_back("shop")
+    release = driven(house)
+    assert release.state is ReleaseState.REVERTED
+    assert ended == ([f"{name}@{gone}"] if note else [])
+    assert release.reason.endswith(f"{name} {note}" if note else "follow later")

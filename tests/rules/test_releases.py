@@ -224,3 +224,17 @@ def test_a_change_without_a_release_is_still_noticed_after_the_release_was_taken
     app = replace(app, spec=WorkerSpec(workdir="/srv/44"), stamp=Stamp(30, 0, "older"))
     [step] = releases.stepping(app, release, releases.taken_back(release, "bob", "1"), WRITER)
     assert releases.is_overtaken(app, step)
+
+
+def test_the_limits_of_another_pool_wait_for_its_release():
+    app, done = change(replace(NEW, max_concurrency=4), state=ReleaseState.DONE)
+    overtaken = replace(app, spec=replace(NEW, pool="gevent", max_concurrency=1000))
+    assert releases.released(overtaken, done, "w1").spec == app.spec
+    assert releases.current(overtaken, done).spec == app.spec
+
+
+def test_a_release_has_gone_wrong_unless_a_caller_took_it_back_or_it_is_tried_again():
+    assert releases.has_gone_wrong(releases.going_back(deploy(), "it crashes"))
+    assert not releases.has_gone_wrong(releases.taken_back(deploy(), "ann", "1"))
+    assert not releases.has_gone_wrong(change(state=ReleaseState.FAILED)[1])
+    assert not releases.has_gone_wrong(deploy(state=ReleaseState.DONE))

@@ -254,3 +254,38 @@ def test_a_first_worker_whose_branch_is_gone_is_shut_down_if_the_release_goes_ba
     release = next_step(release, fleet(without=["b2"], w1={"failures": 1}))
     assert [each.name for each in stranded(release, without_b2)] == ["w2"]
     assert next_step(release, without_b2).reason.endswith("w2 was asked to shut down")
+
+
+def test_a_deploy_waits_while_the_branches_of_all_its_instances_are_away():
+    step = next_step(deploy(), fleet(without=["b1", "b2"]))
+    assert (step.state, step.reason) == (CHECKING, "it waits for the branches of w1, w2, w3")
+    assert next_step(step, fleet(without=["b2"])).first == "w1"
+    assert next_step(change()[1], fleet(without=["b1", "b2"])).state is DONE
+
+
+@pytest.mark.parametrize(
+    ("how", "limit_s"),
+    [
+        ({"is_idle": True}, 30.0),
+        ({"is_idle": True, "start_took_s": 22.0}, 33.0),
+        ({"is_idle": True, "start_took_s": 100.0}, 150.0),
+        ({"start_took_s": 22.0}, 66.0),
+    ],
+)
+def test_a_start_that_computes_has_more_time_than_one_that_waits(how, limit_s):
+    assert waits(first(), w2={**how, "silent_s": limit_s})
+    assert not waits(first(), w2={**how, "silent_s": limit_s + 1})
+
+
+def test_a_start_that_waits_is_measured_against_all_that_is_known_of_the_application():
+    waiting = {"is_idle": True, "silent_s": 59.0}
+    assert waits(first(), w2=waiting, w1={**UP, "start_took_s": 40.0})
+    assert waits(first(), w2=waiting, checks={"b2": replace(LOADED, took_s=40.0)})
+    assert waits(first(start_timeout_s=60.0), w2=waiting)
+
+
+def test_the_end_says_that_a_pinned_instance_has_no_worker():
+    without_b2 = fleet(without=["b2"])
+    pinned = [replace(each, pinned=True) for each in without_b2.instances]
+    step = next_step(deploy(state=REVERTING, tried=("w2",)), replace(without_b2, instances=pinned))
+    assert step.reason.endswith("w2 is pinned, and has no worker until its branch returns")

@@ -77,6 +77,7 @@ def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
         (AlertKind.BROKER_LOST, ""),
         (AlertKind.DATABASE_LOST, "cyme describe branch w1"),
         (AlertKind.APP_NOT_LOADING, "cyme describe app shop"),
+        (AlertKind.RELEASE_FAILED, "cyme describe app shop"),
         (AlertKind.INSTANCE_DISABLED, "cyme logs w1"),
         (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
         (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),

@@ -18,17 +18,21 @@ from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.load_failures import LoadFailure
-from cyme.models.records import App, Broker, Instance, Schedule
+from cyme.models.records import App, BranchId, Broker, Instance, Release, Schedule
+from cyme.models.releases import OPEN, has_gone_wrong
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
 from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition, Unseen
 from cyme.monitoring.diagnosis.alerting import DIAGNOSED
-from cyme.monitoring.leader import leader_of
+from cyme.monitoring.leader import LEADING, leader_of
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
 
 #: A queue is not deep any more once it holds less than this part of its threshold.
 SHALLOW_PART: Final = 0.8
+
+#: A release that failed is an alert for this long, in seconds, unless another release follows.
+RELEASE_FAILED_S: Final = 900.0
 
 
 OF_INSTANCES: Final = {
@@ -114,6 +118,7 @@ class Observed:
         """Return all that holds and is this branch's to tell."""
         yield from self._sources.diagnosed() or ()
         yield from self._of_applications()
+        yield from self._of_releases()
         yield from self._of_instances()
         yield from self._of_branches()
         yield from self._of_queues()
@@ -158,6 +163,23 @@ class Observed:
         for each in self._sources.load_failures():
             key = AlertKey(AlertKind.APP_NOT_LOADING, each.app, each.app)
             yield Condition(key, each.summary, each.since)
+
+    def _of_releases(self) -> Iterator[Condition]:
+        now = self._sources.clock.wall()
+        for release in filter(has_gone_wrong, self._records.latest_releases()):
+            # Code that was overwritten in place stays on the first worker until the next release.
+            is_left = release.state in OPEN or (release.is_in_place and bool(release.tried))
+            is_recent = now - release.updated_at < RELEASE_FAILED_S
+            if (is_left or is_recent) and self._reports(release):
+                key = AlertKey(AlertKind.RELEASE_FAILED, release.app, release.app)
+                yield Condition(key, release.reason, release.updated_at)
+
+    def _reports(self, release: Release) -> bool:
+        """Return whether this branch wrote a release last, or stands in for the one that did."""
+        writer = self._branches.get(BranchId(release.stamp.origin))
+        if writer is not None and writer.state in LEADING:
+            return writer.id == self._me
+        return leader_of(f"releases of {release.app}", self._branches.values()) == self._me
 
     def _of_instances(self) -> Iterator[Condition]:
         for instance in self._records.instances_owned():

@@ -49,6 +49,7 @@ class AlertKind(StrEnum):
     DATABASE_LOST = "database-lost"
     BRANCH_FAILED = "branch-failed"
     APP_NOT_LOADING = "app-not-loading"
+    RELEASE_FAILED = "release-failed"
     INSTANCE_DISABLED = "instance-disabled"
     INSTANCE_UNRESPONSIVE = "instance-unresponsive"
     QUEUE_UNCONSUMED = "queue-unconsumed"
@@ -72,6 +73,7 @@ NEWER_KINDS: Final = frozenset(
     {
         AlertKind.RESULT_BACKEND_LOST,
         AlertKind.APP_NOT_LOADING,
+        AlertKind.RELEASE_FAILED,
         AlertKind.QUEUE_STUCK,
         AlertKind.UNMANAGED_WORKER,
         AlertKind.TASKS_NOT_RUN,
@@ -117,6 +119,7 @@ DELAYS: Final = {
     AlertKind.BROKER_LOST: (15.0, 30.0),
     AlertKind.DATABASE_LOST: (10.0, 10.0),
     AlertKind.APP_NOT_LOADING: (0.0, 10.0),
+    AlertKind.RELEASE_FAILED: (0.0, 10.0),
     AlertKind.ALERT_UNDELIVERED: (10.0, 0.0),
     # These come from a diagnosis every 30 s, so a delay over 30 s takes two diagnoses that agree.
     AlertKind.QUEUE_STUCK: (35.0, 35.0),

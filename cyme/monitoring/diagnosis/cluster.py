@@ -91,6 +91,10 @@ _MEANINGS: Final = {
         Cause.APP_NOT_LOADING, "App {}: {}.", Action.DESCRIBE_APP,
         "Correct the code, or go back to the last release. Cyme loads it again by itself.",
     ),
+    AlertKind.RELEASE_FAILED: _Meaning(
+        Cause.RELEASE_FAILED, "App {}: {}.", Action.DESCRIBE_APP,
+        "Correct the code or the settings, and deploy again.",
+    ),
     AlertKind.INSTANCE_DISABLED: _Meaning(
         Cause.INSTANCE_NOT_RUNNING, "{} does not work as it should: {}.", Action.LOGS
     ),

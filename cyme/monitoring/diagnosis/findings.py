@@ -22,6 +22,7 @@ class Cause(StrEnum):
     BRANCH_FAILED = "branch-failed"
     DATABASE_LOST = "database-lost"
     APP_NOT_LOADING = "app-not-loading"
+    RELEASE_FAILED = "release-failed"
     CONSUMER_TIMEOUT = "consumer-timeout"
     VISIBILITY_TIMEOUT = "visibility-timeout"
     TASK_ENDS_WORKERS = "task-ends-workers"

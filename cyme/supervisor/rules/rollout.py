@@ -47,6 +47,11 @@ GLANCE_S = 3.0
 START_TIMEOUT_S = 35.0
 START_FACTOR = 3.0
 
+#: A busy machine slows a start down, but the worker still computes. A starting worker that uses no
+#: processor waits for something, and has less time.
+IDLE_START_TIMEOUT_S = 30.0
+IDLE_START_FACTOR = 1.5
+
 #: A worker that is busy with other tasks has this long to begin the gate, in seconds.
 GATE_WAITS_S = 900.0
 
@@ -67,6 +72,7 @@ class WorkerProgress:
     trouble: str = ""  # why it failed last
     up_s: float = 0.0  # for how long the current worker has answered
     silent_s: float = 0.0  # for how long a worker with that revision has not answered
+    is_idle: bool = False  # whether that worker is starting, and uses no processor time
     started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
     start_took_s: float = 0.0  # how long its last complete start took
 
@@ -126,7 +132,8 @@ def stranded(release: Release, fleet: Fleet) -> list[Instance]:
     """Return the first workers that cannot go back, because their branches are gone.
 
     Such a worker outlives its branch and would go on failing tasks. It is shut down through the
-    broker, and another branch takes its instance over.
+    broker, and another branch takes its instance over. The tasks of a pinned instance wait in
+    their queues instead, which loses none.
     """
     if release.state is not ReleaseState.REVERTING:
         return []
@@ -187,6 +194,9 @@ class _Rollout:
                 return replace(release, state=ReleaseState.FAILED, reason=reason)
         if not is_loaded(self.fleet):
             return release
+        if self.is_deploy and not self.workers and (away := self._away()):
+            # Nobody has loaded the code, and those branches would start all workers with it.
+            return replace(release, reason=f"it waits for the branches of {_named(away)}")
         failing = [name for name, each in self.workers.items() if each.is_failing]
         if len(failing) == len(self.workers):
             if not (failing and self.is_deploy):
@@ -230,9 +240,17 @@ class _Rollout:
         is_on_trial = self.is_deploy and self.release.state is ReleaseState.FIRST
         if worker.failures >= (1 if is_on_trial else FAILURES_FATAL):
             return f"failed on {worker.instance}: {worker.trouble}"
-        if worker.silent_s > self._start_timeout_s:
+        if worker.silent_s and worker.silent_s > self._silence_max_s(worker):
             return f"hangs on {worker.instance}: it has not answered for {worker.silent_s:.0f} s"
         return ""
+
+    def _silence_max_s(self, worker: WorkerProgress) -> float:
+        if not worker.is_idle or self.release.start_timeout_s is not None:
+            return self._start_timeout_s
+        starts = (each.start_took_s for each in self.workers.values())
+        check = self.fleet.reports[self.owners[worker.instance]].check
+        took_s = max(worker.start_took_s or max(starts), check.took_s)
+        return max(IDLE_START_TIMEOUT_S, IDLE_START_FACTOR * took_s)
 
     def _first(self) -> Release:
         release, tasks = self.release, self.fleet.tasks
@@ -263,7 +281,7 @@ class _Rollout:
         """The first instance was stopped or deleted, or its branch is gone."""
         if self.workers:
             return self._with_first(self.release)
-        if self._absentees():
+        if self._away():
             return self.release
         if self.is_deploy and self.release.excused:
             return replace(self.release, excused=())  # as when all were failing at its start
@@ -325,9 +343,12 @@ class _Rollout:
             self.release, state=ReleaseState.DONE, is_declared=True, reason="; ".join(notes)
         )
 
-    def _absentees(self) -> list[str]:
+    def _away(self) -> list[str]:
         heard = {*self.fleet.reports, *self.fleet.silent, *self.fleet.older}
-        away = [name for name, owner in self.owners.items() if owner not in heard]
+        return [name for name, owner in self.owners.items() if owner not in heard]
+
+    def _absentees(self) -> list[str]:
+        away = self._away()
         return [f"the branches of {_named(away)} are away, and will follow later"] if away else []
 
     def _reverting(self) -> Release:
@@ -342,6 +363,8 @@ class _Rollout:
         notes, state = [release.reason, *self._absentees()], ReleaseState.REVERTED
         if lost := stranded(release, self.fleet):
             notes.append(f"{_named(each.name for each in lost)} was asked to shut down")
+        if pinned := [each.name for each in lost if each.pinned]:
+            notes.append(f"{_named(pinned)} is pinned, and has no worker until its branch returns")
         if failing := [each.instance for each in returning if not each.is_current]:
             notes.append(f"{_named(failing)} did not come back")
         if release.is_in_place:

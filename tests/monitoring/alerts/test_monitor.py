@@ -8,7 +8,7 @@ from cyme.brokers.monitor import BrokerView
 from cyme.errors import ProtocolError, StorageUnavailable
 from cyme.models.branches import BranchState
 from cyme.models.load_failures import LoadFailure
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
 from cyme.monitoring.alerts import monitor
 from cyme.monitoring.alerts.conditions import Thresholds
@@ -17,6 +17,7 @@ from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
 from tests.controller.house import BROKER
 from tests.monitoring.alerts.lookout import Lookout
+from tests.rules.releases import deploy
 from tests.waiting import eventually
 
 URL = "redis://:********@127.0.0.1:7000/0"
@@ -348,3 +349,36 @@ def test_what_was_told_before_a_restart_goes_on_under_its_id_until_it_is_over(lo
     events = [each for each in lookout.house.journal.recent(99) if "alert" in each.data]
     assert events[-1].kind == "alert.resolved"
     assert {each.data["id"] for each in events} == {told.id}
+
+
+def reverted(lookout, writer="b1", **fields):
+    house = lookout.house
+    release = deploy(
+        app=house.records.app("shop"),
+        stamp=Stamp(1, 0, writer),
+        updated_at=house.clock.wall(),
+        reason="release 43 failed 9 of 20 shop.charge",
+        **{"state": ReleaseState.REVERTED, **fields},
+    )
+    house.records.apply([release])
+
+
+def test_a_release_that_went_back_is_an_alert_for_a_while(lookout):
+    reverted(lookout)
+    assert lookout.wait(5) == [AlertKind.RELEASE_FAILED]
+    (alert,) = lookout.watch.firing()
+    assert (alert.app, alert.reason) == ("shop", "release 43 failed 9 of 20 shop.charge")
+    assert lookout.wait(1000) == []
+
+
+def test_broken_code_that_was_overwritten_is_an_alert_until_the_next_release(lookout):
+    reverted(lookout, state=ReleaseState.FAILED, is_in_place=True, tried=("w1",))
+    assert lookout.wait(1000) == [AlertKind.RELEASE_FAILED]
+    reverted(lookout, number=44, state=ReleaseState.DONE)
+    assert lookout.wait(60) == []
+
+
+@pytest.mark.parametrize("how", [{"taken_back_by": "ann"}, {"writer": "b2"}])
+def test_a_release_that_a_caller_or_another_branch_took_back_is_no_alert_here(lookout, how):
+    reverted(lookout, **how)
+    assert lookout.wait(5) == []
