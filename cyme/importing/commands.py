@@ -1,0 +1,247 @@
+"""Finds Celery in the command of a service: behind wrappers, in ``sh -c`` and in shell scripts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from typing import Final
+
+from cyme.importing import shell
+from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
+from cyme.models.command_lines import celery_words
+
+#: Shells and scripts may call each other this deeply, and this often in all.
+_DEPTH_MAX: Final = 6
+_SCRIPTS_MAX: Final = 100
+
+_ASSIGNMENT: Final = re.compile(rf"({VARIABLE})=(.*)", re.DOTALL)
+_SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh"})
+#: These only start the command behind them, or choose its interpreter.
+_PLAIN_WRAPPERS: Final = frozenset({
+    "exec", "nohup", "setsid", "command", "tini", "dumb-init", "poetry", "uv", "pipenv", "pdm",
+    "hatch", "rye",
+})  # fmt: skip
+#: These run another program than the words behind them suggest.
+_NO_WRAPPERS: Final = frozenset({
+    "echo", "printf", "pip", "pip3", "mkdir", "chown", "chmod", "rm", "touch", "pkill", "pgrep",
+    "grep", "which", "useradd", "adduser", "docker", "docker-compose", "podman", "ssh", "kubectl",
+})  # fmt: skip
+#: These have no effect that a worker could miss.
+_IDLE: Final = frozenset({"set", "echo", "printf", "sleep", "true", ":", "wait", "exit", "trap"})
+_INSTEAD: Final = {
+    "newrelic-admin": "call newrelic.agent.initialize() in the application",
+    "ddtrace-run": "import ddtrace.auto in the application",
+    "opentelemetry-instrument": "call CeleryInstrumentor().instrument() in the application",
+    "watchmedo": "start cyme-branch with --autoreload",
+    "watchfiles": "start cyme-branch with --autoreload",
+    **dict.fromkeys(("envdir", "dotenv", "doppler", "chamber"), "add its variables to env"),
+}
+
+
+@dataclass(slots=True, kw_only=True)
+class Call:
+    """A call of ``celery``, with the directory and the environment that it has."""
+
+    program: str = ""
+    words: Sequence[str] = field(default=(), repr=False)
+    env: dict[str, str] = field(default_factory=dict, repr=False)
+    variables: dict[str, str] = field(default_factory=dict, repr=False)  # of the shell alone
+    workdir: str | None = None
+    exports_all: bool = False
+
+    def copy(self) -> Call:
+        return replace(self, env=dict(self.env), variables=dict(self.variables))
+
+
+def celery_calls(service: Service, sources: Sources) -> list[Call]:
+    """Return the calls of ``celery`` in a service, and add notes on the rest to it."""
+    reader = _Reader(service, sources)
+    start = Call(env=service.env, variables=dict(service.variables), workdir=service.workdir)
+    return [call for words in service.commands for call in reader.command(words, start.copy(), 0)]
+
+
+def on_this_machine(service: Service, path: str) -> str | None:
+    """Return where this machine has a path of a service; None if only its container has it."""
+    if service.mounts is None:
+        return path
+    for target in sorted(service.mounts, key=len, reverse=True):
+        if Path(path).is_relative_to(target):
+            return absolute(Path(path).relative_to(target), service.mounts[target])
+    return None
+
+
+class _Reader:
+    def __init__(self, service: Service, sources: Sources) -> None:
+        self._service = service
+        self._sources = sources
+        self._note = service.notes.append
+        self._scripts = 0
+
+    def command(self, words: Sequence[str], call: Call, depth: int) -> Iterator[Call]:
+        """Yield the calls in one command, which may change ``call``."""
+        words = list(words)
+        while words and (_ASSIGNMENT.match(words[0]) or _name(words[0]) in {"env", "exec"}):
+            if assigned := _ASSIGNMENT.match(words.pop(0)):
+                call.env[assigned[1]] = assigned[2]
+        if not words or _name(words[0]) in _IDLE:
+            return
+        name = _name(words[0])
+        if UNKNOWN.fullmatch(words[0]) and {"worker", "multi", "beat"}.intersection(words):
+            words[0] = "celery"  # such as ${CELERY_BIN}, from a file that is missing
+        if found := celery_words(words):
+            yield replace(call, program=found[0], words=found[1])
+        elif name in _SHELLS:
+            yield from self._shell(words[1:], call, depth)
+        elif name not in _NO_WRAPPERS and (start := _wrapped_at(words)):
+            yield from self._wrapped(words, start, call, depth)
+        elif script := self._shell_script(words[0], call):
+            call.variables = _arguments(words[1:])
+            yield from self._script(script, call, depth)
+        elif depth:
+            self._note(f"The command {name} is left out: Cyme runs only the worker.")
+
+    def _wrapped(self, words: Sequence[str], start: int, call: Call, depth: int) -> Iterator[Call]:
+        """Yield the calls in the command that begins at ``start``, behind a wrapper."""
+        wrapper, inner, name = words[:start], words[start:], _name(words[0])
+        for word, following in zip(wrapper, [*wrapper[1:], ""], strict=True):
+            if assigned := _ASSIGNMENT.match(word):
+                call.env[assigned[1]] = assigned[2]
+            elif name in {"uv", "poetry"} and word in {"--directory", "-C"}:
+                call.workdir = absolute(following, call.workdir or "/")
+            elif name == "uv" and word == "--env-file":
+                self._load(following, call)
+        if name == "pipenv":
+            self._load(".env", call)
+        if name not in _PLAIN_WRAPPERS:
+            instead = f"; {_INSTEAD[name]}" if name in _INSTEAD else ""
+            self._note(f"The wrapper {name} is left out: Cyme starts Celery itself{instead}.")
+        yield from self.command(["sh", "-c", *inner] if " " in inner[0] else inner, call, depth + 1)
+
+    def _load(self, path: str, call: Call) -> None:
+        if (file := self._file(path, call)) is not None:
+            call.env.update(self._sources.dotenv(file, call.env))
+
+    def _shell(self, words: Sequence[str], call: Call, depth: int) -> Iterator[Call]:
+        rest = [*words]
+        options = ""
+        while rest and rest[0].startswith("-"):
+            option = rest.pop(0)
+            options += "" if option.startswith("--") else option
+            del rest[: 1 if option.endswith("o") else 0]
+        if "c" in options and rest:
+            call.variables.update(_arguments(rest[2:]))
+            yield from self._script(rest[0], call, depth)
+        elif rest and (file := self._file(rest[0], call)):
+            call.variables = _arguments(rest[1:])
+            yield from self._script(self._sources.text(file), call, depth)
+        elif start := _wrapped_at(rest):
+            yield from self._wrapped(rest, start, call, depth)
+
+    def _script(self, text: str, call: Call, depth: int) -> Iterator[Call]:
+        self._scripts += 1
+        if depth > _DEPTH_MAX or self._scripts > _SCRIPTS_MAX:
+            raise Unreadable("its scripts call each other too often")
+        for statement in shell.statements(text):
+            words = self._expanded(statement.words, call)
+            if statement.is_conditional:
+                self._skip(words, call, depth)
+            elif words[:1] in (["."], ["source"]) and words[1:]:
+                yield from self._source(words[1], call, depth)
+            elif not self._is_builtin(words, call):
+                yield from self.command(words, call.copy(), depth + 1)
+
+    def _expanded(self, words: Sequence[str], call: Call) -> list[str]:
+        variables = {"PWD": call.workdir or ".", **call.variables, **call.env}
+        found: list[str] = []
+        for word in words:
+            if word in {'"$@"', '"${@}"'}:
+                word = "$@"  # noqa: PLW2901 - the arguments are kept as one text
+            found += shell.expanded(word, variables, is_split=not _ASSIGNMENT.match(word))
+        return found
+
+    def _skip(self, words: Sequence[str], call: Call, depth: int) -> None:
+        """Refuse a condition around Celery, and note a condition around a variable."""
+        notes = len(self._service.notes)
+        if any(self.command(words, call.copy(), depth + 1)):
+            raise Unreadable("its script decides at run time whether and how Celery starts")
+        del self._service.notes[notes:]
+        if words and (words[0] in {"export", "source", ".", "cd"} or _ASSIGNMENT.match(words[0])):
+            self._note("Its script sets variables or a directory under a condition; check them.")
+
+    def _is_builtin(self, words: Sequence[str], call: Call) -> bool:
+        """Apply a command that changes the shell itself; return whether it is one."""
+        match words:
+            case ["cd", directory]:
+                call.workdir = absolute(directory, call.workdir or "/")
+                if UNKNOWN.search(directory):
+                    call.workdir = None
+            case ["set", "-a" | "+a" as flag] | ["set", "-o" | "+o" as flag, "allexport"]:
+                call.exports_all = flag.startswith("-")
+            case ["export", *names]:
+                for word in names:
+                    name, equals, value = word.partition("=")
+                    if UNKNOWN.search(name):
+                        self._note(
+                            "It exports the output of a command; add those variables to env."
+                        )
+                    elif equals or name in call.variables:
+                        call.env[name] = value if equals else call.variables[name]
+            case _ if all(map(_ASSIGNMENT.match, words)):
+                for name, _, value in (word.partition("=") for word in words):
+                    is_exported = call.exports_all or name in call.env
+                    (call.env if is_exported else call.variables)[name] = value
+            case _:
+                return False
+        return True
+
+    def _source(self, path: str, call: Call, depth: int) -> Iterator[Call]:
+        if path.endswith("bin/activate"):
+            call.env["VIRTUAL_ENV"] = absolute(Path(path).parents[1], call.workdir or "/")
+        elif (file := self._file(path, call)) is None:
+            self._note("A file that its command reads with 'source' is missing; check env.")
+        else:
+            before = {*call.env.items(), *call.variables.items()}
+            yield from self._script(self._sources.text(file), call, depth + 1)
+            self._sources.private |= {*call.env.items(), *call.variables.items()} - before
+
+    def _shell_script(self, path: str, call: Call) -> str:
+        """Return the text of a program if it is a shell script, else nothing."""
+        file = self._file(path, call) if "/" in path else None
+        with suppress(Unreadable):
+            text = "" if file is None else self._sources.text(file)
+            return text if re.match(r"#!.*\b(ba|da|a|z)?sh\b", text) else ""
+        return ""
+
+    def _file(self, path: str, call: Call) -> Path | None:
+        here = on_this_machine(self._service, absolute(path, call.workdir or "/"))
+        with suppress(OSError):
+            return Path(here) if here is not None and Path(here).is_file() else None
+        return None
+
+
+def _name(word: str) -> str:
+    return UNKNOWN.sub(r"$\1", word.rpartition("/")[2])
+
+
+def _arguments(words: Sequence[str]) -> dict[str, str]:
+    return {"@": " ".join(words)}
+
+
+def _wrapped_at(words: Sequence[str]) -> int:
+    """Return where the command behind a wrapper begins, if it is Celery or a shell; else 0."""
+    for index in range(1, len(words)):
+        rest = words[index:]
+        if words[index - 1] in {"-u", "--user", "-n", "--name", "--with", "--extra", "--group"}:
+            continue  # a user or an environment is often named celery
+        if rest[1:2] == ["celery"] and _name(rest[0]) == "celery":
+            continue  # as in 'gosu celery celery worker'
+        if words[index - 1].endswith("manage.py") or _name(words[index - 1]) == "airflow":
+            break  # they have a command of that name, which is their own
+        if celery_words(rest) or (_name(rest[0]) in _SHELLS and rest[1:]):
+            return index
+        if _name(words[0]) in {"watchfiles", "su"} and " " in rest[0]:
+            return index  # they take the command as one word
+    return 0

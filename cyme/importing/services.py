@@ -1,0 +1,143 @@
+"""The values that the readers of all formats share, and their access to files."""
+
+from __future__ import annotations
+
+import io
+import os
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from cyme.decoding import decoded
+from cyme.errors import CymeError
+
+FILE_BYTES_MAX: Final = 1024 * 1024
+TEXT_CHARS_MAX: Final = 256 * 1024
+REPLICAS_MAX: Final = 1_000
+
+VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]*"
+
+#: Stands in a text for a variable that no file sets. Without a name, it stands for the output of a
+#: command. The marks are private-use characters of Unicode.
+UNKNOWN: Final = re.compile("\ue000(\\w*)\ue001")
+
+
+class Unreadable(CymeError):
+    """A file or a service cannot be imported; the message is the reason."""
+
+
+@dataclass(slots=True, kw_only=True)
+class Service:
+    """One program that a process manager runs.
+
+    Attributes:
+        origin: The file and the name in it, for notes.
+        commands: Its command lines, as lists of words.
+        variables: Variables that its commands can use, and that a worker does not get from Cyme.
+        parameters: Parameters of an instance that the manager's own settings give.
+        workdir: Its directory; None if the file does not say.
+        mounts: For a container, the directories of this machine by their paths in it; else None.
+        stop: The line that keeps the manager from running it.
+    """
+
+    origin: str
+    name: str
+    commands: Sequence[Sequence[str]] = ()
+    env: dict[str, str] = field(default_factory=dict, repr=False)
+    variables: Mapping[str, str] = field(default_factory=dict, repr=False)
+    parameters: dict[str, Any] = field(default_factory=dict)
+    workdir: str | None = None
+    mounts: Mapping[str, str] | None = None
+    replicas: int = 1
+    user: str = ""
+    stop: str = ""
+    notes: list[str] = field(default_factory=list)
+
+
+@dataclass(slots=True)
+class Sources:
+    """Reads the files of one import, and remembers the values that came from files of variables.
+
+    People keep their secrets in such files and in the environment, under any name.
+    """
+
+    environ: Mapping[str, str] = field(repr=False)
+    private: set[tuple[str, str]] = field(default_factory=set, repr=False)
+    notes: list[tuple[str, str]] = field(default_factory=list)  # about whole files
+
+    def text(self, path: Path) -> str:
+        """Return the text of a file, with Unix line ends."""
+        try:
+            if path.exists() and not path.is_file():  # a pipe or a device might never end
+                raise Unreadable(f"{path} is not a regular file")
+            with path.open("rb") as file:
+                content = file.read(FILE_BYTES_MAX + 1)
+            if len(content) > FILE_BYTES_MAX:
+                raise Unreadable(f"{path} is larger than 1 MiB")
+            return re.sub("\r\n?", "\n", decoded(content))
+        except (OSError, ValueError) as exc:
+            raise Unreadable(f"{path} cannot be read: {getattr(exc, 'strerror', exc)}") from exc
+
+    def dotenv(self, path: Path, known: Mapping[str, str]) -> dict[str, str]:
+        """Return the variables of a file such as ``.env``, which may refer to the known ones."""
+        from dotenv.parser import parse_stream  # noqa: PLC0415 - for such files alone
+
+        found: dict[str, str] = {}
+        for line in parse_stream(io.StringIO(self.text(path))):
+            if line.error:
+                self.notes.append((str(path), f"Line {line.original.line} is not NAME=value."))
+            elif line.key is not None and line.value is not None:
+                is_literal = line.original.string.partition("=")[2].lstrip().startswith("'")
+                variables = {**known, **found}
+                found[line.key] = line.value if is_literal else interpolated(line.value, variables)
+        self.private.update(found.items())
+        return found
+
+
+def unknown(name: str = "") -> str:
+    return f"\ue000{name}\ue001"
+
+
+def absolute(path: str | Path, base: str | Path = "") -> str:
+    """Return a path without ``..``; symbolic links stay, because a deploy moves them."""
+    return os.path.abspath(Path(base, path))  # noqa: PTH100 - resolve() follows links
+
+
+def bounded(text: str) -> str:
+    """Return a text, unless variables that repeat each other have blown it up."""
+    if len(text) > TEXT_CHARS_MAX:
+        raise Unreadable("a value is longer than 256 KiB")
+    return text
+
+
+_NESTED: Final = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*+"
+#: ``$NAME``, ``${NAME}`` and ``${NAME:-default}``, as shells and Compose have them.
+REFERENCE: Final = re.compile(rf"\$(?:({VARIABLE})|\{{({VARIABLE})(?:(:?[-=+?])({_NESTED}))?\}})")
+_REFERENCE_OR_DOLLAR: Final = re.compile(rf"{REFERENCE.pattern}|\$\$")
+
+
+def interpolated(text: str, variables: Mapping[str, str]) -> str:
+    """Return a text with the values of its variables; ``$$`` is ``$``."""
+    size = 0
+
+    def value(found: re.Match[str]) -> str:
+        nonlocal size
+        result = "$" if found[0] == "$$" else value_of(found, variables)
+        size += len(result)
+        return result if size <= TEXT_CHARS_MAX else bounded(" " * size)
+
+    return _REFERENCE_OR_DOLLAR.sub(value, text)
+
+
+def value_of(reference: re.Match[str], variables: Mapping[str, str]) -> str:
+    """Return the value of a match of ``REFERENCE``."""
+    name, operator, other = reference[1] or reference[2], reference[3] or "", reference[4] or ""
+    value = variables.get(name)
+    is_set = bool(value) if operator.startswith(":") else value is not None
+    if operator.endswith("+"):
+        return interpolated(other, variables) if is_set else ""
+    if operator.endswith(("-", "=")) and not is_set:
+        return interpolated(other, variables)
+    return unknown(name) if value is None else value

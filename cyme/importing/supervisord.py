@@ -1,0 +1,129 @@
+"""Reads the programs of a supervisord.conf and of the files that it includes."""
+
+from __future__ import annotations
+
+import configparser
+import glob
+import re
+import shlex
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Final
+
+from cyme.importing.services import REPLICAS_MAX, Service, Sources, Unreadable, absolute, unknown
+
+_INCLUDES_MAX: Final = 1_000
+_EXPANSION: Final = re.compile(r"%%|%\((\w+)\)([-0 ]?\d{0,2}[sd])")
+_VARIABLE: Final = re.compile(r"""\s*(\w+)\s*=\s*(?:"([^"]*)"|'([^']*)'|([^,\n]*))\s*,?\s*""")
+
+Section = Mapping[str, str]
+
+
+def services(path: Path, sources: Sources) -> Iterator[Service]:
+    """Yield a service for each process of each program."""
+    environ = {f"ENV_{name}": value for name, value in sources.environ.items()}
+    sections = _sections(path, sources)
+    for pattern in sections.get("include", {}).get("files", "").split():
+        expanded = _expanded(pattern, {**environ, "here": absolute(path.parent)})
+        files = sorted(glob.glob(absolute(expanded, path.parent)))  # noqa: PTH207 - it is absolute
+        if not files:
+            sources.notes.append((str(path), f"No file matches the include {pattern}."))
+        for file in files[:_INCLUDES_MAX]:
+            sections |= _sections(Path(file), sources)
+    groups = {
+        program.strip(): title.removeprefix("group:")
+        for title, section in sections.items()
+        if title.startswith("group:")
+        for program in section.get("programs", "").split(",")
+    }
+    daemon = sections.get("supervisord", {})
+    shared = _environment(daemon, {**environ, "here": absolute(path.parent)})
+    environ |= {f"ENV_{name}": value for name, value in shared.items()}
+    for title, section in sections.items():
+        kind, _, name = (part.strip() for part in title.partition(":"))
+        if kind != "program":
+            continue
+        try:
+            for service in _processes(name, groups.get(name), section, environ):
+                service.env = {**shared, **service.env}
+                service.variables = sources.environ
+                service.user = service.user or daemon.get("user", "")
+                yield service
+        except Unreadable as exc:
+            sources.notes.append((f"{section['file']}: {name}", f"It is left out: {exc.detail}."))
+
+
+def _sections(path: Path, sources: Sources) -> dict[str, Section]:
+    parser = configparser.RawConfigParser(inline_comment_prefixes=(";", "#"), strict=False)
+    try:
+        parser.read_string(sources.text(path))
+    except configparser.Error as exc:  # its message has the line, which may hold a secret
+        line = getattr(exc, "lineno", None) or getattr(exc, "errors", [("?",)])[0][0]
+        raise Unreadable(f"{path}, line {line}: supervisord cannot read this line") from None
+    return {title: {**parser[title], "file": str(path)} for title in parser.sections()}
+
+
+def _processes(
+    name: str, group: str | None, section: Section, environ: Mapping[str, str]
+) -> Iterator[Service]:
+    here = absolute(Path(section["file"]).parent)
+    names: dict[str, str | int] = {
+        **environ, "here": here, "program_name": name, "group_name": group or name,
+        "host_node_name": unknown("HOSTNAME"),
+    }  # fmt: skip
+    count, first = (
+        _number(section, "numprocs", 1, names),
+        _number(section, "numprocs_start", 0, names),
+    )
+    if count > REPLICAS_MAX:
+        raise Unreadable(f"numprocs is over {REPLICAS_MAX}")
+    for number in range(first, first + count):
+        names |= {"process_num": number, "numprocs": count}
+        env = _environment(section, names)
+        own = {**names, **{f"ENV_{variable}": value for variable, value in env.items()}}
+        try:
+            words = shlex.split(_expanded(section.get("command", ""), own))
+        except ValueError:
+            raise Unreadable("a quote in its command has no end") from None
+        directory = _expanded(section.get("directory", ""), own)
+        service = Service(
+            origin=f"{section['file']}: {name}",
+            name=name if count == 1 else f"{name}-{number}",
+            commands=[words],
+            env=env,
+            workdir=(directory if directory[:1] in "/\ue000" else absolute(directory, here))
+            or None,
+            user=_expanded(section.get("user", ""), own),
+            stop=f"supervisorctl stop {shlex.quote(f'{group}:{name}' if group else f'{name}:*')}",
+        )
+        if group and count > 1:
+            process = _expanded(section.get("process_name", name), own)
+            service.stop = f"supervisorctl stop {shlex.quote(f'{group}:{process}')}"
+        if seconds := _number(section, "stopwaitsecs", 0, own):
+            service.parameters["stop_timeout"] = float(seconds)
+        if section.get("autostart", "").lower() in {"false", "no", "off", "0"}:
+            service.parameters["is_enabled"] = False
+            service.notes.append("It has autostart=false, so its instance is not enabled.")
+        yield service
+
+
+def _number(section: Section, key: str, default: int, names: Mapping[str, str | int]) -> int:
+    text = _expanded(section.get(key, str(default)), names)
+    if not re.fullmatch("[0-9]{1,9}", text):
+        raise Unreadable(f"{key} is not a number, or needs a variable that is not set")
+    return int(text)
+
+
+def _environment(section: Section, names: Mapping[str, str | int]) -> dict[str, str]:
+    text = _expanded(section.get("environment", ""), names)
+    return {name: "".join(value).strip() for name, *value in _VARIABLE.findall(text)}
+
+
+def _expanded(text: str, names: Mapping[str, str | int]) -> str:
+    def value(found: re.Match[str]) -> str:
+        if found[0] == "%%":
+            return "%"
+        given = names.get(found[1], unknown(found[1].removeprefix("ENV_")))
+        return f"%{found[2]}" % given if isinstance(given, int) else given
+
+    return _EXPANSION.sub(value, text)

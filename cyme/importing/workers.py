@@ -1,0 +1,252 @@
+"""From a service to the parameters of the workers and the beat that it runs."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+from cyme.errors import InvalidRequest
+from cyme.importing.commands import Call, celery_calls, on_this_machine
+from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
+from cyme.masking import is_secret_name
+from cyme.models.command_lines import (
+    BEAT_COMMAND,
+    PYTHON,
+    WORKER,
+    CeleryCommand,
+    arguments_of,
+    read_command,
+    usable_name,
+)
+from cyme.models.names import check_name
+from cyme.models.parameters import check_changes, uncontrolled
+from cyme.models.records import Broker
+
+#: Celery's example units build their command line from these. No worker reads them.
+_OF_THE_COMMAND: Final = re.compile(
+    r"CELERY_(BIN|APP|CREATE_\w+)|VIRTUAL_ENV|CYME_\w*|CELERY(D|BEAT)_"
+    r"(NODES|OPTS|MULTI|CHDIR|USER|GROUP|(PID|LOG)_FILE|LOG_LEVEL)"
+)
+_ENVIRONMENTS: Final = (".venv", "venv", "env", "../.venv", "../venv", "../env")
+_UNSET: Final = "Its command line needs {}, which no file sets."
+_SHEBANG_BYTES_MAX: Final = 512
+
+
+@dataclass(slots=True, kw_only=True)
+class Process:
+    """A worker, or a beat."""
+
+    service: Service
+    name: str
+    command: CeleryCommand
+    parameters: dict[str, Any] = field(repr=False)
+
+
+def processes_of(service: Service, sources: Sources, given: Mapping[str, str]) -> list[Process]:
+    """Return the workers and beats of a service, and add notes on what is left out to it.
+
+    Args:
+        given: Parameters that take precedence over the files.
+
+    Raises:
+        Unreadable: The service has none.
+    """
+    calls = celery_calls(service, sources)
+    try:
+        found = [(call, each) for call in calls for each in _commands(service, call)]
+    except InvalidRequest as exc:
+        raise Unreadable(exc.detail + _missing(calls)) from None
+    running = [(call, each) for call, each in found if each.action in {WORKER, BEAT_COMMAND}]
+    if not running:
+        raise Unreadable(_why_nothing(service, [each for _, each in found]) + _missing(calls))
+    processes = []
+    for call, command in running:
+        parameters = _parameters(service, call, command, given)
+        node = usable_name(UNKNOWN.sub("", command.node).partition("@")[0])
+        is_several = sum(each.action == WORKER for _, each in running) > 1
+        name = node if is_several and node else usable_name(service.name) or "worker"
+        processes.append(
+            Process(service=service, name=name, command=command, parameters=parameters)
+        )
+    return processes
+
+
+def _commands(service: Service, call: Call) -> Iterator[CeleryCommand]:
+    words = [*call.words]
+    if "multi" in words:
+        # Unknown words of celery multi would count as the names of workers.
+        for index in reversed(range(len(words))):
+            if UNKNOWN.fullmatch(words[index]) and not re.fullmatch(r"-\w(:.*)?", words[index - 1]):
+                service.notes.append(_UNSET.format(_names(words.pop(index))))
+    yield from read_command(words, call.env)
+
+
+def _why_nothing(service: Service, commands: list[CeleryCommand]) -> str:
+    words = [word for command in service.commands for word in command]
+    if any(each.action == "flower" for each in commands):
+        return "Flower is no worker; it can keep running beside Cyme"
+    if commands:
+        return "its Celery command starts no worker and no beat"
+    if not words:
+        return "the file has no command for it, and that of its image is not known"
+    if re.search(r"(?i)celery|worker|beat", service.name) or "celery" in words:
+        return "its command is not 'celery', nor a shell script on this machine that runs it"
+    return "it does not run Celery"
+
+
+def _missing(calls: list[Call]) -> str:
+    names = _names(" ".join(word for call in calls for word in call.words))
+    return f" (its command line lacks {names})" if names else ""
+
+
+def _names(text: str) -> str:
+    """Return the variables in a text that have no value; empty if there are none."""
+    names = dict.fromkeys(UNKNOWN.findall(text))
+    return ", ".join(f"${name}" if name else "the output of a command" for name in names)
+
+
+def _parameters(
+    service: Service, call: Call, command: CeleryCommand, given: Mapping[str, str]
+) -> dict[str, Any]:
+    found = {**service.parameters, **command.parameters}
+    if "celery_app" not in found:
+        raise Unreadable(f"its command names no application with -A{_missing([call])}")
+    notes = [*command.notes]
+    needed = " ".join(call.words).replace(command.node or "\0", "")
+    if command.notes and (names := _names(needed)):
+        notes.insert(0, _UNSET.format(names))
+    workdir = found.pop("workdir", call.workdir)
+    if workdir is not None and not UNKNOWN.match(workdir):
+        workdir = on_this_machine(service, absolute(workdir, call.workdir or "/"))
+    found["workdir"] = given.get("workdir") or workdir
+    python = found.pop("python", None) or _interpreter(service, call, found["workdir"])
+    found["python"] = given.get("python") or python
+    found["env"] = _environment(service, call.env, notes)
+    if command.action == WORKER:
+        found |= {"arguments": _arguments(command, notes), "queues": _queues(command, notes)}
+        if "max_concurrency" not in found and found.get("pool") != "solo":
+            notes.append(
+                "It sets no concurrency. Celery's default is a process for each core, and Cyme's "
+                "is one process; set max_concurrency unless the application has worker_concurrency."
+            )
+    found = {name: value for name, value in found.items() if value or value is False}
+    _drop_refused(found, notes)
+    if "workdir" not in found:
+        notes.append("Its directory is not known; give it with --workdir.")
+    if "python" not in found:
+        notes.append("Its interpreter is not known; give it with --python.")
+    if service.user:
+        notes.append(f"It ran as {service.user}. Workers run as the user of their branch.")
+    service.notes += notes if command.action == WORKER else command.notes
+    return found
+
+
+def _environment(service: Service, env: Mapping[str, str], notes: list[str]) -> dict[str, str]:
+    found = {}
+    for name, value in env.items():
+        if not re.fullmatch(VARIABLE, name):
+            notes.append("A variable is left out: its name has more than letters, digits and _.")
+        elif "" in UNKNOWN.findall(value):
+            notes.append(f"{name} is left out: it is the output of a command.")
+        elif name == "PATH" and service.mounts is not None:
+            notes.append("PATH is left out: it is that of the container.")
+        elif name == "PYTHONPATH" and service.mounts is not None:
+            parts = [on_this_machine(service, each) or each for each in value.split(":")]
+            found[name] = ":".join(parts)
+        elif not _OF_THE_COMMAND.fullmatch(name):
+            found[name] = value
+    return found
+
+
+def _arguments(command: CeleryCommand, notes: list[str]) -> str:
+    options = dict(command.options)
+    for name, value in command.options.items():
+        if names := _names(value or ""):
+            notes.append(f"{name} is left out: it needs {names}.")
+        elif name in command.added and is_secret_name(name):
+            notes.append(f"{name} is left out: it may be a secret; read it from env instead.")
+        else:
+            if name in command.added:
+                notes.append(f"{name} is no option of Celery 5; the application must add it.")
+            continue
+        del options[name]
+    return arguments_of(options)
+
+
+def _queues(command: CeleryCommand, notes: list[str]) -> list[str]:
+    if command.excluded_queues and not command.queues:
+        notes.append("--exclude-queues is left out: list the other queues in 'queues'.")
+    queues = [each for each in command.queues if each not in command.excluded_queues]
+    if names := _names(" ".join(queues)):
+        # Without its queues the worker would take the tasks of the default queue.
+        raise Unreadable(f"its queues need {names}")
+    notes += [
+        f"The application must declare the queue {each!r}: Cyme declares no queue of such a name."
+        for each in queues
+        if not is_declarable(each)
+    ]
+    return sorted(queues)
+
+
+def is_declarable(queue: str) -> bool:
+    try:
+        return bool(check_name("queue", queue))
+    except InvalidRequest:
+        return False
+
+
+def _drop_refused(parameters: dict[str, Any], notes: list[str]) -> None:
+    """Remove the parameters that a branch would refuse."""
+    broker = parameters.get("broker") or parameters.get("env", {}).get("CELERY_BROKER_URL", "")
+    if reason := uncontrolled(broker):
+        raise Unreadable(reason)
+    for name, value in list(parameters.items()):
+        if isinstance(value, str) and UNKNOWN.search(value) and "" not in UNKNOWN.findall(value):
+            continue  # it is checked when the file is applied
+        try:
+            check_changes({name: Broker(value) if name == "broker" else value})
+        except InvalidRequest as exc:
+            if name in {"celery_app", "queues"}:
+                raise Unreadable(f"{name} {exc.faults[0].detail}") from None
+            notes.append(f"{name} is left out: it {exc.faults[0].detail}.")
+            del parameters[name]
+
+
+def _interpreter(service: Service, call: Call, workdir: str | None) -> str | None:
+    """Return the interpreter that runs a call of Celery, None if the files do not tell."""
+    if service.mounts is None:
+        path = [each for each in call.env.get("PATH", "").split(":") if each.startswith("/")]
+        if environment := call.env.get("VIRTUAL_ENV"):
+            path.insert(0, f"{environment}/bin")
+        if "/" in call.program:
+            is_absolute = UNKNOWN.match(call.program)
+            return _beside(call.program if is_absolute else absolute(call.program, workdir or "/"))
+        for directory in path:
+            is_system = directory.startswith(("/usr/", "/bin", "/sbin", "/snap"))
+            if not is_system or os.access(f"{directory}/{call.program}", os.X_OK):
+                return _beside(f"{directory.rstrip('/')}/{call.program}")
+    guesses = (absolute(f"{each}/bin/python", workdir) for each in _ENVIRONMENTS if workdir)
+    return next((each for each in guesses if os.access(each, os.X_OK)), None)
+
+
+def _beside(program: str) -> str | None:
+    """Return an interpreter itself, or the interpreter of the script ``celery``."""
+    script = Path(program)
+    if PYTHON.fullmatch(script.name):
+        return program
+    with suppress(OSError):
+        if script.is_file():
+            with script.open("rb") as file:
+                line = os.fsdecode(file.readline(_SHEBANG_BYTES_MAX))
+            if found := re.match(r"#!\s*(/\S*/python[\d.]*)\s", line):
+                return found[1]
+    if str(script.parent).endswith((".local/bin", "/shims")) or program == "/usr/local/bin/celery":
+        return None  # pip has put it there for some interpreter elsewhere
+    return str(
+        script.with_name("python3" if str(script.parent) in {"/usr/bin", "/bin"} else "python")
+    )
