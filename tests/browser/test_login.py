@@ -49,7 +49,7 @@ def test_a_token_opens_the_page_until_it_is_revoked(start_branch, open_page, axe
     page.get_by_role("button", name="New token").click()
     page.get_by_label("Name").fill("otto")
     page.get_by_label("Role").select_option("operator")
-    page.get_by_role("button", name="Make the token").click()
+    page.get_by_role("button", name="Create token").click()
     shown = page.get_by_role("dialog", name="The token otto")
     token = shown.locator("code").first.inner_text()
     assert token.startswith("cyme_o_")

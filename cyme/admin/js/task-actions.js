@@ -3,7 +3,7 @@
    await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
    await retryTask(context, task)              -> true if it was sent again
    await cancelTask(context, task)             -> true if it was cancelled
-   await showStack(context, task)              where it hangs; without a uuid, all of task.instance */
+   await showStack(context, task)              -> true if the user ended it; without a uuid, of task.instance */
 
 import { appNames } from "./app-names.js";
 import { check, confirm, field, openDialog } from "./dialog.js";
@@ -75,9 +75,12 @@ export async function cancelTask({ api }, task) {
     action: "Cancel the task",
     danger: true,
   });
-  if (!isSure) return false;
+  return isSure && cancel(api, task);
+}
+
+async function cancel(api, task) {
   const path = api.path("cluster", "tasks", task.uuid, "cancel");
-  const { count, warnings = [] } = await api.post(path, { query: { terminate: isRunning || "" } });
+  const { count, warnings = [] } = await api.post(path, { query: { terminate: task.state === "STARTED" || "" } });
   const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
   toast(outcome, warnings.length ? { kind: "warn", detail: warnings.join(" "), timeoutMs: 0 } : {});
   return true;
@@ -95,13 +98,14 @@ export function showStack({ api }, task) {
   };
   void ask();
   return openDialog({
-    title: `Where ${nameOf(task)} is at this moment`,
+    title: `Stack of ${nameOf(task)}`,
     size: "large",
     body: place,
     actions: [
       { label: "Look again", run: async () => (await ask(), false) },
+      task.state === "STARTED" && { label: "End the task now", kind: "danger", run: () => cancel(api, task) },
       { label: "Close", kind: "primary" },
-    ],
+    ].filter(Boolean),
   }).done;
 }
 

@@ -1,6 +1,6 @@
 /* Who may use a branch: its tokens, made and revoked. A token's secret is shown once. */
 
-import { check, confirm, field, openDialog } from "../dialog.js";
+import { confirm, field, openDialog } from "../dialog.js";
 import { h } from "../dom.js";
 import { badge, button, code, empty, failed, notice, screenHead, select, time } from "../parts.js";
 import { createTable } from "../table.js";
@@ -191,16 +191,14 @@ class TokensScreen {
       name: field({
         name: "name",
         label: "Name",
-        required: true,
         placeholder: "grafana",
-        hint: "Whose it is. It is shown beside everything that is done with the token.",
+        hint: "The person or program that uses it; events show this name. Empty: the role and a number.",
         attributes: { maxlength: 128 },
       }),
       role: field({ name: "role", label: "Role", type: "select", options: ROLES }),
     };
     const make = () => {
-      const name = fields.name.value().trim();
-      check({ name: !name && "Give it a name." });
+      const name = fields.name.value().trim() || this.#freeName(fields.role.value());
       return this.#context.api.put(this.#path(name), { query: { role: fields.role.value() } });
     };
     const made = await openDialog({
@@ -211,11 +209,18 @@ class TokensScreen {
         h("p", { class: "lead" }, "Give each person and program a token of its own, with the least role that does."),
         Object.values(fields).map((each) => each.node),
       ),
-      actions: [{ label: "Cancel" }, { label: "Make the token", kind: "primary", run: make, fields }],
+      actions: [{ label: "Cancel" }, { label: "Create token", kind: "primary", run: make, fields }],
     }).done;
     if (!made) return;
     showSecret(made, branch);
     await this.#load();
+  }
+
+  #freeName(role) {
+    const taken = new Set(this.table.rows().map((row) => row.name));
+    let number = 1;
+    while (taken.has(`${role}-${number}`)) number += 1;
+    return `${role}-${number}`;
   }
 
   async #revoke(row) {

@@ -21,6 +21,7 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
+import { deployButton } from "../../release-form.js";
 import { releaseList } from "../../release-list.js";
 import { whenTold } from "../../schedule-words.js";
 import { toast } from "../../toast.js";
@@ -145,7 +146,14 @@ class AppScreen {
             },
             this.panels.instances,
           ),
-          panel({ title: "Releases", flush: true }, this.releases.node),
+          panel(
+            {
+              title: "Releases",
+              flush: true,
+              actions: [row.celery_app && deployButton(context, name, { small: true })],
+            },
+            this.releases.node,
+          ),
           panel(
             {
               title: "Queues",

@@ -6,6 +6,7 @@ import { wordTest } from "../../filters.js";
 import { count } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
+import { deployButton } from "../../release-form.js";
 import { createTable } from "../../table.js";
 import { tally } from "../../table-bars.js";
 
@@ -69,6 +70,17 @@ export function mount(root, context) {
         first: "down",
         hide: "narrow",
         render: (row) => time(row.updated_at),
+      },
+      {
+        id: "actions",
+        label: "",
+        name: "Actions",
+        value: (row) => row.celery_app,
+        sortable: false,
+        align: "end",
+        card: "wide",
+        class: "actions-cell",
+        render: (row) => row.celery_app && deployButton(context, row.name, { small: true }),
       },
     ],
     sort: { by: "name", down: false },

@@ -24,7 +24,7 @@ export function runningTasks(context, instance) {
         h(
           "span",
           { class: "row-end" },
-          button("Where is it?", { small: true, kind: "quiet", run: () => void showStack(context, task) }),
+          button("Show stack", { small: true, kind: "quiet", run: () => void showStack(context, task).then(update) }),
           button("Cancel", {
             small: true,
             kind: "quiet",

@@ -25,9 +25,9 @@ export function mount(root, context) {
   const actions = [
     { label: "Run again", icon: "restart", run: act(retryTask), fits: (state) => FAILED.has(state) },
     {
-      label: "Where is it?",
+      label: "Show stack",
       icon: "search",
-      run: () => void showStack(context, task()),
+      run: () => void act(showStack)(),
       fits: (state) => state === "STARTED",
     },
     { label: "Cancel", icon: "stop", run: act(cancelTask), fits: (state) => !isFinal(state) },
