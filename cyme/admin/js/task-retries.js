@@ -17,7 +17,10 @@ const RATE_MAX = 10_000;
 
 export async function retryMany({ api }, filters, period = "") {
   const path = api.path("cluster", "tasks", "retry");
-  const found = await counted(api, path, await api.post(path, { query: { ...filters, dry_run: true } }));
+  const trial = await api.post(path, { query: { ...filters, dry_run: true } });
+  const found = await counted(api, path, trial);
+  // Tasks that fail while the dialog is open are not in its number, so they are not sent.
+  const until = filters.until ?? trial[0]?.began_at;
   if (!found.kept) {
     toast("No failed task can be run again", { kind: "info", detail: notes(found) });
     return false;
@@ -38,9 +41,9 @@ export async function retryMany({ api }, filters, period = "") {
     check({
       rate: !(rate.value() > 0 && rate.value() <= RATE_MAX) && `Enter a number over 0, up to ${count(RATE_MAX)}.`,
     });
-    return api.post(path, { query: { ...filters, rate: rate.value() } });
+    return api.post(path, { query: { ...filters, until, rate: rate.value() } });
   };
-  const words = `${period && `They failed in the ${period}. `}Each task is sent again as it was. ${notes(found)}`;
+  const words = `${selection(filters, period)} Each task is sent again with its original arguments. ${notes(found)}`;
   const begun = await openDialog({
     title: `Run ${plural(found.kept, "task")} again?`,
     size: "small",
@@ -53,6 +56,20 @@ export async function retryMany({ api }, filters, period = "") {
   if (!begun) return false;
   await followRetries(api, path, begun, { filters, total: found.kept });
   return true;
+}
+
+/** Returns a sentence that names the filters which choose the tasks. */
+function selection({ q, app, queue, name, instance, failure }, period) {
+  const parts = [
+    name && `named ${name}`,
+    app && `of the app ${app}`,
+    queue && `from the queue ${queue}`,
+    instance && `on the instance ${instance}`,
+    q && `with “${q}”`,
+    failure && "of this group",
+    period && `that failed in the ${period}`,
+  ].filter(Boolean);
+  return parts.length ? `These are the tasks ${parts.join(" ")}.` : "";
 }
 
 /** Waits until each broker was looked through, and returns the sums. */
@@ -148,7 +165,7 @@ function followRetries(api, path, begun, { filters, total }) {
   }).done;
 }
 
-async function failuresSince(api, { failure, ...filters }, since) {
+async function failuresSince(api, { failure, until: _, ...filters }, since) {
   const { groups } = await api.get("/cluster/failures/", { query: { ...filters, since } });
   const number = groups.filter(({ id }) => !failure || id === failure).reduce((sum, each) => sum + each.count, 0);
   const how = failure ? "failed in this way" : "failed";
