@@ -28,6 +28,7 @@ from urllib.parse import unquote_to_bytes
 import falcon
 import msgspec
 
+from cyme.api.compression import compress
 from cyme.api.conditions import expected_version, prefers_async
 from cyme.api.inputs import Nothing
 from cyme.api.parameters import BODY_BYTES_MAX, PUBLIC_BODY_BYTES_MAX, Parameters, given_parameters
@@ -183,6 +184,8 @@ def operation(
             body = method(self, req, **names)
             if body is not None:
                 resp.data = encode(body)
+                if not is_public:
+                    compress(req, resp, req.caller)
 
         respond.operation = Operation(  # type: ignore[attr-defined] # read by routes_of
             summary=summary,

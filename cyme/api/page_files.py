@@ -9,6 +9,7 @@ from __future__ import annotations
 import functools
 import gzip
 import hashlib
+import re
 from collections.abc import Mapping
 from importlib import resources
 from pathlib import Path
@@ -16,6 +17,7 @@ from pathlib import Path
 import falcon
 
 from cyme.api import page_parameters
+from cyme.api.compression import accepts_gzip
 from cyme.api.conditions import send_tag
 from cyme.api.operations import ApiRequest
 
@@ -23,6 +25,10 @@ ROOT = "/admin"
 STATIC = f"{ROOT}/static/"
 
 INDEX = "index.html"
+
+#: This style sheet imports the others. The branch joins them, which halves their size on the wire.
+STYLES = "css/page.css"
+_IMPORT = re.compile(rb'^@import "([\w-]+\.css)";$', re.MULTILINE)
 
 #: Only what has a type here is served.
 _TYPES = {
@@ -38,14 +44,18 @@ _HEADERS = {
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
         "connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
     ),
+    "cache-control": "no-cache",
     "cross-origin-opener-policy": "same-origin",
     "referrer-policy": "same-origin",
     "vary": "accept-encoding",
 }
 
-#: What may be another one later is asked for again each time.
-_ASKED_AGAIN = "no-cache"
-_KEPT = "max-age=31536000, immutable"
+#: A script or style sheet is no document, and the page loads dozens: each header counts.
+_HEADERS_OF_PARTS = {
+    "content-security-policy": "default-src 'none'; script-src 'self'",
+    "cache-control": "max-age=31536000, immutable",
+    "vary": "accept-encoding",
+}
 
 
 class PageFile:
@@ -74,6 +84,10 @@ def page_files() -> Mapping[str, PageFile]:
         if each.suffix in _TYPES
     }
     files[page_parameters.PATH] = PageFile(_TYPES[".js"], page_parameters.parameters_module())
+    styles = _IMPORT.sub(
+        lambda name: files[f"css/{name[1].decode()}"].content, files[STYLES].content
+    )
+    files[STYLES] = PageFile(_TYPES[".css"], styles)
     tags = "".join(file.tag for file in files.values())
     digest = hashlib.sha256(tags.encode()).hexdigest()[:16]
     index = files[INDEX]
@@ -101,13 +115,15 @@ class PageResource:
         file = self._files.get(path) or self._files.get(without_digest)
         if file is None:
             raise falcon.HTTPRouteNotFound
-        resp.set_headers(_HEADERS)
-        is_for_ever = path in self._files and without_digest in self._files
-        resp.set_header("cache-control", _KEPT if is_for_ever else _ASKED_AGAIN)
-        send_tag(req, resp, file.tag)
+        has_digest = path in self._files and without_digest in self._files
+        if has_digest and without_digest != INDEX:
+            resp.set_headers(_HEADERS_OF_PARTS)
+        else:
+            resp.set_headers(_HEADERS)
+            send_tag(req, resp, file.tag)
         resp.content_type = file.media_type
         resp.data = file.content
-        if "gzip" in str(req.env.get("HTTP_ACCEPT_ENCODING", "")):
+        if accepts_gzip(req):
             resp.data = file.compressed
             resp.set_header("content-encoding", "gzip")
 

@@ -68,6 +68,13 @@ def test_what_the_page_names_is_kept_and_sent_compressed(client):
     assert gzip.decompress(reply.content) == plain.content
 
 
+def test_the_style_sheets_are_served_as_one_file(client):
+    styles = client.get("/admin/static/css/page.css").content
+    parts = resources.files("cyme.admin").joinpath("css").iterdir()
+    assert [part.name for part in parts if part.read_bytes() not in styles] == ["page.css"]
+    assert b"@import" not in styles
+
+
 def test_a_page_that_was_opened_before_an_upgrade_finds_its_other_screens(client):
     reply = client.get("/admin/static/0123456789abcdef/js/screens/branches.js")
     assert (reply.status_code, reply.headers["cache-control"]) == (200, "no-cache")

@@ -5,13 +5,11 @@
 
 import { api } from "./api.js";
 import { nextTheme } from "./appearance.js";
-import { confirm } from "./dialog.js";
 import { ACTIONS } from "./instance-actions.js";
 import { shown } from "./keys.js";
 import { live } from "./live.js";
 import { addCommands } from "./palette.js";
 import { href } from "./router.js";
-import { isPausedHere, runNow, setPaused } from "./schedule-actions.js";
 import { SCREENS } from "./screens.js";
 
 export function addEverything({ session, actions, help }) {
@@ -141,6 +139,7 @@ function instanceActions(session) {
 }
 
 function scheduleActions(row) {
+  const perform = (name) => async () => (await import("./schedule-actions.js"))[name]({ api, live }, row);
   const command = (title, icon, what) => ({
     title: `${title} ${row.name}`,
     group: "Do",
@@ -150,26 +149,14 @@ function scheduleActions(row) {
     ...what,
   });
   return [
-    command("Run", "play", { run: () => performRun(row), keywords: "now send" }),
-    !isPausedHere(row)
+    command("Run", "play", { run: perform("confirmRun"), keywords: "now send" }),
+    row.source === "django"
       ? null
       : row.is_enabled
-        ? command("Pause", "pause", { run: () => performPause(row, true) })
-        : command("Resume", "play", { run: () => performPause(row, false) }),
+        ? command("Pause", "pause", { run: perform("confirmPause") })
+        : command("Resume", "play", { run: perform("resume") }),
     command("Edit", "edit", { href: href("schedules", row.app, row.name, { edit: 1 }), keywords: "change" }),
   ].filter(Boolean);
-}
-
-async function performRun(row) {
-  if (!(await confirm({ title: `Run ${row.name} now?`, body: `${row.task} is sent once more.`, action: "Run now" })))
-    return;
-  await runNow({ api }, row);
-}
-
-async function performPause(row, isPaused) {
-  const body = "Nothing is sent until it is resumed, and it does not catch up on missed runs.";
-  if (isPaused && !(await confirm({ title: `Pause ${row.name}?`, body, action: "Pause" }))) return;
-  await setPaused({ api, live }, row, isPaused);
 }
 
 function rows(store, group, symbol, of) {

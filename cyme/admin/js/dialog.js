@@ -23,6 +23,7 @@
 
 import { Problem } from "./api.js";
 import { fill, h, icon, optionNodes, uniqueId } from "./dom.js";
+import { problemBox } from "./parts.js";
 import { toast } from "./toast.js";
 
 const EXISTS = 412;
@@ -240,28 +241,6 @@ function inputOf(type, given, value, options, rows) {
     return select;
   }
   return h("input", { type, class: "input", autocomplete: "off", spellcheck: "false", ...given, value: value ?? "" });
-}
-
-/** Returns a box that tells of a problem of the API. */
-export function problemBox(error) {
-  const errors = error.errors ?? [];
-  return h(
-    "div",
-    { class: "notice", dataset: { kind: "error" } },
-    icon("alert"),
-    h(
-      "div",
-      {},
-      h("strong", {}, error.title || "That did not work"),
-      errors.length
-        ? h(
-            "ul",
-            {},
-            errors.map((each) => h("li", {}, h("code", {}, each.parameter), ` ${each.detail}`)),
-          )
-        : h("p", {}, error.detail || error.message),
-    ),
-  );
 }
 
 function setBusy(foot, button, isBusy) {

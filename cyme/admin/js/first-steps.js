@@ -1,41 +1,21 @@
 /* The guide of a new cluster: three steps to the first task, each ticked off as it is taken.
 
-   const guide = firstSteps(context);   guide.node   guide.update() */
+   const guide = firstSteps(context, place);   guide.update() */
 
 import { appNames } from "./app-names.js";
 import { h, icon, refill } from "./dom.js";
 import { code, link, panel } from "./parts.js";
 
-/**
- * Whoever has had an instance for so long needs no guide. It is no longer than tasks are counted, so
- * that a guide which went does not come back when they are forgotten.
- */
-const NEW_FOR_MS = 10 * 60_000;
-
-export function firstSteps({ live, href, session }) {
+export function firstSteps({ live, href, session }, place) {
   const list = h("ol", { class: "steps" });
-  const node = panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list);
+  place.append(panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list));
   return {
-    node,
     update: () => {
       const steps = stepsOf(live, href, session);
       const at = steps.findIndex((step) => !step.isDone);
-      node.hidden = !live.apps.loaded || !live.instances.loaded || isAtWork(live);
       refill(list, steps, () => steps.map((step, index) => stepRow(step, index, index === at, session)));
     },
   };
-}
-
-/** Tells whether the cluster is beyond its first steps: it works, or has been there for a while. */
-function isAtWork(live) {
-  if (!live.instances.size) return false;
-  const isOld = (row) => Date.now() - Date.parse(row.created_at) > NEW_FOR_MS;
-  return hasWorked(live) || live.instances.all().some(isOld);
-}
-
-function hasWorked(live) {
-  const tasks = live.vitals.get()?.tasks;
-  return (tasks?.succeeded ?? 0) + (tasks?.failed ?? 0) > 0;
 }
 
 function stepsOf(live, href, session) {
@@ -61,7 +41,7 @@ function stepsOf(live, href, session) {
       title: "Send a task",
       words: "Send it from your own code as always, or from here.",
       command: `cyme send ${app} TASK --wait`,
-      isDone: hasWorked(live),
+      isDone: false,
       place: ["Send a task", href("tasks", { create: 1 })],
     },
   ];

@@ -32,8 +32,8 @@ import { Events, Store, tellSoon, Value } from "./stores.js";
 const POLL_MS = 5_000;
 const RETRY_STREAM_MS = 15_000;
 const RELOAD_MS_MIN = 2_000;
-/** Lists wait for so long until the stream is there. */
-const OPENING_MS_MAX = 500;
+/** Lists wait this long for the stream. Lists that are loaded before it opens must be loaded again. */
+const OPENING_MS_MAX = 1_500;
 /** All that changes at a time is asked for in one request. */
 const GATHER_MS = 200;
 /** A record from another branch may come so much later than word of it. */
@@ -154,7 +154,7 @@ class Live {
         this.schedules.replace(rows.map((row) => this.#withRuns(row))),
       ),
       list("vitals", "/cluster/vitals/", (vitals) => this.vitals.set(vitals)),
-      list("events", "/events/?follow=0&limit=100", (events) => this.events.add(events)),
+      list("events", "/events/?follow=0&limit=20", (events) => this.events.add(events)),
     ]);
     this.#addOwnQueues();
   }

@@ -4,13 +4,9 @@
 
 import { tellFault } from "./dialog.js";
 import { fill, h, icon } from "./dom.js";
-import { button } from "./parts.js";
+import { button, mark } from "./parts.js";
 import { session } from "./session.js";
 import { themeSwitch } from "./appearance.js";
-
-export function mark() {
-  return h("img", { src: "/admin/static/icon.svg", alt: "", width: 32, height: 32, class: "mark" });
-}
 
 export function loginView(root, { done, back, canGoBack }) {
   const fault = h("p", { class: "field-fault", id: "token-fault", role: "alert" });

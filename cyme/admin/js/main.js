@@ -4,7 +4,6 @@ import { api } from "./api.js";
 import { h, fill } from "./dom.js";
 import { startKeys } from "./keys.js";
 import { live } from "./live.js";
-import { loginView } from "./login.js";
 import { button, failed } from "./parts.js";
 import { current } from "./router.js";
 import { screenNamed } from "./screens.js";
@@ -34,7 +33,7 @@ async function enter() {
   try {
     await session.load();
   } catch (error) {
-    if (error.status === 401) askForToken();
+    if (error.status === 401) await askForToken();
     else
       fill(
         app,
@@ -52,8 +51,9 @@ async function enter() {
   shell.start();
 }
 
-function askForToken({ canGoBack = false } = {}) {
+async function askForToken({ canGoBack = false } = {}) {
   leave();
+  const { loginView } = await import("./login.js");
   document.title = "Log in · Cyme";
   loginView(app, {
     canGoBack,
@@ -65,7 +65,7 @@ function askForToken({ canGoBack = false } = {}) {
 
 function loggedOut() {
   if (!shell) return;
-  askForToken();
+  void askForToken();
   toast("Your session has ended", {
     kind: "warn",
     detail: "It was idle for too long, or its token was revoked. Log in again; you come back to where you were.",

@@ -29,7 +29,6 @@
 import { debounce, fill, h, icon, optionNodes, uniqueId, write } from "./dom.js";
 import { ago, clock, millis, moment, NOTHING, shortly, until } from "./format.js";
 import { toast } from "./toast.js";
-import { problemBox } from "./dialog.js";
 
 const COPIED_MS = 2000;
 
@@ -377,4 +376,30 @@ export function refreshTimes() {
     if (!node) times.delete(kept);
     else if (node.isConnected) write(node, node.words());
   }
+}
+
+/** Returns a box that shows an error of the API. */
+export function problemBox(error) {
+  const errors = error.errors ?? [];
+  return h(
+    "div",
+    { class: "notice", dataset: { kind: "error" } },
+    icon("alert"),
+    h(
+      "div",
+      {},
+      h("strong", {}, error.title || "That did not work"),
+      errors.length
+        ? h(
+            "ul",
+            {},
+            errors.map((each) => h("li", {}, h("code", {}, each.parameter), ` ${each.detail}`)),
+          )
+        : h("p", {}, error.detail || error.message),
+    ),
+  );
+}
+
+export function mark() {
+  return h("img", { src: "/admin/static/icon.svg", alt: "", width: 32, height: 32, class: "mark" });
 }

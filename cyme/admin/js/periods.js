@@ -6,14 +6,11 @@
    periodText(period)      "21 Nov 18:00 to 08:00"
    periodSelect(context)   chooses the period of Overview */
 
-import { check, field, openDialog } from "./dialog.js";
-import { h } from "./dom.js";
 import { shortly } from "./format.js";
 import { select } from "./parts.js";
 
 const HOUR_MS = 3_600_000;
 const HOURS = { hour: 1, day: 24, weekend: 72 };
-const HOURS_MAX = 96;
 const NIGHT = { begins: 18, ends: 8 };
 
 const TIMES = [
@@ -45,33 +42,10 @@ export function periodSelect({ go, href, query }) {
   const value = period ? (query.get("time") ?? "chosen") : "";
   const chosen = value === "chosen" ? [["chosen", periodText(period)]] : [];
   const run = async (time) => {
-    const other = time === "other" && (await askForPeriod(period));
+    const other = time === "other" && (await (await import("./period-form.js")).askForPeriod(period));
     if (time !== "other" || other) go(href("", other ? periodQuery(other) : { time }));
     else node.input.value = value;
   };
   const node = select({ label: "Time", value, options: [...TIMES, ...chosen, ["other", "Other time …"]], run });
   return node;
-}
-
-function askForPeriod(before) {
-  const local = (date) => new Date(date - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 16);
-  const { since, until } = before ?? periodOf(new URLSearchParams({ time: "hour" }));
-  const fields = {
-    since: field({ name: "since", label: "From", type: "datetime-local", value: local(since) }),
-    until: field({ name: "until", label: "To", type: "datetime-local", value: local(until) }),
-  };
-  const read = () => {
-    const [from, to] = [fields.since, fields.until].map((each) => new Date(each.value()).getTime());
-    check({
-      since: !(from < Date.now()) && "Choose a time in the past.",
-      until: !(to > from && to - from <= HOURS_MAX * HOUR_MS) && "Choose a time up to four days later.",
-    });
-    return { since: new Date(from), until: new Date(to) };
-  };
-  return openDialog({
-    title: "Choose a time",
-    size: "small",
-    body: h("div", { class: "form" }, fields.since.node, fields.until.node),
-    actions: [{ label: "Cancel" }, { label: "Show", kind: "primary", run: read, fields }],
-  }).done;
 }

@@ -1,13 +1,13 @@
 /* The releases of an app: what changed, who started it, how it went, and the way back.
 
-   const releases = releaseList(context, name);   releases.node   releases.close()
-   await releaseMarks(context, { app, since })    -> marks for a chart of tasks */
+   const releases = releaseList(context, name);   releases.node   releases.close() */
 
 import { confirm } from "./dialog.js";
 import { fill, h, refill } from "./dom.js";
-import { millis, plural } from "./format.js";
+import { plural } from "./format.js";
 import { roleRefusal } from "./instance-actions.js";
 import { badge, button, code, failed, time } from "./parts.js";
+import { toneOf } from "./release-marks.js";
 import { toast } from "./toast.js";
 import { waiting } from "./waiting.js";
 
@@ -17,9 +17,6 @@ const SHOWN_MAX = 5;
 const LOOK_MS = 2_000;
 
 const HIDDEN = "********";
-
-const TONES = { done: "ok", reverting: "warn", reverted: "warn", failed: "bad" };
-const toneOf = (release) => TONES[release.state] ?? "info";
 
 export function releaseList(context, app) {
   const { api, live, signal } = context;
@@ -140,15 +137,4 @@ function goBackButton(context, release, then) {
     await then();
   };
   return button("Go back", { icon: "restart", small: true, run, disabled: Boolean(refusal), title: refusal });
-}
-
-/** Returns the releases that began in the last `since` seconds, as `chart.mark` takes them. */
-export async function releaseMarks({ api, signal }, { app = "", since }) {
-  const releases = await api.get("/cluster/releases/", { query: { app, since }, signal }).catch(() => []);
-  return releases.map((each) => ({
-    at: millis(each.created_at) / 1000,
-    label: app ? String(each.number) : `${each.app} ${each.number}`,
-    text: `Release ${each.number} of ${each.app}: ${each.state}`,
-    tone: toneOf(each),
-  }));
 }

@@ -4,15 +4,15 @@
 
    The actions are those of cyme/monitoring/diagnosis/remedies.py. */
 
-import { doTo } from "./action-dialogs.js";
-import { confirm } from "./dialog.js";
 import { plural } from "./format.js";
 import { roleRefusal } from "./instance-actions.js";
 import { button, link } from "./parts.js";
-import { copyInstance } from "./scaling.js";
 import { toast } from "./toast.js";
 
-/** Overview shows remedies, and loads the dialogs of tasks only when one is needed. */
+// Overview shows remedies, and must stay small: the code behind a button loads when it is pressed.
+const doTo = async (...given) => (await import("./action-dialogs.js")).doTo.apply(null, given);
+const confirm = async (question) => (await import("./dialog.js")).confirm(question);
+const copyInstance = async (context, model) => (await import("./scaling.js")).copyInstance(context, model);
 const taskActions = () => import("./task-actions.js");
 
 const named = ({ instances }) => (instances.length === 1 ? instances[0] : plural(instances.length, "instance"));

@@ -31,6 +31,18 @@ export async function setPaused({ api, live }, row, isPaused) {
   toast(`${row.name} ${isPaused ? "is paused" : "runs again when it is due"}`);
 }
 
+export async function confirmRun(context, row) {
+  const body = `Cyme sends ${row.task} once, outside of its schedule.`;
+  if (await confirm({ title: `Run ${row.name} now?`, body, action: "Run now" })) await runNow(context, row);
+}
+
+export async function confirmPause(context, row) {
+  const body = "A paused schedule sends no tasks, and does not catch up on missed runs.";
+  if (await confirm({ title: `Pause ${row.name}?`, body, action: "Pause" })) await setPaused(context, row, true);
+}
+
+export const resume = (context, row) => setPaused(context, row, false);
+
 export async function removeSchedule({ api, live }, row) {
   const isSure = await confirm({
     title: `Delete the schedule ${row.name}?`,

@@ -4,13 +4,11 @@
 import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
 import { addEverything } from "./commands.js";
-import { openDialog } from "./dialog.js";
 import { fill, h, icon, on, write } from "./dom.js";
 import { addKey, keysInUse, shown } from "./keys.js";
 import { live } from "./live.js";
-import { mark } from "./login.js";
 import { openPalette } from "./palette.js";
-import { badge, button, failed, iconButton, refreshTimes } from "./parts.js";
+import { badge, button, failed, iconButton, mark, refreshTimes } from "./parts.js";
 import { current, go, href, setQuery, startRouting } from "./router.js";
 import { SCREENS, screenNamed } from "./screens.js";
 import { session } from "./session.js";
@@ -375,7 +373,8 @@ export class Shell {
     this.alerts.setAttribute("title", `${number} alerts`);
   }
 
-  #help() {
+  async #help() {
+    const { openDialog } = await import("./dialog.js");
     openDialog({ title: "Keys", size: "large", body: keyList() });
   }
 }
@@ -414,7 +413,7 @@ export function keyTable(rows) {
 
 /** Returns whether the screen has a row. */
 function focusFirstRow(screen) {
-  const row = screen.querySelector("tbody tr[tabindex]");
+  const row = screen.querySelector("tbody tr[tabindex]") ?? screen.querySelector("tbody th a");
   row?.focus();
   return Boolean(row);
 }

@@ -37,8 +37,8 @@ export function verdictPanel(context) {
     askIn(document.hidden ? SOON_MS : PERIOD_MS);
   };
   const show = async ({ findings: found, is_whole: isWhole, unknown }) => {
-    // Findings bring the dialogs of all remedies along, which a calm Overview does without.
-    const { findingList = () => null } = found.length ? await import("./diagnosis.js") : {};
+    // A calm Overview does not load the code of findings and remedies.
+    const { findingList = () => null } = found.length ? await import("./findings.js") : {};
     attention.hidden = found.length === 0;
     summary.hidden = found.length > 0 && isWhole;
     refill(findings, found, () => findingList(found, context, () => askIn(SOON_MS)));

@@ -8,7 +8,7 @@ import { eventRow } from "../event-row.js";
 import { count, millis, percent, plural, shortly } from "../format.js";
 import { link, notice, panel } from "../parts.js";
 import { periodQuery } from "../periods.js";
-import { releaseMarks } from "../release-list.js";
+import { releaseMarks } from "../release-marks.js";
 
 const ROWS_SHOWN = 8;
 const EVENTS_MAX = 1_000;

@@ -4,16 +4,16 @@ import { seriesChart, shareBar } from "../chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../event-row.js";
 import { bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
-import { firstSteps } from "../first-steps.js";
 import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
-import { releaseMarks } from "../release-list.js";
+import { releaseMarks } from "../release-marks.js";
 import { periodOf, periodSelect, periodText } from "../periods.js";
-import { createTable } from "../table.js";
+import { shortTable } from "../table-short.js";
 import { verdictPanel } from "../verdict.js";
-import { waiting } from "../waiting.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
+/** Tasks are counted for this long, so the guide does not come back when the counts fall to zero. */
+const NEW_FOR_MS = 10 * 60_000;
 const STATES = [
   "running",
   "starting",
@@ -80,14 +80,13 @@ export async function mount(root, context) {
   return () => {
     ends.forEach((end) => end());
     verdict.destroy();
-    deepest.table.destroy();
   };
 }
 
 async function showPast(context, period, lead, place) {
   write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
+  const [{ pastOverview }, { waiting }] = await Promise.all([import("./overview-past.js"), import("../waiting.js")]);
   fill(place, waiting());
-  const { pastOverview } = await import("./overview-past.js");
   const again = () => showPast(context, period, lead, place);
   fill(place, await pastOverview(context, period).catch((error) => failed(error, again)));
   return undefined;
@@ -104,9 +103,27 @@ function summary({ live, session }) {
   return `Cluster ${session.cluster}: ${counts.join(", ")}.`;
 }
 
+/** Only a new cluster loads the guide. */
 function steps(context) {
-  const guide = firstSteps(context);
-  return { node: guide.node, update: guide.update };
+  const { live } = context;
+  const node = h("div", { hidden: true });
+  let guide = null;
+  const update = async () => {
+    const isNew = () => live.apps.loaded && live.instances.loaded && !isAtWork(live);
+    if (isNew()) {
+      guide ??= import("../first-steps.js").then(({ firstSteps }) => firstSteps(context, node));
+      (await guide).update();
+    }
+    node.hidden = !isNew();
+  };
+  return { node, update };
+}
+
+/** Returns whether the cluster is past its first steps: it has run a task, or has had an instance for a while. */
+function isAtWork(live) {
+  const { succeeded = 0, failed = 0 } = live.vitals.get()?.tasks ?? {};
+  const isOld = (row) => Date.now() - Date.parse(row.created_at) > NEW_FOR_MS;
+  return live.instances.size > 0 && (succeeded + failed > 0 || live.instances.all().some(isOld));
 }
 
 /** Tells whose figures did not come, so that nobody takes the sums below for the whole. */
@@ -177,10 +194,10 @@ function tiles({ live, href }) {
       () => `in ${plural(queued().length, "queue")}`,
     ),
     tile(
-      "Workers use",
-      href("instances", { sort: "cpu", down: 1 }),
+      "Worker memory",
+      href("instances", { sort: "memory", down: 1 }),
       () => bytes(memory()),
-      () => `${figure(cpu())} processors`,
+      () => `CPU ${percent(cpu())}`,
     ),
   ];
   return {
@@ -222,7 +239,7 @@ function throughput(context) {
       { name: "Succeeded", tone: "accent" },
     ],
   });
-  const none = h("p", { class: "chart-none" }, "No task has been worked on in the last ten minutes.");
+  const none = h("p", { class: "chart-none" }, "No task has ended in the last ten minutes.");
   const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes" }, chart.node, none);
   let marked = null;
   const mark = async () => {
@@ -237,10 +254,12 @@ function throughput(context) {
       void mark();
       const { tasks, as_of } = live.vitals.get() ?? {};
       const step = tasks?.series.length > 1 ? tasks.series[1][0] - tasks.series[0][0] : 10;
-      // A span that is not over holds too little, and would be drawn as a fall.
-      const series = (tasks?.series ?? []).filter(([at]) => (at + step) * 1000 <= millis(as_of));
+      const hasTasks = ([, succeeded, failed]) => succeeded + failed > 0;
+      // An unfinished span would be drawn as a fall, so it is left out unless it has the first tasks.
+      const finished = (tasks?.series ?? []).filter(([at]) => (at + step) * 1000 <= millis(as_of));
+      const series = finished.some(hasTasks) ? finished : (tasks?.series ?? []);
       chart.update(series.map(([at, succeeded, failed]) => [at, failed / step, succeeded / step]));
-      const isQuiet = series.every(([, succeeded, failed]) => !succeeded && !failed);
+      const isQuiet = !series.some(hasTasks);
       none.hidden = !isQuiet;
       chart.node.hidden = isQuiet;
     },
@@ -278,7 +297,7 @@ function states({ live, href }) {
 
 function queues({ live, href, go }) {
   let deepest = 1;
-  const table = createTable({
+  const table = shortTable({
     label: "Deepest queues",
     key: (row) => `${row.app}/${row.name}`,
     columns: [
@@ -286,7 +305,6 @@ function queues({ live, href, go }) {
         id: "name",
         label: "Queue",
         head: true,
-        sortable: false,
         value: (row) => row.name,
         render: (row) => [
           link(row.name, href("queues", row.app, row.name), { class: "strong" }),
@@ -297,7 +315,6 @@ function queues({ live, href, go }) {
         id: "depth",
         label: "Waiting",
         align: "end",
-        sortable: false,
         value: (row) => row.waiting,
         watch: waitingText,
         render: waitingText,
@@ -306,7 +323,6 @@ function queues({ live, href, go }) {
         id: "bar",
         label: "",
         name: "Depth as a bar",
-        sortable: false,
         hide: "medium",
         card: "none",
         width: "16%",
@@ -317,7 +333,6 @@ function queues({ live, href, go }) {
         id: "oldest",
         label: "Oldest",
         align: "end",
-        sortable: false,
         hide: "medium",
         value: (row) => row.oldest_s,
         watch: oldestWait,
@@ -327,7 +342,6 @@ function queues({ live, href, go }) {
         id: "in",
         label: "In",
         align: "end",
-        sortable: false,
         value: (row) => row.in_rate,
         render: (row) => rate(row.in_rate),
       },
@@ -335,7 +349,6 @@ function queues({ live, href, go }) {
         id: "out",
         label: "Out",
         align: "end",
-        sortable: false,
         value: (row) => row.out_rate,
         render: (row) => rate(row.out_rate),
       },
@@ -343,34 +356,33 @@ function queues({ live, href, go }) {
         id: "consumers",
         label: "Consumers",
         align: "end",
-        sortable: false,
         value: (row) => row.consumers,
         render: (row) => h("span", { class: row.consumers === 0 && row.depth ? "bad" : "" }, count(row.consumers)),
       },
     ],
-    sort: { by: "depth", down: true },
     open: (row) => go(href("queues", row.app, row.name)),
     tone: (row) => (row.error ? "warn" : row.consumers === 0 && row.depth ? "bad" : ""),
-    empty: () =>
-      h(
-        "p",
-        { class: "table-none" },
-        live.queues.size ? "Queue depths are read every few seconds and appear here." : "No queue is declared yet.",
-      ),
   });
+  const none = h("p", { class: "table-none" });
   const node = panel(
     { title: "Deepest queues", flush: true, actions: [link("All queues", href("queues"))] },
     table.node,
+    none,
   );
   return {
     node,
-    table,
     update: () => {
       const rows = [...(live.vitals.get()?.queues ?? [])]
         .sort((a, b) => (b.waiting ?? -1) - (a.waiting ?? -1))
         .slice(0, QUEUES_SHOWN);
       deepest = Math.max(1, ...rows.map((row) => row.waiting ?? 0));
       table.setRows(rows);
+      table.node.hidden = !rows.length;
+      none.hidden = rows.length > 0;
+      write(
+        none,
+        live.queues.size ? "The first figures of the queues arrive in a few seconds." : "There are no queues yet.",
+      );
     },
   };
 }

@@ -9,7 +9,7 @@ import { count, plural } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../periods.js";
-import { releaseMarks } from "../../release-list.js";
+import { releaseMarks } from "../../release-marks.js";
 import { sendTask } from "../../task-actions.js";
 import { retryMany } from "../../task-retries.js";
 import { queueUrl } from "../../url-form.js";
