@@ -34,7 +34,7 @@ from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.store import cancelled_tasks
-from cyme.tasks.termination import GRACE_S
+from cyme.worker_protocol.commands import GRACE_S
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller

@@ -28,7 +28,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
-from cyme.tasks.cancelled_tasks import FROM_BRANCH
+from cyme.worker_protocol.commands import FROM_BRANCH
 
 logger = logging.getLogger(__name__)
 

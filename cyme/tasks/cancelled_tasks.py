@@ -31,6 +31,7 @@ from celery.worker.worker import WorkController
 from cyme.tasks.deliveries import groups_of, queue_of
 from cyme.tasks.held_tasks import HeldRequests, take_from_pool
 from cyme.tasks.termination import Terminations
+from cyme.worker_protocol.commands import FROM_BRANCH, OUTCOME_COMMAND
 
 logger = logging.getLogger(__name__)
 
@@ -40,11 +41,6 @@ VARIABLE = "CYME_CANCELLED_TASKS"
 #: A task stays cancelled this long, in seconds. Celery itself forgets after three hours.
 KEPT_S = 30 * 24 * 3600
 
-#: The argument by which a ``revoke`` command says that a branch sent it. Other workers ignore it.
-FROM_BRANCH = "from_cyme"
-
-#: The remote control command that asks which cancelled tasks had begun already.
-OUTCOME_COMMAND = "cyme_cancel_outcome"
 
 #: Celery asks the result backend for each id of a ``revoke`` command, and takes no task meanwhile.
 #: For more ids than this, each result is stored when its task is discarded.

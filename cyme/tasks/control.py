@@ -10,8 +10,7 @@ from __future__ import annotations
 
 from typing import Any
 
-#: Names the serializer of the reply in a message; workers without this module ignore it.
-ANSWER_IN = "answer_in"
+from cyme.worker_protocol.commands import ANSWER_IN
 
 #: Serializers of events that a branch reads.
 EVENT_SERIALIZERS = frozenset({"json", "msgpack"})

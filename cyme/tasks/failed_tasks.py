@@ -21,10 +21,12 @@ from typing import Any
 from celery import bootsteps
 from celery.exceptions import Reject
 from celery.worker import request as worker_request
-from kombu.compression import compress
 from kombu.utils.json import dumps
 
 from cyme.tasks.deliveries import chain_options, workflow_of
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
+from cyme.worker_protocol.rabbitmq import body_sent
+from cyme.worker_protocol.redis import evaluate
 
 logger = logging.getLogger(__name__)
 
@@ -32,11 +34,6 @@ logger = logging.getLogger(__name__)
 VARIABLE = "CYME_KEEP_FAILED_TASKS"
 SETTING = "cyme_keep_failed_tasks"
 
-QUEUE = "cyme.failed"
-MESSAGES = "cyme.failed"
-MOMENTS = "cyme.failed.at"
-
-COUNT_MAX = 50_000
 BYTES_MAX = 64 * 1024 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
 AGE_S_MAX = 7 * 24 * 3600
@@ -248,19 +245,3 @@ def _is_in_chord(request: Any) -> bool:
     return bool(workflow_of(request).get("chord")) or any(
         options.get("chord") for options in chain_options(request)
     )
-
-
-def body_sent(message: Any) -> bytes:
-    """Return the body of a message as it was sent; Kombu has decompressed and maybe decoded it."""
-    body = message.body
-    if isinstance(body, str):
-        body = body.encode(message.content_encoding or "utf-8")
-    compression = message.headers.get("compression")
-    return bytes(compress(body, compression)[0] if compression and not message.errors else body)
-
-
-def evaluate(channel: Any, script: str, keys: Any, *arguments: Any) -> Any:
-    """Run a Lua script, its keys having the prefix that the application gives to all of its own."""
-    prefix = getattr(channel, "global_keyprefix", "") or ""
-    with channel.conn_or_acquire() as client:
-        return client.eval(script, len(keys), *(f"{prefix}{key}" for key in keys), *arguments)

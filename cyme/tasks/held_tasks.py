@@ -15,9 +15,9 @@ from celery.worker.control import Panel
 
 from cyme.tasks.deliveries import groups_of, queue_of
 from cyme.tasks.termination import can_terminate
+from cyme.worker_protocol.commands import HELD_COMMAND
 
-#: The remote control command that asks for the list, and how many tasks the answer has at most.
-COMMAND = "cyme_held"
+#: An answer lists at most this many tasks.
 TASKS_MAX = 50_000
 
 
@@ -50,7 +50,7 @@ class HeldRequests:
 
         Consumer.create_task_handler = on_connected
         signals.task_received.connect(on_received, weak=False)
-        Panel.register(answer, name=COMMAND, type="inspect", visible=False)
+        Panel.register(answer, name=HELD_COMMAND, type="inspect", visible=False)
 
     def waits(self, request: Any) -> bool:
         """Return whether a request waits for a slot, a rate limit or its ETA."""

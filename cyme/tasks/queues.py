@@ -13,7 +13,8 @@ from celery.worker.consumer import Consumer, Tasks
 from kombu import Queue
 from kombu.exceptions import OperationalError
 
-from cyme.tasks.rabbitmq import GlobalQos, is_quorum, leave_global_qos, version_of
+from cyme.tasks.rabbitmq import GlobalQos, leave_global_qos
+from cyme.worker_protocol.rabbitmq import is_quorum, version_of
 
 logger = logging.getLogger(__name__)
 

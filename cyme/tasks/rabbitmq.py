@@ -9,37 +9,20 @@
 from __future__ import annotations
 
 import logging
-import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from amqp import spec
 from amqp.channel import Channel
-from amqp.exceptions import AMQPNotImplementedError, PreconditionFailed
+from amqp.exceptions import AMQPNotImplementedError
 from kombu.transport import pyamqp
 
-from cyme.tasks.failed_tasks import body_sent
+from cyme.worker_protocol.rabbitmq import copy_of, is_worn, version_of
 
 logger = logging.getLogger(__name__)
 
-#: How RabbitMQ names the first argument in which a declaration differs from its queue.
-_DIFFERENCE = re.compile(
-    r"inequivalent arg '(?P<name>x-[\w-]+)'.* but current is "
-    r"(?:none|(?:the value )?'(?P<value>.*?)'(?: of type '(?P<type>\w+)')?)$"
-)
-#: A queue has fewer arguments that RabbitMQ compares.
-_ARGUMENTS_MAX = 20
-#: How it says in a 404 that a queue exists and cannot be reached.
-_IS_UNREACHABLE = re.compile(
-    "down or inaccessible|has crashed|stopped by supervisor|due to timeout"
-)
-_BOOLEANS: Mapping[str, object] = {"true": True, "false": False}
 _NO_GLOBAL_QOS = "does not support global qos"
 
-#: The header in which a quorum queue counts the earlier deliveries of a message.
-_DELIVERY_COUNT = "x-delivery-count"
-#: From this version on, ``basic.nack`` does not count as a delivery.
-_NACK_IS_FREE = (4, 3)
 
 #: How long the broker may take to accept a connection, or a copy of a message, in seconds.
 ANSWER_S = 5
@@ -86,51 +69,6 @@ def leave_global_qos(consumer: Any) -> None:
     tasks.consume()
 
 
-def version_of(connection: Any) -> tuple[int, ...]:
-    """Return the version of RabbitMQ behind a connection of py-amqp; empty for another broker."""
-    properties = connection.server_properties or {}
-    if properties.get("product") != "RabbitMQ":
-        return ()
-    return tuple(map(int, re.findall(r"\d+", str(properties.get("version")))[:2]))
-
-
-def is_absent(not_found: Exception) -> bool:
-    """Return whether a 404 means that a queue or an exchange does not exist."""
-    return _IS_UNREACHABLE.search(str(not_found)) is None
-
-
-def is_quorum(connection: Any, name: str, arguments: Mapping[str, Any] | None = None) -> bool:
-    """Return whether an existing queue is a quorum queue.
-
-    AMQP reveals the type only when it refuses to declare the queue as a classic one. A refusal
-    names one argument, so each is corrected until the type's turn comes.
-    """
-    classic = {**(arguments or {}), "x-queue-type": "classic"}
-    for _ in range(_ARGUMENTS_MAX):
-        with connection.channel() as channel:
-            try:
-                channel.queue_declare(name, durable=True, auto_delete=False, arguments=classic)
-            except PreconditionFailed as exc:
-                found = _DIFFERENCE.search(exc.reply_text or "")
-            else:
-                found = None
-        if found is None or found["name"] == "x-queue-type":
-            return found is not None and found["value"] == "quorum"
-        before = classic.pop(found["name"], None)
-        if found["value"] is not None:
-            classic[found["name"]] = _typed(found["value"], found["type"])
-        if classic.get(found["name"]) == before:
-            break
-    return False
-
-
-def _typed(value: str, kind: str | None) -> object:
-    """Return the value of an argument from the text of a refusal."""
-    if kind == "longstr":
-        return value
-    return int(value) if value.lstrip("-").isdecimal() else _BOOLEANS.get(value, value)
-
-
 def give_back(app: Any, messages: Sequence[tuple[Any, str]]) -> None:
     """Return messages that were not begun, each to the queue named, using up no deliveries."""
     worn = []
@@ -143,12 +81,6 @@ def give_back(app: Any, messages: Sequence[tuple[Any, str]]) -> None:
             _nack(message)
     if worn:
         _replace(app, worn)
-
-
-def is_worn(message: Any) -> bool:
-    """Return whether a message has used up deliveries, and returning it would use one more."""
-    counts = version_of(message.channel.connection) < _NACK_IS_FREE
-    return counts and bool((message.headers or {}).get(_DELIVERY_COUNT))
 
 
 def _nack(message: Any) -> None:
@@ -175,19 +107,3 @@ def _replace(app: Any, messages: list[tuple[Any, str]]) -> None:
         )
     for message, _ in messages:
         _nack(message)
-
-
-def copy_of(channel: Any, message: Any) -> Any:
-    """Return a copy of a message whose count of deliveries begins anew."""
-    # RabbitMQ accepts a user's name from that user alone.
-    left_out = {"application_headers", "content_type", "content_encoding", "priority", "user_id"}
-    return channel.prepare_message(
-        body_sent(message),
-        message.properties.get("priority"),
-        content_type=message.content_type,
-        content_encoding=message.content_encoding,
-        headers={name: each for name, each in message.headers.items() if name != _DELIVERY_COUNT},
-        properties={
-            name: each for name, each in message.properties.items() if name not in left_out
-        },
-    )

@@ -9,24 +9,19 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Mapping
 from typing import Any
 
 from celery import Celery, Task
 from celery.app.backends import by_url
 from kombu import Connection
 
+from cyme.worker_protocol.redis import settings_at_broker
+
 VARIABLE = "CYME_RESULT_BACKEND"
 
 #: How the URLs of brokers begin that keep results, too.
 REDIS = ("redis", "sentinel")
 
-#: Transport options of a broker on Redis that its result backend needs too.
-SHARED_OPTIONS = frozenset(
-    {"global_keyprefix", "master_name", "min_other_sentinels", "sentinel_kwargs"}
-)
-#: ``ssl.CERT_REQUIRED``, which a broker has by default and a result backend must be told.
-VERIFY = 2
 
 # A backend holds connections, which neither threads nor processes can share.
 _own = threading.local()
@@ -69,10 +64,3 @@ def _backend(app: Celery, url: str) -> Any:
 
 def _address(connection: Connection) -> Any:
     return connection.as_uri(include_password=True)
-
-
-def settings_at_broker(transport_options: Mapping[str, Any], use_ssl: Any) -> dict[str, Any]:
-    """Return the settings for a result backend on the Redis server that is the broker."""
-    options = {name: transport_options[name] for name in SHARED_OPTIONS & transport_options.keys()}
-    tls = {"ssl_cert_reqs": VERIFY, **use_ssl} if isinstance(use_ssl, dict) else None
-    return {"result_backend_transport_options": options, "redis_backend_use_ssl": tls}

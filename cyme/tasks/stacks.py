@@ -10,8 +10,7 @@ import gc
 import os
 from typing import Any
 
-#: The remote control command that asks for it.
-COMMAND = "cyme_stack"
+from cyme.worker_protocol.commands import STACK_COMMAND
 
 #: Celery's own file in which it calls every task; the task's id is there.
 _TRACER = os.path.join("celery", "app", "trace.py")  # noqa: PTH118 - the end of one
@@ -20,7 +19,7 @@ _TRACER = os.path.join("celery", "app", "trace.py")  # noqa: PTH118 - the end of
 def tell_stacks(_app: Any) -> None:
     from celery.worker.control import Panel  # noqa: PLC0415 - only workers need it
 
-    Panel.register(stack_of, name=COMMAND, type="inspect", visible=False)
+    Panel.register(stack_of, name=STACK_COMMAND, type="inspect", visible=False)
 
 
 def stack_of(state: Any, task_id: str) -> list[tuple[str, str, int]]:  # noqa: ARG001 - as Celery calls it

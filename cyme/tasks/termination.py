@@ -19,10 +19,10 @@ from typing import Any, NamedTuple
 from celery.concurrency.base import BasePool
 from celery.worker import state
 
+from cyme.worker_protocol.commands import GRACE_S
+
 logger = logging.getLogger(__name__)
 
-#: A task has this long to clean up after TERM, in seconds.
-GRACE_S = 5.0
 
 #: The outcome of a termination can be asked for during this time, in seconds.
 REMEMBERED_S = 300.0

@@ -10,7 +10,7 @@ from celery.worker import request as worker_request
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
 from cyme.models.records import Broker
 from cyme.tasks import failed_tasks
-from cyme.tasks.failed_tasks import MESSAGES, MOMENTS
+from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from tests.brokers.tasks.ground import Worker, queue, running, unique
 from tests.waiting import eventually
 

@@ -12,7 +12,7 @@ from cyme.brokers.connection.declarations import compare, declare
 from cyme.brokers.queues.readers import MISSING, statuses
 from cyme.errors import BrokerRefused, Conflict
 from cyme.models.inspection import UNREACHABLE
-from cyme.tasks.control import ANSWER_IN
+from cyme.worker_protocol.commands import ANSWER_IN
 from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
 from tests.waiting import eventually
 

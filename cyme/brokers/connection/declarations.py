@@ -15,7 +15,7 @@ from kombu.exceptions import KombuError
 
 from cyme.errors import BrokerRefused, Conflict
 from cyme.models.records import Queue
-from cyme.tasks.rabbitmq import is_absent, is_quorum
+from cyme.worker_protocol.rabbitmq import is_absent, is_quorum
 
 #: AMQP's replies to a declaration that will not be taken another time either: access refused, no
 #: such exchange, locked, other arguments, unknown exchange type, not allowed, not implemented.

@@ -27,8 +27,8 @@ from cyme.errors import BrokerUnavailable, CymeError
 from cyme.models.inspection import DeliveredTask, Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.models.stacks import FRAMES_MAX, StackFrame
-from cyme.tasks.rabbitmq import version_of
-from cyme.tasks.stacks import COMMAND as STACK
+from cyme.worker_protocol.commands import STACK_COMMAND
+from cyme.worker_protocol.rabbitmq import version_of
 
 T = TypeVar("T")
 
@@ -63,7 +63,7 @@ class CeleryInspections:
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float
     ) -> Sequence[StackFrame]:
-        command = PendingCommand(STACK, {"task_id": uuid}, frozenset({node}))
+        command = PendingCommand(STACK_COMMAND, {"task_id": uuid}, frozenset({node}))
         with suppress(CymeError):
             self._ask(broker, [command], lambda _: None, timeout_s)
         told = command.answers.get(node)

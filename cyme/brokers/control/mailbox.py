@@ -25,7 +25,7 @@ from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BrokerOptions
-from cyme.tasks.control import ANSWER_IN
+from cyme.worker_protocol.commands import ANSWER_IN
 
 logger = logging.getLogger(__name__)
 

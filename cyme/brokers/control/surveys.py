@@ -18,8 +18,7 @@ from cyme.brokers.control.mailbox import Mailbox, PendingCommand
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
-from cyme.tasks.cancelled_tasks import OUTCOME_COMMAND
-from cyme.tasks.held_tasks import COMMAND as HELD_COMMAND
+from cyme.worker_protocol.commands import HELD_COMMAND, OUTCOME_COMMAND
 
 #: A broker has this long to connect and to return the echo, in seconds.
 BROKER_S = 3.0

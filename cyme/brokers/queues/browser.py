@@ -35,7 +35,7 @@ from cyme.errors import NotSupported
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
-from cyme.tasks.rabbitmq import copy_of, is_absent, is_worn
+from cyme.worker_protocol.rabbitmq import copy_of, is_absent, is_worn
 
 CONNECT_S: Final = 5.0
 #: The broker has this long for one step, in seconds.

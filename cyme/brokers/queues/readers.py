@@ -22,8 +22,8 @@ from cyme.brokers.interfaces import QueueStatus
 from cyme.errors import NotSupported
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
-from cyme.tasks.failed_tasks import evaluate
-from cyme.tasks.rabbitmq import is_absent
+from cyme.worker_protocol.rabbitmq import is_absent
+from cyme.worker_protocol.redis import evaluate
 
 #: Of the messages that wait longest those that are larger are not read for when they were sent.
 MESSAGE_BYTES_MAX = 256 * 1024

@@ -33,7 +33,7 @@ from cyme.errors import BrokerRefused
 from cyme.models.moments import Moments, moments_of
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import Broker, BrokerOptions
-from cyme.tasks.failed_tasks import evaluate
+from cyme.worker_protocol.redis import evaluate
 
 #: Who does not renew the lease for so long has lost it, in seconds.
 LEASE_S: Final = 6.0

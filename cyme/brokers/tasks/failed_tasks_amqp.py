@@ -21,8 +21,8 @@ from kombu.utils.json import loads
 from cyme.brokers.task_interfaces import FailedTask, KeptDetails
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
-from cyme.tasks.failed_tasks import COUNT_MAX, QUEUE
-from cyme.tasks.rabbitmq import is_absent
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUE
+from cyme.worker_protocol.rabbitmq import is_absent
 
 #: So many messages come at a time.
 WINDOW: Final = 200

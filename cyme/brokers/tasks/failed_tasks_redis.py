@@ -14,7 +14,8 @@ from cyme.brokers.connection.redis_routes import lists_for
 from cyme.brokers.task_interfaces import FailedTask, KeptDetails
 from cyme.brokers.tasks.kept_details import kept_details
 from cyme.brokers.tasks.messages import renewed
-from cyme.tasks.failed_tasks import MESSAGES, MOMENTS, evaluate
+from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
+from cyme.worker_protocol.redis import evaluate
 
 SCAN_SCRIPT = "return redis.call('ZSCAN', KEYS[1], ARGV[1], 'COUNT', 200)"
 READ_SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"

@@ -15,10 +15,10 @@ import logging
 import os
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import AbstractContextManager
+from functools import cached_property
 from typing import Any
 
 import gevent
-from celery import Celery
 
 from cyme.brokers.connection.connections import REDIS_SCHEMES
 from cyme.brokers.connection.declarations import declaration_of
@@ -35,6 +35,7 @@ from cyme.brokers.tasks.resident import ResidentApplication
 from cyme.brokers.tasks.sender import TaskSender
 from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError
+from cyme.greenlets.late_import import late_import
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
@@ -78,12 +79,17 @@ class CeleryTaskGateway:
         self._kept = kept
         self._clock = clock
         self._environment = environment or {}
-        self._app = Celery("cyme.gateway", set_as_current=False)
         self._connections = ConnectionCache()
         self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
             self._prune, period_s=PRUNE_PERIOD_S, what="removing expired results"
         )
+
+    @cached_property
+    def _app(self) -> Any:
+        """The application that writes task messages. It is loaded for the first task."""
+        late_import("celery.app.amqp")
+        return late_import("celery.app").Celery("cyme.gateway", set_as_current=False)
 
     def start(self) -> None:
         """Begin to remove results that were kept for long enough."""

@@ -8,7 +8,6 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from celery import Celery
 from kombu import Queue as Declaration
 
 from cyme.brokers.connection.moments import moment_of
@@ -25,7 +24,7 @@ _MOMENTS = ("eta", "expires")
 
 
 def webhook_task(
-    app: Celery, task_id: str, request: WebhookRequest, options: SendOptions, *, now: float
+    app: Any, task_id: str, request: WebhookRequest, options: SendOptions, *, now: float
 ) -> Any:
     """Write a queued URL as a task; any Celery application knows the protocol."""
     task = app.amqp.as_task_v2(
@@ -50,7 +49,7 @@ def webhook_task(
     return task
 
 
-def application_task(app: Celery, request: TaskRequest) -> Any:
+def application_task(app: Any, request: TaskRequest) -> Any:
     """Write a task of somebody's application."""
     args, kwargs = json.loads(request.arguments)
     eta, expires = (

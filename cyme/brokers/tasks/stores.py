@@ -13,17 +13,16 @@ from ast import literal_eval
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from celery import Celery
-from celery.backends import base
 from redis.backoff import NoBackoff
 from redis.retry import Retry
 
 from cyme.brokers.connection.calls import unavailable
 from cyme.brokers.urls import result_url, settled
 from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.greenlets.late_import import late_import
 from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
-from cyme.tasks.results import settings_at_broker
+from cyme.worker_protocol.redis import settings_at_broker
 
 #: Their rows, or their clients, hold pickled objects whatever the settings say.
 PICKLING_SCHEMES = frozenset({"cache", "database", "db"})
@@ -84,7 +83,10 @@ class RedisStore:
 
 def _backend_at(place: Broker) -> Any:
     options = settled(place).options
-    app = Celery("cyme.results", backend=result_url(place), set_as_current=False)
+    late_import("celery.backends.redis")
+    app = late_import("celery.app").Celery(
+        "cyme.results", backend=result_url(place), set_as_current=False
+    )
     app.conf.update(
         settings_at_broker(literal_eval(options.transport), literal_eval(options.ssl)),
         redis_max_connections=1,
@@ -100,5 +102,5 @@ def _backend_at(place: Broker) -> Any:
 
 def _decompressed(value: bytes) -> bytes:
     # Celery compresses results from version 5.7 on.
-    decompress = getattr(base, "decompress_payload", bytes)
+    decompress = getattr(late_import("celery.backends.base"), "decompress_payload", bytes)
     return bytes(decompress(value))

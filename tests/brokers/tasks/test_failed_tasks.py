@@ -13,7 +13,8 @@ from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.errors import BrokerUnavailable, NotSupported
 from cyme.models.records import Broker
-from cyme.tasks.failed_tasks import MESSAGES, MOMENTS, QUEUE, FailedTaskKeeper
+from cyme.tasks.failed_tasks import FailedTaskKeeper
+from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS, QUEUE
 from tests.brokers.tasks.ground import unique
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]

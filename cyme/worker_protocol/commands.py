@@ -1,0 +1,19 @@
+"""The remote control commands and arguments that Cyme adds to Celery's."""
+
+#: Names the serializer of the reply in a message; workers without Cyme ignore it.
+ANSWER_IN = "answer_in"
+
+#: The argument by which a ``revoke`` command says that a branch sent it. Other workers ignore it.
+FROM_BRANCH = "from_cyme"
+
+#: The remote control command that asks which cancelled tasks had begun already.
+OUTCOME_COMMAND = "cyme_cancel_outcome"
+
+#: The command that asks a worker for the tasks that it has taken.
+HELD_COMMAND = "cyme_held"
+
+#: The command that asks a worker for the stack of a running task.
+STACK_COMMAND = "cyme_stack"
+
+#: A terminated task has this long to clean up after TERM, in seconds.
+GRACE_S = 5.0
