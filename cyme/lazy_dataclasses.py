@@ -2,7 +2,7 @@
 
 The standard decorator compiles up to ten methods for each class while its module is imported. A
 branch has hundreds of dataclasses and never calls most of those methods. The classes made here are
-ordinary dataclasses, and their methods still come from the standard library.
+ordinary dataclasses. All their methods but ``__init__`` still come from the standard library.
 
 ``InitVar`` is not supported. Type checkers see the standard decorator.
 """
@@ -10,7 +10,9 @@ ordinary dataclasses, and their methods still come from the standard library.
 from __future__ import annotations
 
 import dataclasses
+from dataclasses import MISSING
 from functools import partial
+from types import MemberDescriptorType
 from typing import TYPE_CHECKING, Any, NoReturn
 
 __all__ = ["dataclass"]
@@ -23,6 +25,9 @@ _STATE = ("__getstate__", "__setstate__")
 #: Stands in for a missing docstring, which the standard library would make from the signature.
 _DOC = "-"
 
+#: The default of a parameter whose value comes from a ``default_factory``.
+_FACTORY = object()
+
 
 class _LazyMethod:
     """A descriptor that replaces itself with the method that the standard library generates."""
@@ -33,25 +38,57 @@ class _LazyMethod:
         self._owner, self._name, self._options = owner, name, options
 
     def __get__(self, instance: object, owner: type | None = None) -> Any:
-        method = _generate(self._owner, self._name, self._options)
-        setattr(self._owner, self._name, method)
+        cls, name = self._owner, self._name
+        method = _make_init(cls) if name == "__init__" else _generate(cls, name, self._options)
+        setattr(cls, name, method)
         return method.__get__(instance, owner)
 
 
+def _make_init(cls: Any) -> Any:
+    """Return ``__init__``. It fills slots through their descriptors, which is the quickest way."""
+    scope: dict[str, object] = {"_FACTORY": _FACTORY, "_set": object.__setattr__}
+    positional, keywords, body = ["self"], ["*"], ["pass"]
+    is_frozen = cls.__dataclass_params__.frozen
+    for field in dataclasses.fields(cls):
+        parameter = value = name = field.name
+        if field.default_factory is not MISSING:
+            scope[f"_make_{name}"], parameter = field.default_factory, f"{name}=_FACTORY"
+            value = f"_make_{name}()" + (
+                f" if {name} is _FACTORY else {name}" if field.init else ""
+            )
+        elif field.default is not MISSING:
+            scope[f"_default_{name}"], parameter = field.default, f"{name}=_default_{name}"
+            value = name if field.init else f"_default_{name}"
+        elif not field.init:
+            continue
+        if field.init:
+            (keywords if field.kw_only else positional).append(parameter)
+        if not is_frozen:
+            body.append(f"self.{name} = {value}")
+        elif isinstance(slot := vars(cls).get(name), MemberDescriptorType):
+            scope[f"_set_{name}"] = slot.__set__
+            body.append(f"_set_{name}(self, {value})")
+        else:
+            body.append(f"_set(self, {name!r}, {value})")
+    if hasattr(cls, "__post_init__"):
+        body.append("self.__post_init__()")
+    parameters = ", ".join(positional + keywords if keywords[1:] else positional)
+    exec(f"def __init__({parameters}): {'; '.join(body)}", scope)  # noqa: S102 - names of fields
+    scope["__init__"].__qualname__ = f"{cls.__qualname__}.__init__"
+    return scope["__init__"]
+
+
 def _generate(cls: type, name: str, options: dict[str, bool]) -> Any:
-    """Return one method, taken from a temporary dataclass with the same fields."""
-    namespace: dict[str, object] = {"__doc__": _DOC, "__module__": cls.__module__}
-    if post_init := getattr(cls, "__post_init__", None):
-        namespace["__post_init__"] = post_init
+    """Return another method, taken from a temporary dataclass with the same fields."""
     twin = dataclasses.make_dataclass(
         cls.__qualname__,
         [(field.name, field.type, field) for field in dataclasses.fields(cls)],
-        namespace=namespace,
-        init=name == "__init__",
+        namespace={"__doc__": _DOC, "__module__": cls.__module__},
+        init=False,
         repr=name == "__repr__",
         eq=name in _EQUALITY or name in _ORDER,
         order=name in _ORDER,
-        frozen=options["frozen"] and name in ("__init__", "__hash__", *_STATE),
+        frozen=options["frozen"] and name in ("__hash__", *_STATE),
         slots=options["slots"],
     )
     return vars(twin)[name]

@@ -34,10 +34,13 @@ def declare(decorator):
         secret: str = field(default="hidden", repr=False)
         note: str = field(default="", compare=False)
         seen: int = field(default=7, init=False)
+        tries: list[int] = field(default_factory=list, init=False, compare=False)
+        later: int = field(init=False, repr=False, compare=False)
 
         def __post_init__(self):
             if self.size < 0:
                 raise ValueError("negative")
+            object.__setattr__(self, "later", 2 * self.size)
 
     return Job
 
@@ -49,11 +52,19 @@ def outcome(action):
         return type(exc), str(exc)
 
 
+def parameters_of(cls):
+    return [(each.name, each.kind) for each in inspect.signature(cls).parameters.values()]
+
+
 def behaviour(cls):
-    one, same, other = cls(name="a"), cls(name="a", note="differs"), cls(name="b", size=2)
+    one, same, other = (
+        cls(name="a"),
+        cls(name="a", note="differs"),
+        cls(name="b", size=2, tags=("x",)),
+    )
     orders = (operator.lt, operator.le, operator.gt, operator.ge)
     actions = [
-        lambda: (repr(one), one.seen, cls.__doc__, cls.__match_args__, str(inspect.signature(cls))),
+        lambda: (repr(one), one.seen, cls.__doc__, cls.__match_args__, parameters_of(cls)),
         lambda: (one == same, one != other, one == "a", hasattr(one, "__dict__")),
         lambda: len({one, same, other}),
         *(lambda compare=compare: compare(one, other) for compare in orders),
