@@ -18,10 +18,11 @@ Three ways of settling a disagreement between branches are built into the record
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import MISSING, dataclass, field, replace
+from dataclasses import MISSING, field, replace
 from enum import StrEnum
 from typing import NewType
 
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions

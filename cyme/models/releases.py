@@ -35,11 +35,12 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from operator import attrgetter
 from typing import Any
 
 from cyme.errors import Conflict, InvalidRequest
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.changes import next_version, what_changed
 from cyme.models.fields import Effect
 from cyme.models.records import (

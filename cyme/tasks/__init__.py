@@ -2,8 +2,8 @@
 
 Laws of this package:
 
-* only the standard library, Celery and Kombu are imported, and nothing of Cyme but its version,
-  so that it serves in the user's own virtual environment as well, with Python 3.8 or newer;
+* only the standard library, Celery and Kombu are imported, and nothing of Cyme but its version and
+  ``cyme.worker_protocol``, so that it runs in the user's own environment, on Python 3.8 or newer;
 * to import it into the user's application changes nothing there but that the task is known;
 * what goes out is what was queued, byte for byte;
 * the address that was checked is the one that is connected to: a name is looked up once for each
