@@ -23,7 +23,7 @@ def test_a_chat_is_added_and_an_undelivered_alert_is_an_alert(
     (tmp_path / "shop.py").write_text(CRASHING)
     branch = start_branch("--restarts-max", "1", name="branch1")
     page = open_page(branch, "/admin/alerts")
-    expect(page.get_by_text("Alerts are sent nowhere")).to_be_visible()
+    expect(page.get_by_text("There are no alert targets")).to_be_visible()
     log_in(page, branch, "admin")
     with alert_target() as chat, alert_target() as broken:
         chat.answers, chat.body = [(200, {})], b"ok"

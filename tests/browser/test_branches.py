@@ -16,7 +16,7 @@ def test_a_branch_is_drained_and_undrained(cluster, open_page):
     page = open_page(cluster[0], "/admin/branches")
     line = page.get_by_role("row", name=re.compile("branch2"))
     expect(line).to_contain_text("alive")
-    expect(line.get_by_role("link", name=re.compile("Its page"))).to_have_attribute(
+    expect(line.get_by_role("link", name=re.compile("Open page"))).to_have_attribute(
         "href", f"{cluster[1].url}/admin/"
     )
     page.get_by_role("link", name="branch2", exact=True).click()
@@ -29,7 +29,7 @@ def test_a_branch_is_drained_and_undrained(cluster, open_page):
     expect(page.get_by_text("This branch is drained")).to_be_visible()
     assert cluster[0].member("/branches/branch2/", "drained") is True
     page.get_by_role("button", name="Undrain").click()
-    told(page, "branch2 takes instances again")
+    told(page, "branch2 accepts instances again")
     expect(page.get_by_text("This branch is drained")).to_have_count(0)
     assert cluster[0].member("/branches/branch2/", "drained") is False
 

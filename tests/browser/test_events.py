@@ -47,7 +47,7 @@ def test_filters_are_kept_in_the_address_and_what_is_shown_can_be_kept(
     cluster, open_page, tmp_path
 ):
     page = open_page(cluster[0], "/admin/events")
-    page.get_by_role("button", name="Done by people").click()
+    page.get_by_role("button", name="By users").click()
     page.get_by_label("Kind").select_option("instance.*")
     page.get_by_role("searchbox").fill("mailer")
     expect(page).to_have_url(re.compile(r"show=people&kind=instance\.\*&q=mailer$"))
@@ -63,7 +63,7 @@ def test_filters_are_kept_in_the_address_and_what_is_shown_can_be_kept(
     (line,) = (tmp_path / "events.jsonl").read_text().splitlines()
     assert json.loads(line)["instance"] == "mailer"
     page.get_by_role("searchbox").fill("nothing like it")
-    page.get_by_role("button", name="Clear the filters").click()
+    page.get_by_role("button", name="Clear filters").click()
     expect(page).to_have_url(re.compile(r"/admin/events$"))
 
 

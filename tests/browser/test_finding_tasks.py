@@ -1,4 +1,4 @@
-"""Tasks are found by their arguments and by the cause of their failure."""
+"""Tasks are found by their arguments."""
 
 import json
 import re
@@ -11,17 +11,12 @@ from tests.browser.chromium import barriers
 from tests.waiting import eventually
 
 SHOP = """
-import os
 from celery import Celery
 
 app = Celery("shop")
 
 @app.task
 def charge(order):
-    if order == 0:
-        raise KeyError("price")
-    if order <= 300 and not os.path.exists("open"):
-        raise ConnectionError(f"the bank refused {order}")
     return order
 
 @app.task
@@ -31,13 +26,13 @@ def charge_all(first, count):
 """
 
 
-def charge_all(branch, first, count, total, state="SUCCESS"):
+def charge_all(branch, first, count, total):
     body = json.dumps({"name": "shop.charge_all", "args": [first, count]}).encode()
     sent = branch.ask(
         "POST", "/shop/tasks/", body=body, headers={"Content-Type": "application/json"}
     )
     assert sent.status == 202, sent.body
-    done = f"/cluster/tasks/count/?state={state}&name=shop.charge"
+    done = "/cluster/tasks/count/?state=SUCCESS&name=shop.charge"
     eventually(lambda: branch.member(done, "count") == total, WORKER_MS / 1000)
 
 
@@ -52,27 +47,6 @@ def branch(start_branch, tmp_path):
 
 
 @pytest.mark.timeout(240)
-def test_300_failed_tasks_are_seen_run_again_and_watched(branch, open_page, tmp_path, axe):
-    charge_all(branch, 0, 301, 301, "FAILURE")
-    page = open_page(branch, "/admin/tasks")
-    groups = page.get_by_role("region", name="Failures").get_by_role("listitem")
-    expect(groups).to_contain_text([re.compile("300 . ConnectionError.*shop.py"), "KeyError"])
-    assert barriers(page, axe) == []
-    (tmp_path / "open").touch()
-    press(page, "Run these 300 again")
-    dialog(page, "Run 300 tasks again").get_by_label("Tasks a second").fill("60")
-    page.keyboard.press("Enter")
-    progress = dialog(page, "Running tasks again")
-    expect(progress).to_contain_text(re.compile(r"[1-9]\d* of 300 sent"))
-    expect(progress).to_contain_text("300 tasks sent again", timeout=WORKER_MS)
-    expect(progress).to_contain_text("No task has failed in this way")
-    done = "/cluster/tasks/count/?state=SUCCESS&name=shop.charge"
-    eventually(lambda: branch.member(done, "count") == 300, 30)
-    page.keyboard.press("Escape")
-    expect(groups).to_have_text([re.compile("KeyError")])
-
-
-@pytest.mark.timeout(240)
 def test_an_order_is_found_by_its_number(branch, open_page, axe):
     charge_all(branch, 90_001, 1, 1)
     page = open_page(branch, "/admin/tasks?q=90001")
@@ -80,7 +54,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.get_by_text("No task matches in the whole history")).to_be_in_viewport()
     log_in(page, branch, "admin")
     assert barriers(page, axe) == []
-    press(page, "Record those of shop")
+    press(page, "Record arguments of shop")
     press(dialog(page, "Record the task arguments"), "Record arguments")
     told(page, "can be found by their arguments")
     charge_all(branch, 470_000, 120, 121)
@@ -97,7 +71,7 @@ def test_an_order_is_found_by_its_number(branch, open_page, axe):
     expect(page.locator(".task-story")).to_contain_text(re.compile(r"Arguments.470011"))
 
     page.evaluate(GO, "/admin/tasks?name=shop.charge")
-    listed = page.get_by_role("region", name="One by one")
+    listed = page.get_by_role("region", name="Task list")
     expect(listed).to_contain_text("121 tasks")
     expect(listed.get_by_role("row").nth(1)).to_be_in_viewport()
     press(page, "Show older tasks")

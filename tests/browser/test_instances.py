@@ -32,13 +32,13 @@ def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     form.get_by_label("Name", exact=True).fill("no/name")
     form.get_by_label("Max concurrency").fill("many")
     press(form, "Create")
-    expect(form).to_contain_text("A whole number from 1 to 100000.")
-    expect(form).to_contain_text("Letters, digits")
+    expect(form).to_contain_text("Enter a whole number from 1 to 100000.")
+    expect(form).to_contain_text("only letters, digits")
     form.get_by_label("Name", exact=True).fill("worker")
     form.get_by_label("Max concurrency").fill("2")
     form.get_by_label("Queues").fill("first")
     expect(form.get_by_label("Branch")).to_have_value("")  # wherever it fits best
-    expect(form.get_by_label("Pin it")).not_to_be_checked()
+    expect(form.get_by_label("Pin to this branch")).not_to_be_checked()
     expect(form.get_by_label("Celery application")).to_be_disabled()
     press(form, "Create")
     expect(page).to_have_url(re.compile("/admin/instances/worker$"))
@@ -47,14 +47,14 @@ def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
 
     page.get_by_label("Min concurrency").fill("5")
     press(page, "Set")
-    expect(page.get_by_text("Not more than the most.")).to_be_visible()
+    expect(page.get_by_text("The minimum cannot exceed the maximum.")).to_be_visible()
     page.get_by_label("Max concurrency").fill("6")
     press(page, "Set")
     told(page, "worker runs 5 to 6 at a time")
     assert workshop.instance("life", "worker")["max_concurrency"] == 6
 
     page.get_by_label("Queue to consume from").select_option("second")
-    press(page, "Consume from it")
+    press(page, "Add queue")
     told(page, "worker consumes from second")
     press(page, "Stop consuming from first")
     told(page, "worker no longer consumes from first")
@@ -63,7 +63,7 @@ def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     press(page, "Stop")
     _state(page, "stopped")
     expect(page.get_by_role("button", name="Stop", exact=True)).to_have_attribute(
-        "title", "It is stopped already."
+        "title", "The instance is already stopped."
     )
     expect(page.locator(".event-list")).to_contain_text("is_enabled changed by local")
     press(page, "Start")
@@ -119,14 +119,14 @@ def test_what_is_pressed_and_drawn_anew_leaves_the_focus_near(workshop, open_pag
     choice = page.get_by_label("Queue to consume from")
     expect(choice).to_be_focused()
     choice.select_option("right")
-    add = page.get_by_role("button", name="Consume from it")
+    add = page.get_by_role("button", name="Add queue")
     add.press("Enter")
     told(page, "near1 consumes from right")
     expect(choice).to_have_text("left")
     expect(add).to_be_focused()
 
     page.evaluate(GO, "/admin/queues/near/right")
-    choice = page.get_by_label("Instance that is to consume")
+    choice = page.get_by_label("Instance to add")
     expect(choice).to_have_text("near2")
     workshop.put("/near/instances/near3/", queues=[], is_enabled=False)
     expect(choice).to_have_text("near2near3")
@@ -141,7 +141,7 @@ def test_what_is_pressed_and_drawn_anew_leaves_the_focus_near(workshop, open_pag
     expect(page.get_by_text("There is no instance near1")).to_be_visible()
     expect(page.get_by_role("heading", level=1)).to_be_focused()
     workshop.put("/near/instances/near1/", is_enabled=False)
-    expect(page.get_by_text("None: it does not run.")).to_be_visible()
+    expect(page.get_by_text("The worker is not running.")).to_be_visible()
 
 
 def test_a_change_is_shown_before_it_is_made_and_never_over_another(workshop, open_page):
@@ -151,21 +151,21 @@ def test_a_change_is_shown_before_it_is_made_and_never_over_another(workshop, op
     press(page, "Edit")
     form = dialog(page, "Edit editor")
     press(form, "Review changes")
-    expect(form).to_contain_text("Nothing is changed yet.")
+    expect(form).to_contain_text("You have not changed anything.")
     form.get_by_label("Pool").select_option("gevent")
     press(form, "Review changes")
     review = dialog(page, "Change editor?")
     expect(review.get_by_role("row", name="Pool")).to_contain_text("prefork")
     expect(review.get_by_role("row", name="Pool")).to_contain_text("restarts workers")
-    expect(review).to_contain_text("1 instance will take it at the next start: editor")
+    expect(review).to_contain_text("1 instance will apply it at the next start: editor")
 
     workshop.put("/edit/instances/editor/", arguments="--time-limit=30")
     press(review, "Apply")
-    conflict = dialog(page, "Somebody changed it meanwhile")
+    conflict = dialog(page, "Another user has changed it")
     expect(conflict.get_by_role("row", name="Pool")).to_contain_text("gevent")
     expect(conflict.get_by_role("row", name="Worker options")).to_contain_text("--time-limit=30")
     assert workshop.instance("edit", "editor")["pool"] == "prefork"
-    press(conflict, "Apply mine over it")
+    press(conflict, "Apply mine")
     told(page, "editor was changed")
     no_dialog(page)
     now = workshop.instance("edit", "editor")
@@ -209,7 +209,7 @@ def test_many_are_found_by_filters_and_told_at_once(workshop, open_page):
     bar = page.get_by_role("region", name="Selected")
     expect(bar).to_contain_text("10 instances selected")
     expect(bar.get_by_role("button", name="Stop", exact=True)).to_have_attribute(
-        "title", "It is stopped already."
+        "title", "The instance is already stopped."
     )
     press(bar, "Delete")
     asked = dialog(page, "Delete 10 instances?")

@@ -83,7 +83,7 @@ def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_pag
     expect(trouble).to_contain_text("status 503")
     page.unroute("**/branches/?details=1")
     press(page, "Try again")
-    expect(page.get_by_role("region", name="How it does")).to_contain_text("alive")
+    expect(page.get_by_role("region", name="Status")).to_contain_text("alive")
     expect(trouble).to_have_count(0)
 
 

@@ -57,7 +57,7 @@ def test_a_token_opens_the_page_until_it_is_revoked(start_branch, open_page, axe
     page.keyboard.press("Escape")
     page.mouse.click(5, 5)  # a slip does not take away what is shown once
     expect(shown).to_be_visible()
-    page.get_by_role("button", name="I have kept it").click()
+    page.get_by_role("button", name="I have saved it").click()
     expect(page.get_by_text(token)).to_have_count(0)
     expect(page.get_by_role("row", name=re.compile("otto"))).to_contain_text("operator")
 
@@ -65,7 +65,7 @@ def test_a_token_opens_the_page_until_it_is_revoked(start_branch, open_page, axe
     log_in(other, token)
     wait_live(other)
     other.goto("/admin/tokens")
-    expect(other.get_by_text("Tokens are made by administrators")).to_be_visible()
+    expect(other.get_by_text("Only administrators manage tokens")).to_be_visible()
     other.watch.allow(r": 401$")  # type: ignore[attr-defined]
     other.evaluate(NOTE_BANNERS)
     page.get_by_role("row", name=re.compile("otto")).get_by_role("button", name="Revoke").click()

@@ -41,7 +41,7 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
 
     find = page.get_by_role("searchbox", name="Find in the log")
     find.fill("/(received/")
-    expect(page.get_by_text("This is no pattern")).to_be_visible()
+    expect(page.get_by_text("The pattern is not valid")).to_be_visible()
     find.fill("/ received$/")
     page.get_by_label("Only lines that match").check()
     expect(page.locator(".log-line")).to_have_count(4)
@@ -63,7 +63,7 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     press(page, "Wrap")
     expect(page).to_have_url(re.compile("wrap=0"))
     assert "log-wraps" not in (view.get_attribute("class") or "")
-    page.get_by_label("Begin with").select_option("3600")
+    page.get_by_label("Show").select_option("3600")
     expect(view).to_contain_text("ready.")
     expect(view.get_by_text("succeeded")).to_have_count(4)
     press(page, "Clear")
@@ -124,7 +124,7 @@ def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, 
 
     page.evaluate(GO, "/admin/logs?app=duet")
     press(page, "Choose instances")
-    choice = dialog(page, "Whose logs?")
+    choice = dialog(page, "Choose instances")
     choice.get_by_role("searchbox").fill("tenor")
     choice.get_by_label("tenor").uncheck()
     press(choice, "Show")
@@ -156,7 +156,7 @@ def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
     expect(page.locator(".log-status")).to_have_text("0 lines")
     assert overflow_px(page) == 0
     press(page, "Choose instances")
-    expect(dialog(page, "Whose logs?").get_by_text("0 of at most 8 chosen")).to_be_visible()
+    expect(dialog(page, "Choose instances").get_by_text("0 of at most 8 chosen")).to_be_visible()
 
 
 #: Writes more lines than are kept; what is left, and how long the writing took.

@@ -34,7 +34,7 @@ SCREENS = {
     "branches": ("branches", "branch2"),
     "app": ("apps/shop", "importer"),
     "instances": ("instances", "thumbnails"),
-    "instance": ("instances/mailer", "What happened"),
+    "instance": ("instances/mailer", "restarting"),
     "queues": ("queues", "reports"),
     "tasks": ("tasks?app=shop", "WebhookFailed"),
     "schedules": ("schedules", "done"),

@@ -18,11 +18,11 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     form.get_by_text("Exchange, routing and options").click()
     form.get_by_label("Options, as JSON").fill("{no json")
     press(form, "Declare")
-    expect(form).to_contain_text("A JSON object")
+    expect(form).to_contain_text("a JSON object")
     form.get_by_label("Options, as JSON").fill('{"durable": true, "no_such": 1}')
     page.watch.allow("reply: PUT .*: 4(00|12)")  # type: ignore[attr-defined]
     press(form, "Declare")
-    expect(form).to_contain_text("There is a queue of this name")
+    expect(form).to_contain_text("already has a queue with this name")
     form.get_by_label("Name").fill("letters")
     press(form, "Declare")
     expect(form).to_contain_text("no_such")
@@ -31,7 +31,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     expect(page).to_have_url(re.compile("/admin/queues/post/letters$"))
     expect(page.locator(".detail-side")).to_contain_text('"durable": true')
 
-    press(page, "Have it consume")
+    press(page, "Add consumer")
     told(page, "reader consumes from letters")
     assert workshop.instance("post", "reader")["queues"] == ["letters"]
     press(page, "Have reader stop consuming")
@@ -40,7 +40,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     queue_urls(workshop, "post", "letters", 7)
     page.reload()
     expect(page.locator(".stat", has_text="Waiting")).to_contain_text("7", timeout=20_000)
-    expect(page.get_by_text("Work waits and nobody takes it")).to_be_visible()
+    expect(page.get_by_text("Tasks are waiting, and the queue has no consumer")).to_be_visible()
     press(page, "Purge")
     asked = dialog(page, "Purge 7 messages from letters?")
     confirm = asked.get_by_role("button", name="Purge 7", exact=True)

@@ -104,7 +104,7 @@ def test_keys_lead_everywhere(cluster, open_page):
     page.keyboard.press("Escape")
     page.keyboard.press("Escape")
     page.keyboard.press("?")
-    dialog = page.get_by_role("dialog", name="Keys")
+    dialog = page.get_by_role("dialog", name="Keyboard shortcuts")
     expect(dialog).to_contain_text("Find anything")
     page.keyboard.press("Escape")
     expect(dialog).to_have_count(0)
@@ -168,8 +168,8 @@ def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, o
     page.get_by_role("heading", name="Overview").click()
     expect(menu).to_be_hidden()
     page.get_by_label("Local operator, operator").click()
-    page.get_by_role("button", name="Keys", exact=True).click()
-    expect(page.get_by_role("dialog", name="Keys")).to_be_visible()
+    page.get_by_role("button", name="Keyboard shortcuts", exact=True).click()
+    expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_be_visible()
     page.keyboard.press("Escape")
     expect(menu).to_be_hidden()
 
@@ -183,7 +183,7 @@ def test_the_chosen_colours_are_kept(cluster, open_page):
     page.reload()
     wait_live(page)
     expect(body).not_to_have_css("background-color", light)
-    page.get_by_role("button", name="As the system has it").click()
+    page.get_by_role("button", name="System setting").click()
     expect(body).to_have_css("background-color", light)
 
 

@@ -54,7 +54,7 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     expect(line).to_contain_text("just now")
     second.kill()
     expect(line).to_contain_text("failed", timeout=FAILED_MS)
-    expect(line.get_by_role("link", name=re.compile("Its page"))).to_have_count(0)
+    expect(line.get_by_role("link", name=re.compile("Open page"))).to_have_count(0)
     heard = line.locator("time")
     expect(heard).to_have_text(re.compile(r"^\d+ s ago \(\d\d:\d\d\)$"))
     expect(heard).not_to_have_text(heard.inner_text())
@@ -71,7 +71,7 @@ def test_a_night_with_the_page(start_branch, open_page, axe):
     press(page, "Delete")
     press(page.get_by_role("dialog", name="Delete branch2?"), "Delete")
     told(page, "branch2 is deleted")
-    expect(page.get_by_text("No branch is called branch2")).to_be_visible()
+    expect(page.get_by_text("There is no branch branch2")).to_be_visible()
     page.get_by_role("link", name="All branches").click()
     expect(page.get_by_role("row")).to_have_count(2)
     assert first.get("/branches/") == ["branch1"]

@@ -19,7 +19,7 @@ def queue_url(page, url, **fields):
     form = dialog(page, "Queue a URL")
     for label, value in fields.items():
         field = form.get_by_label(label)
-        (field.select_option if label == "Verb" else field.fill)(value)
+        (field.select_option if label == "Method" else field.fill)(value)
     form.get_by_role("textbox", name="URL").fill(url)
     press(form, "Queue it")
     return form
@@ -38,7 +38,7 @@ def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target,
     page.watch.allow("reply: .*wait/.*: 504")  # type: ignore[attr-defined]
     form = queue_url(page, "no url")
     expect(form.get_by_label("Queue", exact=True)).to_have_value("calls")
-    expect(form.get_by_text("A whole URL: it begins with")).to_be_visible()
+    expect(form.get_by_text("Enter a URL that begins with")).to_be_visible()
     press(form, "Close")
 
     queue_url(page, f"{workshop.url}/web/?a=1&b=%2F")
@@ -79,7 +79,7 @@ def test_what_a_form_has_wrong_is_told_at_its_place(workshop, open_page):
     page = open_page(workshop, "/admin/tasks?app=wrong&create=url")
     form = dialog(page, "Queue a URL")
     form.get_by_role("textbox", name="URL").fill(f"{workshop.url}/ping/")
-    form.get_by_text("When, and how often").click()
+    form.get_by_text("Timing and retries").click()
     form.get_by_label("Priority").fill("77")
     page.watch.allow("reply: GET .*: 400")  # type: ignore[attr-defined]
     press(form, "Queue it")
@@ -137,7 +137,7 @@ def test_the_list_of_tasks_is_held_still_while_it_is_paused(workshop, open_page)
 def test_no_more_failed_tasks_run_again_than_are_of_the_chosen_time(workshop, open_page):
     page = open_page(workshop, "/admin/tasks?hours=6")
     with page.expect_request("**/cluster/tasks/retry/?*") as asked:
-        press(page, "Run failed ones again")
+        press(page, "Run failed tasks again")
     since = parse_qs(urlsplit(asked.value.url).query)["since"][0]
     age = datetime.now(UTC) - datetime.fromisoformat(since)
     assert timedelta(hours=6) <= age < timedelta(hours=7)

@@ -37,15 +37,15 @@ def test_a_viewer_learns_why_nothing_can_be_changed(workshop, open_page):
         for name in names:
             refused = page.locator("#main").get_by_role("button", name=name, exact=True)
             expect(refused).to_be_disabled()
-            expect(refused).to_have_attribute("title", re.compile("may only look"))
+            expect(refused).to_have_attribute("title", re.compile("is read-only"))
 
     page.evaluate(GO, "/admin/queues/seen/none")
     expect(page.get_by_text("The app seen has no queue none")).to_be_visible()
     page.evaluate(GO, "/admin/instances/seen")
     start = page.get_by_role("button", name="Start", exact=True)
-    expect(start).to_have_attribute("title", re.compile("may only look"))
+    expect(start).to_have_attribute("title", re.compile("is read-only"))
     start.click(force=True)
-    told(page, "Your token may only look")
+    told(page, "Your token is read-only")
     assert workshop.instance("seen", "seen")["is_enabled"] is False
 
 

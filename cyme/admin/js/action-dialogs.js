@@ -78,12 +78,12 @@ async function asked(context, name, rows, isSure) {
 
 const WARNINGS = {
   stop: [
-    "Its worker finishes its tasks and ends. It stays stopped until it is started again.",
-    "Their workers finish their tasks and end; they stay stopped until they are started again.",
+    "The worker finishes its tasks and stops. The instance stays stopped until you start it.",
+    "The workers finish their tasks and stop. The instances stay stopped until you start them.",
   ],
   restart: [
-    "Its worker finishes its tasks, ends, and is started again.",
-    "Their workers restart one after the other, and finish their tasks. It ends if one does not come back.",
+    "The worker restarts gracefully: its running tasks finish.",
+    "The workers restart one after the other, and finish their tasks. If one fails to start, the rest keep running.",
   ],
 };
 
@@ -98,10 +98,10 @@ function confirmRemoval(rows) {
         "p",
         {},
         isOne
-          ? "Its worker finishes its tasks and ends. Its settings and its history are gone; " +
-              "its queues and their messages stay."
-          : "Their workers finish their tasks and end. Their settings and histories are gone; " +
-              "their queues and the messages stay.",
+          ? "The worker finishes its tasks and stops. The instance's settings and events are deleted. " +
+              "Its queues and their messages stay."
+          : "The workers finish their tasks and stop. The instances' settings and events are deleted. " +
+              "Their queues and the messages stay.",
       ),
       isOne ? null : h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),
     ),
@@ -119,10 +119,10 @@ async function askWhere({ live }, rows) {
     label: "Branch",
     type: "select",
     options: [
-      ["", "Any other branch that is fit"],
+      ["", "Any other suitable branch"],
       ...branches.map((row) => [row.id, `${row.id} (${plural(row.instances, "instance")})`]),
     ],
-    hint: "The worker runs there before it ends here, unless its restart order is stop-first.",
+    hint: "The new worker starts before the old one stops, unless the restart order is stop-first.",
   });
   const opened = openDialog({
     title: rows.length === 1 ? `Move ${rows[0].name}` : `Move ${plural(rows.length, "instance")}`,
@@ -132,7 +132,7 @@ async function askWhere({ live }, rows) {
       : h(
           "p",
           {},
-          "There is no other branch that is alive and takes instances. Start one on another machine with ",
+          "No other branch is alive and accepts instances. Start one on another machine with ",
           h("code", { class: "unbroken" }, "cyme-branch --join"),
           ".",
         ),
@@ -204,7 +204,7 @@ function showFailures(opened, list, { failed, left }) {
       .slice(0, FAILURES_SHOWN_MAX)
       .map(({ item, error }) => h("li", {}, h("strong", {}, item.name), " ", error.detail ?? error.message)),
     failed.length > FAILURES_SHOWN_MAX ? h("li", {}, `and ${failed.length - FAILURES_SHOWN_MAX} more`) : null,
-    left.length ? h("li", {}, `${plural(left.length, "instance")} left as they were.`) : null,
+    left.length ? h("li", {}, `${plural(left.length, "instance")} not changed.`) : null,
   );
   write(opened.node.querySelector(".dialog-foot .button"), "Close");
 }

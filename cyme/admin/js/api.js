@@ -16,8 +16,8 @@ const TIMEOUT_MS = 30_000;
 
 /** The page's words for each remedy that the branch suggests in the words of the API. */
 const REMEDIES = {
-  list: ({ name }) => `The list of ${name} has those that exist`,
-  "list-running": () => "The list of tasks shows those that run",
+  list: ({ name }) => `See the list of ${name}`,
+  "list-running": () => "The list of tasks shows the running tasks",
   "create-app": () => "You can create it under Apps",
   "declare-queue": () => "you can declare it under Queues",
   "create-schedule": () => "You can create it under Schedules",
@@ -122,8 +122,8 @@ class Api {
       throw new Problem({
         title: "The branch cannot be reached",
         detail:
-          "The branch that serves this page does not answer. It may be restarting; " +
-          "this page goes on by itself once it is back.",
+          "The branch that serves this page does not answer. It may be restarting. " +
+          "The page reconnects automatically.",
       });
     }
     if (response.ok) return response;

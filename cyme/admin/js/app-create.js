@@ -40,7 +40,7 @@ export function createApp({ api, live, session }) {
         kind: "primary",
         run: create,
         fields: { name, ...form.fields },
-        taken: "There is an app of this name already: choose another.",
+        taken: "An app with this name already exists.",
       },
     ],
   }).done;

@@ -9,7 +9,7 @@ const KEY = "cyme-theme";
 const CHOICES = [
   ["light", "Light", "sun"],
   ["dark", "Dark", "moon"],
-  ["system", "As the system has it", "system"],
+  ["system", "System setting", "system"],
 ];
 
 function chosen() {

@@ -29,9 +29,11 @@ function view(told, load) {
   const again = button("Read again", { icon: "restart", small: true, run: load });
   const isRepeated = told.load_failures.some(({ error }) => error === told.error);
   return [
-    told.error && !isRepeated ? notice({ kind: "error", title: "It cannot be loaded", body: told.error }) : null,
+    told.error && !isRepeated
+      ? notice({ kind: "error", title: "The application cannot be loaded", body: told.error })
+      : null,
     told.load_failures.map(({ since, summary }) =>
-      notice({ kind: "error", title: `It has not loaded since ${moment(since)}`, body: summary }),
+      notice({ kind: "error", title: `The application has failed to load since ${moment(since)}`, body: summary }),
     ),
     told.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
     facts([
@@ -48,8 +50,8 @@ function view(told, load) {
         ]),
       ["Restart order", `${told.restart_order}: ${told.restart_order_reason}`],
       told.celery && ["Celery", told.celery],
-      told.consumed.length > 0 && ["Queues by default", told.consumed.join(", ")],
-      told.worker_options.length > 0 && ["Options of its own", told.worker_options.join(", ")],
+      told.consumed.length > 0 && ["Default queues", told.consumed.join(", ")],
+      told.worker_options.length > 0 && ["Application's worker options", told.worker_options.join(", ")],
       told.tasks.length > 0 && ["Tasks", h("span", { class: "setting-value" }, told.tasks.join(", "))],
     ]),
     h("p", { class: "row-more" }, again),

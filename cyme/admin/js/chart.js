@@ -160,7 +160,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     );
     plot.setAttribute(
       "aria-label",
-      `${label}: ${totals.join(", ")}. Arrow keys walk through the last ${points.length} points.`,
+      `${label}: ${totals.join(", ")}. Use the arrow keys to move through the last ${points.length} points.`,
     );
     if (at !== null) tell(Math.min(at, points.length - 1), false);
   };

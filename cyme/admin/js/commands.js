@@ -68,7 +68,14 @@ export function addEverything({ session, actions, help }) {
         run: () => nextTheme(),
         rank: 1,
       },
-      { title: "Show the keys", group: "This page", icon: "keyboard", keywords: "shortcuts help", run: help, rank: 1 },
+      {
+        title: "Show keyboard shortcuts",
+        group: "This page",
+        icon: "keyboard",
+        keywords: "shortcuts help",
+        run: help,
+        rank: 1,
+      },
       session.isLoggedIn
         ? { title: "Log out", group: "This page", icon: "out", run: () => actions.onLogOut(), rank: 1 }
         : {
@@ -86,7 +93,7 @@ export function addEverything({ session, actions, help }) {
 const MAKING = [
   {
     title: "Create an app",
-    group: "Make",
+    group: "Create",
     icon: "plus",
     keywords: "new add",
     href: href("apps", { create: 1 }),
@@ -94,7 +101,7 @@ const MAKING = [
   },
   {
     title: "Create an instance",
-    group: "Make",
+    group: "Create",
     icon: "plus",
     keywords: "new add worker",
     href: href("instances", { create: 1 }),
@@ -102,7 +109,7 @@ const MAKING = [
   },
   {
     title: "Create a schedule",
-    group: "Make",
+    group: "Create",
     icon: "plus",
     keywords: "new add periodic cron beat",
     href: href("schedules", { create: 1 }),
@@ -110,7 +117,7 @@ const MAKING = [
   },
   {
     title: "Declare a queue",
-    group: "Make",
+    group: "Create",
     icon: "plus",
     keywords: "new add create",
     href: href("queues", { create: 1 }),
@@ -125,7 +132,7 @@ function instanceActions(session) {
       .filter((name) => !ACTIONS[name].refusal(row))
       .map((name) => ({
         title: `${ACTIONS[name].title} ${row.name}`,
-        group: "Do",
+        group: "Actions",
         icon: ACTIONS[name].icon,
         hint: `${row.app} · ${row.state}`,
         rank: 1,
@@ -142,7 +149,7 @@ function scheduleActions(row) {
   const perform = (name) => async () => (await import("./schedule-actions.js"))[name]({ api, live }, row);
   const command = (title, icon, what) => ({
     title: `${title} ${row.name}`,
-    group: "Do",
+    group: "Actions",
     icon,
     hint: `${row.app} · schedule`,
     rank: 1,

@@ -57,8 +57,8 @@ export function openDiagnosis(context, subject) {
 function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
   return [
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
-    textList("What cannot be known", unknown, true),
-    textList("What it is not", ruledOut, false),
+    textList("Could not be checked", unknown, true),
+    textList("Ruled out", ruledOut, false),
   ];
 }
 

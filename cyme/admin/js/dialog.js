@@ -11,7 +11,7 @@
        done: a promise of what close(value) was given, undefined for Escape.
        once: what it shows cannot be shown again, so neither Escape nor a press beside it closes it.
 
-   check({ name: "Give it a name.", queue: "" })     throws such a Problem, unless all is well
+   check({ name: "Enter a name.", queue: "" })     throws such a Problem, unless all is well
 
    await confirm({ title, body, action: "Delete", danger: true, typed: "w1", size })  -> true or false
        typed: what must be typed first, for what cannot be undone.

@@ -12,7 +12,7 @@ export function diffTable(diffs) {
     h(
       "thead",
       {},
-      h("tr", {}, ...["Setting", "Now", "Then", "Effect"].map((title) => h("th", { scope: "col" }, title))),
+      h("tr", {}, ...["Setting", "Current", "New", "Effect"].map((title) => h("th", { scope: "col" }, title))),
     ),
     h(
       "tbody",
@@ -22,8 +22,8 @@ export function diffTable(diffs) {
           "tr",
           {},
           h("th", { scope: "row" }, diff.field.label),
-          h("td", { class: "diff-from", "data-title": "Now" }, h("del", {}, diff.from)),
-          h("td", { class: "diff-to", "data-title": "Then" }, h("ins", {}, diff.to)),
+          h("td", { class: "diff-from", "data-title": "Current" }, h("del", {}, diff.from)),
+          h("td", { class: "diff-to", "data-title": "New" }, h("ins", {}, diff.to)),
           h("td", { class: "diff-effect", "data-title": "Effect" }, diff.told),
         ),
       ),
@@ -42,7 +42,7 @@ export function consequenceList(found) {
       namesTold(found[member]),
     ),
   );
-  if (!items.length) return h("p", { class: "quiet-note" }, "No instance is touched by this.");
+  if (!items.length) return h("p", { class: "quiet-note" }, "This change affects no instance.");
   return h("ul", { class: "consequences" }, ...items);
 }
 
@@ -53,8 +53,8 @@ const TOLD = [
   ["stopping", (n) => `${instances(n)} will stop:`, "is-grave"],
   ["restarting", (n) => `${instances(n)} will restart gracefully:`, "is-grave"],
   ["starting", (n) => `${instances(n)} will start:`, ""],
-  ["adjusting", (n) => `${instances(n)} will take it without a restart:`, ""],
-  ["waiting", (n) => `${instances(n)} will take it at the next start:`, ""],
+  ["adjusting", (n) => `${instances(n)} will apply it without a restart:`, ""],
+  ["waiting", (n) => `${instances(n)} will apply it at the next start:`, ""],
 ];
 
 /** Some of many names, and how many more there are. */
@@ -67,14 +67,14 @@ export function namesTold(names) {
 /** Two changes of the same thing side by side: what I want, and what somebody else made it. */
 export function conflictTable(mine, theirs) {
   const fields = new Map([...mine, ...theirs].map((diff) => [diff.field.name, diff.field]));
-  const of = (diffs, name) => diffs.find((diff) => diff.field.name === name)?.to ?? "as it was";
+  const of = (diffs, name) => diffs.find((diff) => diff.field.name === name)?.to ?? "unchanged";
   return h(
     "table",
     { class: "diff" },
     h(
       "thead",
       {},
-      h("tr", {}, ...["Setting", "Yours", "Theirs, in force now"].map((title) => h("th", { scope: "col" }, title))),
+      h("tr", {}, ...["Setting", "Yours", "Theirs (current)"].map((title) => h("th", { scope: "col" }, title))),
     ),
     h(
       "tbody",
@@ -85,7 +85,7 @@ export function conflictTable(mine, theirs) {
           {},
           h("th", { scope: "row" }, field.label),
           h("td", { "data-title": "Yours" }, of(mine, name)),
-          h("td", { "data-title": "Theirs, in force now" }, of(theirs, name)),
+          h("td", { "data-title": "Theirs (current)" }, of(theirs, name)),
         ),
       ),
     ),

@@ -47,7 +47,7 @@ function placesOf({ app, queue, instances, tasks }, href, remedy) {
   const places = [
     ...instances.slice(0, INSTANCES_SHOWN).map((name) => [name, href("instances", name)]),
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
-    ...tasks.slice(0, 1).map((uuid) => ["The task", href("tasks", app || "-", uuid)]),
+    ...tasks.slice(0, 1).map((uuid) => ["Open the task", href("tasks", app || "-", uuid)]),
   ];
   return remedy || places.length
     ? h(

@@ -193,5 +193,5 @@ export function plural(value, noun, many = `${noun}s`) {
 
 export function queuesTold({ queues, celery_app }) {
   // One that is told none takes what its application names.
-  return queues.join(", ") || (celery_app ? "as its application says" : "own queue only");
+  return queues.join(", ") || (celery_app ? "the application's queues" : "own queue only");
 }

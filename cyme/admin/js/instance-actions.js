@@ -12,9 +12,7 @@ const LOOK_MS = 500;
 
 /** Why a session may change nothing; empty if it may. */
 export function roleRefusal(session) {
-  return session.role === "viewer"
-    ? "Your token may only look. Log in with an operator's token to change anything."
-    : "";
+  return session.role === "viewer" ? "Your token is read-only. Log in with an operator's token to make changes." : "";
 }
 
 const put = (row, body) => (api) => api.put(pathOf(api, row), { body });
@@ -41,7 +39,7 @@ export const ACTIONS = {
     icon: "play",
     doing: "Starting",
     done: "asked to start",
-    refusal: (row) => (row.is_enabled && row.state !== "disabled" ? "It is started already." : ""),
+    refusal: (row) => (row.is_enabled && row.state !== "disabled" ? "The instance is already started." : ""),
     // What the restart budget took out of service gets a new budget by a restart.
     run: (api, row) => (row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api)),
   },
@@ -50,7 +48,7 @@ export const ACTIONS = {
     icon: "stop",
     doing: "Stopping",
     done: "asked to stop",
-    refusal: (row) => (row.is_enabled ? "" : "It is stopped already."),
+    refusal: (row) => (row.is_enabled ? "" : "The instance is already stopped."),
     run: (api, row) => put(row, { is_enabled: false })(api),
   },
   restart: {
@@ -58,7 +56,7 @@ export const ACTIONS = {
     icon: "restart",
     doing: "Restarting",
     done: "asked to restart",
-    refusal: (row) => (row.is_enabled ? "" : "It is stopped: start it instead."),
+    refusal: (row) => (row.is_enabled ? "" : "The instance is stopped. Start it instead."),
     run: (api, row) => api.post(pathOf(api, row, "restart")),
     finish: runsAnew,
   },

@@ -48,7 +48,7 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
         kind: "primary",
         run: create,
         fields: { ...lead, ...form.fields },
-        taken: "There is an instance of this name already: choose another.",
+        taken: "An instance with this name already exists.",
       },
     ],
   }).done;
@@ -60,7 +60,7 @@ function leadFields(live, session, apps, app) {
     label: "App",
     value: app || (apps.length === 1 ? apps[0] : ""),
     required: true,
-    hint: "One that exists, or a new name.",
+    hint: "Choose an existing app, or enter a new name.",
     attributes: { list: "known-apps" },
   });
   home.node.append(h("datalist", { id: "known-apps" }, optionNodes(apps)));
@@ -79,9 +79,9 @@ function leadFields(live, session, apps, app) {
     }),
     pinned: field({
       name: "pinned",
-      label: "Pin it",
+      label: "Pin to this branch",
       type: "checkbox",
-      hint: "It stays on its branch then, also when that is drained or fails.",
+      hint: "A pinned instance stays on its branch, even if the branch is drained or fails.",
     }),
   };
 }

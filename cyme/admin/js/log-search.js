@@ -21,7 +21,7 @@ const SEARCH_MS_MAX = 2_000;
 const TOO_SLOW =
   "This pattern takes too long, so all lines are shown. Make it simpler: a repetition " +
   "within a repetition, as in (a+)+, is what makes patterns slow.";
-const NOT_LOADED = "The search for patterns could not be loaded. Look for a text, or reload the page.";
+const NOT_LOADED = "The search for patterns could not be loaded. Search for plain text, or reload the page.";
 
 export function queryOf(query) {
   const shaped = /^\/(.+)\/(i?)$/.exec(query);
@@ -36,7 +36,7 @@ function faultOf(source) {
     new RegExp(source);
     return "";
   } catch {
-    return "This is no pattern: see the brackets in it.";
+    return "The pattern is not valid. Check its brackets.";
   }
 }
 

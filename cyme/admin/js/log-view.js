@@ -38,7 +38,7 @@ export class LogView {
         class: "log-view",
         role: "log",
         tabindex: "0",
-        "aria-label": "Lines of the log",
+        "aria-label": "Log lines",
         "aria-live": "off",
       },
       this.list,

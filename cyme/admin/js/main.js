@@ -68,7 +68,7 @@ function loggedOut() {
   void askForToken();
   toast("Your session has ended", {
     kind: "warn",
-    detail: "It was idle for too long, or its token was revoked. Log in again; you come back to where you were.",
+    detail: "The session was idle for too long, or its token was revoked. Log in again to return to this screen.",
   });
 }
 
@@ -95,7 +95,7 @@ start().catch((error) => {
       { class: "alone" },
       h("h1", {}, "Cyme"),
       h("p", {}, "The page could not start."),
-      button("Load it again", { kind: "primary", run: () => location.reload() }),
+      button("Reload", { kind: "primary", run: () => location.reload() }),
     ),
   );
 });

@@ -38,9 +38,9 @@ export async function declareQueue({ api, live }, { app = "", before = null, tag
         "p",
         { class: "lead" },
         before
-          ? "Workers that consume from it restart to take a change: " +
-              "a worker keeps to the first declaration that it received."
-          : "For most queues the name is enough: exchange, type and routing key follow from it.",
+          ? "Workers that consume from this queue restart to apply the change, " +
+              "because a worker keeps the first declaration that it received."
+          : "Most queues need only a name. The exchange and the routing key default to it.",
       ),
       h(
         "div",
@@ -68,7 +68,7 @@ export async function declareQueue({ api, live }, { app = "", before = null, tag
         kind: "primary",
         run: declare,
         fields,
-        taken: !before && "There is a queue of this name in the app already: choose another.",
+        taken: !before && "The app already has a queue with this name.",
       },
     ],
   }).done;
@@ -79,20 +79,25 @@ function declarationFields(live, app, before) {
   return {
     app: field({ name: "app", label: "App", type: "select", options: apps, value: app || apps[0] || "" }),
     name: field({ name: "name", label: "Name", required: true, placeholder: "orders", hint: "Unique in its app." }),
-    exchange: field({ name: "exchange", label: "Exchange", value: before?.exchange ?? "", placeholder: "as the name" }),
+    exchange: field({
+      name: "exchange",
+      label: "Exchange",
+      value: before?.exchange ?? "",
+      placeholder: "the queue's name",
+    }),
     exchange_type: field({
       name: "exchange_type",
       label: "Exchange type",
       type: "select",
       value: before?.exchange_type ?? "",
       // Plugins of RabbitMQ bring others.
-      options: [["", "Usual: direct"], ...new Set([...TYPES, before?.exchange_type].filter(Boolean))],
+      options: [["", "Default: direct"], ...new Set([...TYPES, before?.exchange_type].filter(Boolean))],
     }),
     routing_key: field({
       name: "routing_key",
       label: "Routing key",
       value: before?.routing_key ?? "",
-      placeholder: "as the name",
+      placeholder: "the queue's name",
     }),
     options: field({
       name: "options",
@@ -112,7 +117,11 @@ function readDeclaration(fields, before) {
     const text = fields[member].value().trim();
     if (text !== (before?.[member] ?? "")) body[member] = text || null;
   }
-  const { value: options = null, fault } = readJson(fields.options, isMap, 'A JSON object, such as {"durable": true}.');
+  const { value: options = null, fault } = readJson(
+    fields.options,
+    isMap,
+    'Enter a JSON object, such as {"durable": true}.',
+  );
   if (JSON.stringify(options) !== JSON.stringify(before?.options ?? null)) body.options = options;
   return { body, faults: { options: fault } };
 }
@@ -141,9 +150,9 @@ export async function purgeQueue({ api }, { app, name }) {
         "p",
         {},
         h("strong", {}, plural(now.depth, "message")),
-        ` ${now.depth === 1 ? "waits" : "wait"} in it at this moment`,
+        ` ${now.depth === 1 ? "waits" : "wait"} in the queue`,
         now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
-        "They are gone for good. Tasks that workers have already taken still run.",
+        "A purge cannot be undone. Tasks that workers have already taken still run.",
       ),
     ),
     action: `Purge ${count(now.depth)}`,

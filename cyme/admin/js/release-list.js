@@ -72,7 +72,11 @@ function noRelease(app) {
   return h(
     "div",
     { class: "release-none" },
-    h("p", { class: "quiet-note" }, "There is no release yet. Every change that restarts workers is one:"),
+    h(
+      "p",
+      { class: "quiet-note" },
+      "There is no release yet. Every change that restarts workers creates one, for example:",
+    ),
     code(`cyme deploy ${app} workdir=/srv/${app}-2`, { copy: true }),
   );
 }

@@ -64,7 +64,7 @@ const CHANGES = {
     },
   ],
   stack: (remedy) => [
-    "Show where it hangs",
+    "Show the stack",
     async (context) => {
       const { showStack } = await taskActions();
       await showStack(context, remedy.task ? await taskOf(context, remedy) : { instance: remedy.instances[0] });
@@ -120,7 +120,7 @@ async function scale(context, remedy) {
 }
 
 function consumeLabel({ app, instances, queue }) {
-  if (instances.length) return `Have ${instances[0]} consume from ${queue}`;
+  if (instances.length) return `Add ${queue} to ${instances[0]}`;
   return app && `Start a worker for ${queue}`;
 }
 

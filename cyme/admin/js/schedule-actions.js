@@ -49,13 +49,13 @@ export async function removeSchedule({ api, live }, row) {
     body: h(
       "div",
       {},
-      h("p", {}, `${row.task} is not sent any more. Tasks that were already sent still run.`),
+      h("p", {}, `${row.task} is no longer sent. Tasks that were already sent still run.`),
       row.source
         ? h(
             "p",
             {},
-            "It comes back when the application is read again: " +
-              `delete it there${isPausedHere(row) ? ", or pause it here" : ""}.`,
+            "The schedule returns when Cyme reads the application again. " +
+              `Delete it in the application${isPausedHere(row) ? ", or pause it here" : ""}.`,
           )
         : null,
     ),

@@ -13,9 +13,9 @@ import { toast } from "./toast.js";
 import { nameFault } from "./worker-fields.js";
 
 const KINDS = [
-  ["cron", "By the clock"],
-  ["every", "At intervals"],
-  ["solar", "By the sun"],
+  ["cron", "Cron"],
+  ["every", "Interval"],
+  ["solar", "Solar"],
   ["at", "Once"],
 ];
 const CRON_HINT = "Minute, hour, day of the month, month and day of the week.";
@@ -31,12 +31,12 @@ const SUN = [
   ["dusk_astronomical", "Astronomical dusk"],
 ];
 const MISSED = [
-  ["once", "Make up for the latest"],
-  ["skip", "Leave them out"],
+  ["once", "Run the latest one"],
+  ["skip", "Skip them"],
 ];
 const OVERLAP = [
-  ["allow", "Run beside it"],
-  ["skip", "Leave the new one out"],
+  ["allow", "Run anyway"],
+  ["skip", "Skip the new run"],
 ];
 
 export async function editSchedule(context, { app = "", before = null, tag = null } = {}) {
@@ -66,7 +66,7 @@ export async function editSchedule(context, { app = "", before = null, tag = nul
         kind: "primary",
         run: save,
         fields: form.fields,
-        taken: !before && "There is a schedule of this name in the app already: choose another.",
+        taken: !before && "The app already has a schedule with this name.",
       },
     ],
   }).done;
@@ -92,14 +92,14 @@ function scheduleForm({ api, live }, wantedApp, before) {
       name: "queue",
       label: "Queue",
       value: before?.queue ?? "",
-      placeholder: "as the application routes it",
+      placeholder: "the application's route",
       attributes: { list: queues.id },
     }),
     priority: field({
       name: "priority",
       label: "Priority",
       value: before?.priority ?? "",
-      hint: "Where the queue has priorities.",
+      hint: "Applies only to queues with priorities.",
       attributes: { inputmode: "numeric" },
     }),
     ...runFields(before),
@@ -150,7 +150,7 @@ function scheduleForm({ api, live }, wantedApp, before) {
         ...rest.values,
       },
       faults: {
-        task: !task && "The task's name, such as shop.tasks.report.",
+        task: !task && "Enter the task's name, such as shop.tasks.report.",
         name: !before && nameFault(fields.name.value().trim()),
         ...time.faults,
         ...given.faults,
@@ -170,8 +170,8 @@ function followerForm(before) {
       "div",
       { class: "form" },
       notice({
-        title: `It follows ${followed(before)}`,
-        body: "Change its task and its times there. Here you can change only this:",
+        title: `This schedule comes from ${followed(before)}`,
+        body: "Change the task and the times there. You can change only these settings here.",
       }),
       h(
         "div",
@@ -192,22 +192,22 @@ function runFields(before) {
   return {
     missed: field({
       name: "missed",
-      label: "Runs that were missed",
+      label: "Missed runs",
       type: "select",
       options: MISSED,
       value: before?.missed ?? "once",
-      hint: "Those that no branch could send in time.",
+      hint: "Runs that no branch could send on time.",
     }),
     overlap: field({
       name: "overlap",
-      label: "While the run before goes on",
+      label: "If the previous run has not ended",
       type: "select",
       options: OVERLAP,
       value: before?.overlap ?? "allow",
     }),
     expires: field({
       name: "expires",
-      label: "Given up after, in seconds",
+      label: "Expires after, in seconds",
       value: before?.expires ?? "",
       hint: "The task is dropped if no worker has taken it by then.",
       attributes: { inputmode: "decimal" },
@@ -221,7 +221,7 @@ function readRunFields(fields) {
   for (const { name, value } of [fields.priority, fields.expires].filter(Boolean)) {
     const text = value().trim();
     values[name] = text === "" ? null : Number(text);
-    if (text !== "" && !(Number(text) >= 0)) faults[name] = "A number, 0 or more.";
+    if (text !== "" && !(Number(text) >= 0)) faults[name] = "Enter a number, 0 or more.";
   }
   return { values, faults };
 }
@@ -247,7 +247,7 @@ function whenFields(before) {
       name: "timezone",
       label: "Time zone",
       value: before?.cron || before?.at ? before.timezone : Intl.DateTimeFormat().resolvedOptions().timeZone,
-      hint: "Whose clock is meant.",
+      hint: "The time zone of the times in this schedule.",
       attributes: { list: zones.id },
     }),
     every: field({
@@ -312,22 +312,22 @@ const isDegrees = (text) => text !== "" && !Number.isNaN(Number(text));
 const READ = {
   cron: ({ cron, timezone }) => ({
     values: { cron, timezone: timezone || null },
-    faults: { cron: !cron && "An expression such as 30 8 * * mon-fri." },
+    faults: { cron: !cron && "Enter an expression such as 30 8 * * mon-fri." },
   }),
   every: ({ every, unit }) => ({
     // 1.1 hours are 3960 seconds, and not 3960.0000000000005.
     values: { every: Number((every * UNITS.find(([name]) => name === unit)[1]).toPrecision(12)) },
-    faults: { every: !(Number(every) > 0) && "A number over 0." },
+    faults: { every: !(Number(every) > 0) && "Enter a number over 0." },
   }),
   at: ({ at, timezone }) => ({
     values: { at, timezone: timezone || null },
-    faults: { at: !at && "When it is to run." },
+    faults: { at: !at && "Enter the time of the run." },
   }),
   solar: ({ solar, latitude, longitude }) => ({
     values: { solar: `${solar} ${latitude} ${longitude}` },
     faults: {
-      latitude: !isDegrees(latitude) && "Degrees, such as 48.2.",
-      longitude: !isDegrees(longitude) && "Degrees, such as 16.4.",
+      latitude: !isDegrees(latitude) && "Enter degrees, such as 48.2.",
+      longitude: !isDegrees(longitude) && "Enter degrees, such as 16.4.",
     },
   }),
 };

@@ -18,7 +18,7 @@ const DONE = {
   created: ["new", "ok"],
   changed: ["changed", "info"],
   deleted: ["deleted", "warn"],
-  kept: ["as it is", "idle"],
+  kept: ["unchanged", "idle"],
   refused: ["refused", "bad"],
 };
 
@@ -45,8 +45,8 @@ export async function takeOver({ api, live }, { app = "" } = {}) {
       h(
         "p",
         { class: "lead" },
-        "The branches send what Celery's beat sent for an application, and follow its beat_schedule or the " +
-          "tables of django-celery-beat. End the beat before: two of them send each task twice.",
+        "The branches send the application's periodic tasks, from its beat_schedule or from the " +
+          "tables of django-celery-beat. Stop Celery beat first, or each task is sent twice.",
       ),
       choice.node,
       place,
@@ -90,7 +90,7 @@ function entryList(entries) {
 function noteOn({ entry, name, done, why, missed }) {
   if (done === "refused") return why;
   return [
-    name !== entry && `It is called ${name} here.`,
+    name !== entry && `Its name in Cyme is ${name}.`,
     missed && `The run of ${dayIn(missed)} was missed, and is sent.`,
     why && `${why[0].toUpperCase()}${why.slice(1)}.`,
   ]

@@ -5,6 +5,7 @@ import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
 import { addEverything } from "./commands.js";
 import { fill, h, icon, on, write } from "./dom.js";
+import { plural } from "./format.js";
 import { addKey, keysInUse, shown } from "./keys.js";
 import { live } from "./live.js";
 import { openPalette } from "./palette.js";
@@ -180,13 +181,13 @@ export class Shell {
           h(
             "p",
             { class: "quiet" },
-            "This branch takes everybody on this machine for an operator. " +
-              "To choose what code runs, and to make tokens, log in as an administrator.",
+            "This branch treats every local user as an operator. " +
+              "Log in as an administrator to choose code and create tokens.",
           ),
         session.isLoggedIn
           ? button("Log out", { icon: "out", run: () => this.#actions.onLogOut() })
           : button("Log in with a token", { icon: "tokens", run: () => this.#actions.onLogIn({ canGoBack: true }) }),
-        button("Keys", { icon: "keyboard", kind: "quiet", run: () => this.#help() }),
+        button("Shortcuts", { icon: "keyboard", kind: "quiet", run: () => this.#help() }),
       ),
     );
     this.#removers.push(
@@ -208,8 +209,8 @@ export class Shell {
         if (event.key === "ArrowDown" && isAbove && focusFirstRow(this.main)) event.preventDefault();
       }),
     );
-    add("?", "Show the keys", () => this.#help());
-    add("g d", "Light, dark, or as the system has it", () => toast(nextTheme(), { kind: "info", timeoutMs: 1500 }));
+    add("?", "Show keyboard shortcuts", () => this.#help());
+    add("g d", "Switch the theme", () => toast(nextTheme(), { kind: "info", timeoutMs: 1500 }));
     for (const screen of SCREENS) {
       add(`g ${screen.key}`, screen.label, () => go(href(screen.name === "overview" ? "" : screen.name)), {
         group: "Go to",
@@ -349,8 +350,8 @@ export class Shell {
           "p",
           {},
           h("strong", {}, `Branch ${session.branch} does not answer. `),
-          "The data on this page is from that time. The workers run on without it; " +
-            "this page goes on by itself once the branch is back.",
+          "The page shows the last data that it received. The workers keep running. " +
+            "The page reconnects automatically.",
         ),
         this.#others(),
       );
@@ -370,20 +371,20 @@ export class Shell {
     const number = vitals?.alerts?.filter((alert) => alert.holds !== false).length ?? 0;
     this.alerts.hidden = number === 0;
     write(this.alerts, number);
-    this.alerts.setAttribute("title", `${number} alerts`);
+    this.alerts.setAttribute("title", plural(number, "alert"));
   }
 
   async #help() {
     const { openDialog } = await import("./dialog.js");
-    openDialog({ title: "Keys", size: "large", body: keyList() });
+    openDialog({ title: "Keyboard shortcuts", size: "large", body: keyList() });
   }
 }
 
 const TOLD = {
-  connecting: "The stream of events is being opened.",
-  live: "Everything here is as it is at this moment.",
-  polling: "There is no stream of events, so this page looks every few seconds.",
-  lost: "The branch does not answer; trying again.",
+  connecting: "The page is connecting to the event stream.",
+  live: "The page receives changes as they happen.",
+  polling: "The event stream is not available, so the page polls every few seconds.",
+  lost: "The branch does not answer. The page keeps trying.",
 };
 
 let route = (_how) => {};
@@ -423,7 +424,7 @@ function broken(error, name, retry) {
     "div",
     { class: "screen" },
     h("h1", { tabindex: "-1" }, "This screen failed"),
-    h("p", { class: "lead" }, `The screen “${name}” met an error; the others work.`),
+    h("p", { class: "lead" }, `The screen “${name}” had an error. The other screens still work.`),
     failed(error, retry),
   );
 }

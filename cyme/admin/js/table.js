@@ -381,6 +381,6 @@ function nothingMatches() {
   return emptyState({
     icon: "filter",
     title: "Nothing matches",
-    body: "No row passes the filter. Change it, or clear it.",
+    body: "No row matches the filter. Change it, or clear it.",
   });
 }

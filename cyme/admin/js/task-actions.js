@@ -24,8 +24,8 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
     app: field({ name: "app", label: "App", type: "select", options: apps, value: wantedApp || apps[0] || "" }),
     name: taskField({ name: "name" }),
     ...argumentFields(),
-    queue: field({ name: "queue", label: "Queue", placeholder: "as the application routes it" }),
-    countdown: field({ name: "countdown", label: "Not before, in seconds", attributes: { inputmode: "decimal" } }),
+    queue: field({ name: "queue", label: "Queue", placeholder: "the application's route" }),
+    countdown: field({ name: "countdown", label: "Countdown, in seconds", attributes: { inputmode: "decimal" } }),
   };
   const suggest = () => void fields.name.suggest(api, fields.app.value());
   fields.app.input.addEventListener("change", suggest);
@@ -36,9 +36,9 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
     );
     const { values, faults } = readArguments(fields);
     check({
-      name: !name && "The task's name, such as shop.tasks.report.",
+      name: !name && "Enter the task's name, such as shop.tasks.report.",
       ...faults,
-      countdown: !(Number(countdown) >= 0) && "Seconds, 0 or more.",
+      countdown: !(Number(countdown) >= 0) && "Enter a number of seconds, 0 or more.",
     });
     const body = { name, ...values, queue: queue || undefined, countdown: countdown ? Number(countdown) : undefined };
     const { uuid } = await api.post(api.path(app, "tasks"), { body });
@@ -47,7 +47,7 @@ export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
   return openDialog({
     title: "Send a task",
     body: [
-      h("p", { class: "lead" }, "The application sends it as its own settings say."),
+      h("p", { class: "lead" }, "The application sends the task with its own routes and settings."),
       h(
         "div",
         { class: "form" },
@@ -70,8 +70,8 @@ export async function cancelTask({ api }, task) {
   const isSure = await confirm({
     title: `Cancel ${nameOf(task)}?`,
     body: isRunning
-      ? "It runs at this moment. Its process is ended, whatever it does."
-      : "No worker runs it any more, whenever it is delivered.",
+      ? "The task is running. Cyme ends it at once, even in the middle of its work."
+      : "Workers discard the task when they receive it.",
     action: "Cancel the task",
     danger: true,
   });
@@ -102,7 +102,7 @@ export function showStack({ api }, task) {
     size: "large",
     body: place,
     actions: [
-      { label: "Look again", run: async () => (await ask(), false) },
+      { label: "Refresh", run: async () => (await ask(), false) },
       task.state === "STARTED" && { label: "End the task now", kind: "danger", run: () => cancel(api, task) },
       { label: "Close", kind: "primary" },
     ].filter(Boolean),

@@ -13,8 +13,8 @@ export const isMap = (value) => value !== null && typeof value === "object" && !
 
 /** @type {[name: string, isRight: (value: any) => boolean, words: string][]} */
 const KINDS = [
-  ["args", Array.isArray, "A JSON list, such as [7]."],
-  ["kwargs", isMap, 'A JSON object, such as {"order": 7}.'],
+  ["args", Array.isArray, "Enter a JSON list, such as [7]."],
+  ["kwargs", isMap, 'Enter a JSON object, such as {"order": 7}.'],
 ];
 
 export function taskField({ name, value = "" }) {

@@ -130,8 +130,8 @@ export class TaskFollow {
     if (this.state !== "PENDING" || this.sighting) return null;
     return notice({
       kind: "info",
-      title: "Nothing is known of it yet",
-      body: "It waits in its queue for a worker, or there never was a task of this id. This goes on looking.",
+      title: "No worker has reported this task yet",
+      body: "The task is still in its queue, or the id is wrong. The page keeps checking.",
     });
   }
 
@@ -145,22 +145,22 @@ export class TaskFollow {
         seen.instance ? ["Instance", link(seen.instance, href("instances", seen.instance))] : null,
         seen.release ? ["Release", seen.release] : null,
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
-        ["Heard of", time(seen.at)],
+        ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
         // The result tells it at length; there is none where an app keeps its results elsewhere.
         seen.exception && !this.hasResult
           ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
           : null,
-        seen.retries ? ["Tried again", `${seen.retries} times`] : null,
+        seen.retries ? ["Retries", seen.retries] : null,
         seen.args || seen.kwargs
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
           : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.siblings ? ["Its group", progress(seen.siblings)] : null,
-        seen.root && seen.workflow.total > 1 ? ["Its workflow", progress(seen.workflow)] : null,
+        seen.siblings ? ["Group", progress(seen.siblings)] : null,
+        seen.root && seen.workflow.total > 1 ? ["Workflow", progress(seen.workflow)] : null,
         seen.children?.length
           ? [
-              "It sent",
+              "Child tasks",
               h(
                 "ul",
                 { class: "plain-list" },

@@ -158,7 +158,7 @@ function followRetries(api, path, begun, { filters, total }) {
       words,
       bar.node,
       outcome,
-      h("p", { class: "quiet-note" }, "The retry goes on if you close this. ", stop),
+      h("p", { class: "quiet-note" }, "The retry continues if you close this dialog. ", stop),
     ),
     actions: [{ label: "Close", kind: "primary" }],
     onClose: () => clearTimeout(timer),

@@ -12,7 +12,7 @@ const PARTS = [
 ];
 
 export function taskTimeline() {
-  const bar = shareBar({ label: "Where its time went" });
+  const bar = shareBar({ label: "Time spent" });
   return {
     node: bar.node,
     update: (task) => {

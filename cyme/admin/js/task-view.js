@@ -110,9 +110,9 @@ function headerTable(headers) {
 function contentView({ content, encoding, headers }) {
   if (encoding === "base64") {
     const bytes = Math.floor((String(content).length * 3) / 4);
-    return codeBlock(`Content, ${bytes} bytes that are no text, in base64`, String(content));
+    return codeBlock(`Content, ${bytes} bytes of binary data, in base64`, String(content));
   }
-  if (!content) return h("p", { class: "quiet-note" }, "The answer has no content.");
+  if (!content) return h("p", { class: "quiet-note" }, "The response has no content.");
   return codeBlock("Content", prettyText(String(content), headers));
 }
 

@@ -12,11 +12,11 @@ const VERBS = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
 const WITHOUT_BODY = new Set(["GET", "HEAD"]);
 
 const OPTIONS = [
-  ["X-Cyme-Countdown", "Not before, in seconds", "A worker waits so long from now."],
-  ["X-Cyme-Expires", "Given up after, in seconds", "The task is dropped if no worker has taken it by then."],
-  ["X-Cyme-Priority", "Priority, 0 to 9", "Where the queue has priorities."],
-  ["X-Cyme-Retries", "Tries after a failure", "0 to 100."],
-  ["X-Cyme-Timeout", "Time for an answer, in seconds", "Up to 3600."],
+  ["X-Cyme-Countdown", "Countdown, in seconds", "The worker waits this long before it sends the request."],
+  ["X-Cyme-Expires", "Expires after, in seconds", "The task is dropped if no worker has taken it by then."],
+  ["X-Cyme-Priority", "Priority, 0 to 9", "Applies only to queues with priorities."],
+  ["X-Cyme-Retries", "Retries", "0 to 100."],
+  ["X-Cyme-Timeout", "Timeout, in seconds", "Up to 3600."],
 ];
 
 export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue: wantedQueue = "" } = {}) {
@@ -31,14 +31,14 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
     "";
   const app = field({ name: "app", label: "App", type: "select", options: apps, value: wantedApp || first });
   const queue = field({ name: "queue", label: "Queue", type: "select" });
-  const method = field({ name: "method", label: "Verb", type: "select", options: VERBS });
+  const method = field({ name: "method", label: "Method", type: "select", options: VERBS });
   const url = field({
     name: "url",
     label: "URL",
     type: "url",
     required: true,
     placeholder: "https://example.com/hook?id=1",
-    hint: "A worker of the queue requests it; the query string reaches it as you write it.",
+    hint: "A worker of the queue requests this URL. The query string is sent unchanged.",
   });
   const body = field({ name: "body", label: "Body", type: "textarea", rows: 3, placeholder: '{"order": 7}' });
   const type = field({ name: "type", label: "Content type", value: "application/json" });
@@ -80,7 +80,7 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
       h(
         "details",
         {},
-        h("summary", {}, "When, and how often"),
+        h("summary", {}, "Timing and retries"),
         h(
           "div",
           { class: "task-options" },
@@ -121,6 +121,6 @@ function lackOf(app, href) {
 }
 
 function urlFault(text) {
-  if (!/^https?:\/\/[^/\s]+/i.test(text.trim())) return "A whole URL: it begins with http:// or https://.";
-  return text.includes("#") ? "The part after # is never sent to a server: leave it out." : "";
+  if (!/^https?:\/\/[^/\s]+/i.test(text.trim())) return "Enter a URL that begins with http:// or https://.";
+  return text.includes("#") ? "The part after # is never sent to a server. Remove it." : "";
 }

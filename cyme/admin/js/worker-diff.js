@@ -4,7 +4,7 @@ import { canGrow, fieldsOf, maskedUrl, shownValue, textOf } from "./worker-field
 
 const EFFECTS = {
   restart: "restarts workers",
-  live: "taken while it runs",
+  live: "applies without a restart",
   "start-stop": "starts or stops workers",
   place: "may need another branch",
   none: "changes nothing",
@@ -58,10 +58,10 @@ function effectOf(field, pool, before, after, app) {
 function shownPair(field, before, after, app) {
   const was = before[field.name];
   if (field.kind === "env") return envPair(was ?? {}, after ?? {});
-  const from = isOwn(field, before) ? shownValue(field, was) : `${shownValue(field, was)} (as the app says)`;
+  const from = isOwn(field, before) ? shownValue(field, was) : `${shownValue(field, was)} (from the app)`;
   if (after === null && before.own !== undefined) {
     const said = app?.[field.name] ?? null;
-    return [from, said === null ? "as the app says" : `${shownValue(field, said)} (as the app says)`];
+    return [from, said === null ? "from the app" : `${shownValue(field, said)} (from the app)`];
   }
   if (field.kind === "broker" && typeof after === "string") return [from, maskedUrl(after)];
   return [from, shownValue(field, after)];

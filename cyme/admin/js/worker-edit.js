@@ -46,7 +46,7 @@ async function review(edit) {
   const { values, faults } = edit.form.read();
   check(faults);
   const diffs = differences(edit.noun, edit.before, values, edit.app);
-  edit.note.textContent = diffs.length ? "" : "Nothing is changed yet.";
+  edit.note.textContent = diffs.length ? "" : "You have not changed anything.";
   if (!diffs.length) return false;
   const answer = await openDialog({
     title: `Change ${edit.name}?`,
@@ -85,10 +85,10 @@ async function settle(edit, changes, mine) {
   );
   Object.assign(edit, { before: toldOf(now.data), tag: now.tag });
   return openDialog({
-    title: "Somebody changed it meanwhile",
+    title: "Another user has changed it",
     size: "large",
     body: [
-      h("p", {}, `While you edited, ${edit.name} was changed by somebody else. Nothing of yours is written yet.`),
+      h("p", {}, `Another user changed ${edit.name} while you edited it. Your changes are not saved yet.`),
       theirs.length
         ? conflictTable(mine, theirs)
         : h("p", {}, "The other change affects none of these settings, so yours can be applied."),
@@ -97,7 +97,7 @@ async function settle(edit, changes, mine) {
       { label: "Back to the form" },
       { label: "Keep theirs", run: () => now.data },
       {
-        label: "Apply mine over it",
+        label: "Apply mine",
         kind: "primary",
         run: () => edit.api.put(edit.path, { body: changes, ifMatch: now.tag }),
       },

@@ -39,10 +39,10 @@ export function canGrow(pool) {
  * What is wrong with a name of an app, an instance or a queue; '' if nothing is.
  */
 export function nameFault(name) {
-  if (!name) return "Give it a name.";
-  if (name.length > NAME_CHARS_MAX) return `At most ${NAME_CHARS_MAX} characters.`;
+  if (!name) return "Enter a name.";
+  if (name.length > NAME_CHARS_MAX) return `Use at most ${NAME_CHARS_MAX} characters.`;
   if (!NAME.test(name)) {
-    return "Letters, digits, '.', '_' and '-' only; the first neither '.' nor '-'.";
+    return "Use only letters, digits, '.', '_' and '-'. Do not begin with '.' or '-'.";
   }
   return "";
 }
@@ -131,7 +131,7 @@ function readDuration(text, { least = 0, most }) {
   const counts = DURATION.exec(/^[\d.]+$/.test(text) ? `${text}s` : text);
   const value = counts && Object.values(UNITS_S).reduce((sum, unit, at) => sum + unit * Number(counts[at + 1] ?? 0), 0);
   if (!counts || value < least || value > most) {
-    return { fault: `A duration such as 90s, 5m or 1h30m, of at most ${most / UNITS_S.d} days.` };
+    return { fault: `Enter a duration such as 90s, 5m or 1h30m, of at most ${most / UNITS_S.d} days.` };
   }
   return { value };
 }
@@ -152,7 +152,9 @@ function sizeText(count) {
 function readSize(text, { least = 0, most }) {
   const value = bytesIn(text);
   if (value === null || value < least || value > most) {
-    return { fault: `A size such as 512M or 1.5G (1K is 1024 bytes), from ${sizeText(least)} to ${sizeText(most)}.` };
+    return {
+      fault: `Enter a size such as 512M or 1.5G (1K is 1024 bytes), from ${sizeText(least)} to ${sizeText(most)}.`,
+    };
   }
   return { value };
 }
@@ -160,20 +162,20 @@ function readSize(text, { least = 0, most }) {
 function readNumber(text, { least = 0, most }) {
   const value = Number(text);
   if (!/^\d+$/.test(text) || value < least || value > most) {
-    return { fault: `A whole number from ${least} to ${most}.` };
+    return { fault: `Enter a whole number from ${least} to ${most}.` };
   }
   return { value };
 }
 
 function readPath(text) {
-  if (!text.startsWith("/")) return { fault: "An absolute path: it begins with /." };
-  if (text.split("/").includes("..")) return { fault: "Without '..', please." };
+  if (!text.startsWith("/")) return { fault: "Enter an absolute path, which begins with /." };
+  if (text.split("/").includes("..")) return { fault: "The path must not contain '..'." };
   return { value: text };
 }
 
 function readUrl(text) {
   if (!/^[A-Za-z][A-Za-z0-9+._-]*:\/\/\S*$/.test(text)) {
-    return { fault: "A URL such as redis://host:6379/0." };
+    return { fault: "Enter a URL such as redis://host:6379/0." };
   }
   if (text.includes(MASK)) return { fault: "Write the password itself in place of the asterisks." };
   return { value: text };
@@ -219,7 +221,7 @@ function readEnv(text) {
     try {
       value[name] = line[at + 1] === '"' ? JSON.parse(line.slice(at + 1)) : line.slice(at + 1);
     } catch {
-      return { fault: `${name}: the quotes do not fit; within them write \\" and \\\\.` };
+      return { fault: `${name}: the quotes do not match. Inside quotes, write \\" and \\\\.` };
     }
   }
   return { value };

@@ -21,9 +21,9 @@ const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", 
 
 const TITLES = {
   Connections: "Broker and results",
-  Celery: "Options and settings of Celery",
-  Place: "Where it may run",
-  Code: "Which code runs",
+  Celery: "Celery options and settings",
+  Place: "Placement",
+  Code: "Code",
 };
 
 export class WorkerForm {
@@ -64,12 +64,7 @@ export class WorkerForm {
       "fieldset",
       { class: "form-grid", disabled: isLocked },
       h("legend", { class: "hidden" }, group),
-      isLocked &&
-        h(
-          "p",
-          { class: "worker-form-note" },
-          "Only an admin token can choose the code that runs: log in with one to change this.",
-        ),
+      isLocked && h("p", { class: "worker-form-note" }, "Log in with an admin token to change these settings."),
       lead,
       fields.map((each) => this.fields[each.name].node),
     );
@@ -88,7 +83,7 @@ export class WorkerForm {
       value: text,
       type: { choice: "select", flag: "select", env: "textarea" }[kind],
       options: [
-        ["", this.#noun === "app" ? `Usual: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
+        ["", this.#noun === "app" ? `Default: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
         ...(spec.choices ?? FLAGS),
       ],
       placeholder: kind === "names" ? queues.slice(0, 3).join(", ") : usual,
@@ -113,6 +108,6 @@ export class WorkerForm {
     if (this.#noun === "app") return spec.usual ?? "";
     const said = this.#app?.[spec.name] ?? this.#before[spec.name];
     const shown = said === null || said === undefined ? spec.usual : shownValue(spec, said);
-    return `as the app says${shown ? `: ${shown.split("\n")[0]}` : ""}`;
+    return `from the app${shown ? `: ${shown.split("\n")[0]}` : ""}`;
   }
 }

@@ -14,11 +14,11 @@ export function mount(root, { session, href }) {
       "div",
       { class: "columns" },
       panel(
-        { title: "Keys" },
+        { title: "Keyboard shortcuts" },
         keyList(
           h("h3", {}, "In a table"),
           keyTable([
-            ["↑ ↓", "Go from row to row"],
+            ["↑ ↓", "Move between rows"],
             ["Enter", "Open the row"],
             ["Space", "Select the row"],
             ["Shift ↑ ↓", "Select several"],
@@ -36,7 +36,7 @@ export function mount(root, { session, href }) {
             ["Version", `Cyme ${session.version}`],
             ["Served by", link(session.branch, href("branches", session.branch))],
             ["Cluster", session.cluster],
-            ["You", session.isLoggedIn ? `${session.name}, ${session.role}` : `local operator, ${session.role}`],
+            ["You", session.isLoggedIn ? `${session.name}, ${session.role}` : "local operator"],
           ]),
           h(
             "p",
@@ -46,12 +46,9 @@ export function mount(root, { session, href }) {
           ),
         ),
         panel(
-          { title: "Elsewhere" },
+          { title: "Other interfaces" },
           facts([
-            [
-              "The HTTP API",
-              h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "Its description, as OpenAPI"),
-            ],
+            ["The HTTP API", h("a", { href: "/openapi.json", target: "_blank", rel: "noopener" }, "OpenAPI document")],
             ["Metrics", h("a", { href: "/metrics", target: "_blank", rel: "noopener" }, "For Prometheus")],
             [
               "Dashboard",
@@ -61,12 +58,12 @@ export function mount(root, { session, href }) {
           ]),
         ),
         panel(
-          { title: "What it keeps in this browser" },
+          { title: "Data in this browser" },
           h(
             "p",
             {},
-            "A cookie for the session, if you logged in with a token, which ends after 8 hours without use and 7 " +
-              "days at most; and light or dark, if you chose. Nothing else, and nothing is loaded from elsewhere.",
+            "If you log in, the browser stores a session cookie. The session ends after 8 idle hours, or after 7 " +
+              "days. The browser also stores your theme. The page loads nothing from other servers.",
           ),
         ),
       ),

@@ -71,7 +71,7 @@ class AlertsScreen {
             )
           : empty({
               icon: "alert",
-              title: "Alerts are sent nowhere",
+              title: "There are no alert targets",
               body: "Add the webhook URL of a chat: Slack, Mattermost, Teams, Discord or Google Chat.",
             }),
       );
@@ -162,7 +162,7 @@ class AlertsScreen {
   async #freeName(given, url) {
     const { api } = this.#context;
     const taken = new Set((await api.get(api.path(...PATH))).map((each) => each.name));
-    check({ name: taken.has(given) && "A target of this name exists." });
+    check({ name: taken.has(given) && "A target with this name already exists." });
     const host = new URL(url).hostname.replace(/[^\w.-]/g, "");
     let name = given || host;
     for (let number = 2; taken.has(name); number += 1) name = `${host}-${number}`;
@@ -188,7 +188,7 @@ function alertRow({ kind, subject, app, reason, since, holds }) {
       "div",
       { class: "split-text" },
       h("p", {}, badge(kind, holds ? "bad" : "idle"), " ", h("strong", {}, subject), app && ` of ${app}`),
-      h("p", { class: "quiet" }, reason, !holds && " (over; it is resolved shortly)"),
+      h("p", { class: "quiet" }, reason, !holds && " (the cause is gone, and the alert resolves shortly)"),
     ),
     h("span", { class: "quiet" }, time(since)),
   );

@@ -82,7 +82,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
       { id: "version", label: "Version", hide: "narrow", value: (row) => row.version },
       {
         id: "heard",
-        label: "Heard",
+        label: "Last seen",
         align: "end",
         hide: "narrow",
         value: heardValue,
@@ -91,12 +91,12 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
       {
         id: "page",
         label: "",
-        name: "Its own page",
+        name: "Page of the branch",
         align: "end",
         sortable: false,
         value: (row) => row.url,
         watch: (row) => row.url && row.state,
-        render: (row) => hasPage(row, session) && outside("Its page", `${row.url}/admin/`),
+        render: (row) => hasPage(row, session) && outside("Open page", `${row.url}/admin/`),
       },
     ],
     sort: { by: query.get("by") ?? "id", down: query.get("down") === "1" },
@@ -134,9 +134,9 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     body: h(
       "p",
       {},
-      "Start another, here or on another machine, and the two find each other: ",
+      "Branches on one machine find each other. Start another with ",
       h("code", {}, "cyme-branch :8001 -i branch2 -D branch2/"),
-      ". Across machines name one that is there with ",
+      ". On another machine, name an existing branch with ",
       h("code", { class: "unbroken" }, "--join"),
       ".",
     ),
@@ -145,7 +145,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
   root.append(
     screenHead({
       title: "Branches",
-      lead: "The machines of the cluster. Each runs one branch, which looks after the workers there.",
+      lead: "The machines of the cluster. Each runs one branch, which supervises the workers there.",
       actions: [session.may("operator") && button("Rebalance", { icon: "scale", run: () => rebalance(api) })],
     }),
     h("div", { class: "toolbar" }, search, many.node),
@@ -154,8 +154,8 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     h(
       "p",
       { class: "footnote" },
-      `This is the page of ${session.branch}: new instances are placed on it unless you choose another ` +
-        "branch, and everything that is shown is the whole cluster's.",
+      `${session.branch} serves this page. New instances are placed on it unless you choose another ` +
+        "branch. The page shows the whole cluster.",
     ),
   );
   if (query.get("q")) narrow(query.get("q"));
@@ -181,8 +181,8 @@ const stateWatch = (row) => `${row.state} ${row.drained} ${row.accused_by}`;
 
 function stateCell(row) {
   return [
-    stateBadge(row.state, row.accused_by ? `Not heard by ${row.accused_by}` : ""),
-    row.drained && badge("drained", "warn", "It takes no instances"),
+    stateBadge(row.state, row.accused_by ? `No answer to ${row.accused_by}` : ""),
+    row.drained && badge("drained", "warn", "The branch accepts no instances"),
   ];
 }
 
@@ -238,8 +238,8 @@ function absent(id, { href, live }) {
     ? failed(error, () => live.reload())
     : empty({
         icon: "branches",
-        title: `No branch is called ${id}`,
-        body: "It may have left the cluster for good.",
+        title: `There is no branch ${id}`,
+        body: "It was deleted, or the name is wrong.",
         actions: [link("All branches", href("branches"), { class: "button" })],
       });
 }
@@ -267,9 +267,9 @@ function story(branch) {
       kind: "error",
       title: "This branch has failed",
       body:
-        "The others have not heard of it. Its instances are taken over by other branches unless they are " +
-        "pinned to it; once it comes back, they return. Look at the machine, and at the branch's log on it. " +
-        "If it is gone for good, delete the branch.",
+        "The branch does not answer. Other branches take over its instances, except those that are " +
+        "pinned. The instances return when the branch does. Check the machine and the branch's log. " +
+        "If the machine is gone for good, delete the branch.",
     });
   }
   if (branch.state === "suspect") {
@@ -277,17 +277,17 @@ function story(branch) {
       kind: "warn",
       title: "This branch is silent",
       body:
-        `Others wait for a sign of it${branch.accused_by ? `, ${branch.accused_by} among them` : ""}. ` +
-        "If none comes within seconds it is held to have failed.",
+        `The branch does not answer ${branch.accused_by || "other branches"}. ` +
+        "It is marked as failed unless it answers within a few seconds.",
     });
   }
   if (branch.state === "left")
-    return notice({ title: "This branch was stopped", body: "Its workers run on, and it is expected back." });
+    return notice({ title: "This branch was stopped", body: "Its workers keep running until it starts again." });
   if (branch.drained)
     return notice({
       kind: "warn",
       title: "This branch is drained",
-      body: "It takes no instances, and those that it had move away. Undrain it once its machine may work again.",
+      body: "Its instances move to other branches, and it accepts no new ones. Undrain it when the machine is ready.",
     });
   return null;
 }
@@ -301,18 +301,18 @@ function detailsOf(row, { live, href, session }) {
     ["State", () => stateCell(row()), () => stateWatch(row())],
     ["Since", () => time(row().since, "ago"), () => row().since],
     ["Load", () => figure(vitals()?.load ?? row().load)],
-    ["Lag of its hub", () => lagCell(lag()), () => duration(lag())],
+    ["Event loop lag", () => lagCell(lag()), () => duration(lag())],
     ["Own memory", () => bytes(vitals()?.memory_bytes)],
     ["Memory of its workers", () => bytes(vitals() ? workersMemory(live, row().id) : null)],
     ["Instances", () => link(plural(instances(), "instance"), href("instances", { branch: row().id })), instances],
     [
-      "Room",
+      "Capacity",
       () =>
         row().capacity
           ? `${plural(row().capacity, "instance")}, ${percent(instances() / row().capacity)} used`
           : NOTHING,
     ],
-    ["Events", () => link("What happened here", href("events", { branch: row().id })), () => ""],
+    ["Events", () => link("Events of this branch", href("events", { branch: row().id })), () => ""],
   ]);
   const being = liveFacts([
     ["Version", () => row().version],
@@ -320,14 +320,14 @@ function detailsOf(row, { live, href, session }) {
     ["Address in the cluster", () => quoted(row().address), () => row().address],
     ["Log file", () => (row().logfile ? quoted(row().logfile) : "standard error"), () => row().logfile],
     ["Log level", () => row().loglevel],
-    ["Looks at its workers every", () => duration(row().sup_interval)],
+    ["Supervision interval", () => duration(row().sup_interval)],
     ["Labels", () => labelsOf(row()), () => JSON.stringify(row().labels)],
     ["Started", () => plural(row().boot, "time")],
-    ["This page", () => (row().id === session.branch ? "is served by it" : "is served by another branch")],
+    ["This page", () => (row().id === session.branch ? "served by this branch" : "served by another branch")],
   ]);
   return [
-    { panel: panel({ title: "How it does" }, doing.node), update: doing.update },
-    { panel: panel({ title: "What it is" }, being.node), update: being.update },
+    { panel: panel({ title: "Status" }, doing.node), update: doing.update },
+    { panel: panel({ title: "Configuration" }, being.node), update: being.update },
   ];
 }
 
@@ -373,12 +373,12 @@ async function drain(branch, api, live) {
         ? h(
             "p",
             {},
-            `${plural(staying, "instance")} cannot move and ${staying === 1 ? "stays" : "stay"}, until what is ` +
-              "in the way has changed.",
+            `${plural(staying, "instance")} cannot move and ${staying === 1 ? "stays" : "stay"} for now. ` +
+              "The table gives the reason.",
           )
         : null,
       planned.length ? moveTable(planned) : null,
-      h("p", {}, "It takes no new instances until it is undrained."),
+      h("p", {}, "The branch accepts no new instances until you undrain it."),
     ),
     action: "Drain",
   });
@@ -397,8 +397,8 @@ async function remove(branch, api, live) {
       h(
         "p",
         {},
-        `For a machine that is gone for good: its ${plural(branch.instances, "instance")} run on other branches ` +
-          "from now on. Instances that are pinned to it wait until they are moved.",
+        `Delete a branch only if its machine is gone for good. Other branches keep its instances ` +
+          "from now on. Pinned instances wait until you move them.",
       ),
       h("p", {}, "If the branch does come back, it joins as a new branch, and its old workers end."),
     ),
@@ -414,15 +414,15 @@ async function remove(branch, api, live) {
 async function undrain(branch, api, live) {
   await api.put(api.path("branches", branch.id, "undrain"));
   live.branches.put({ ...branch, drained: false });
-  toast(`${branch.id} takes instances again`, {
-    detail: "Instances that moved away stay there; Rebalance spreads them again.",
+  toast(`${branch.id} accepts instances again`, {
+    detail: "Instances that moved away stay there. Rebalance spreads them again.",
   });
 }
 
 async function rebalance(api) {
   const moves = await api.put("/cluster/rebalance/", { query: { dry_run: "true" } });
   if (!moves.some((move) => move.target)) {
-    toast("The branches are about equally full", { kind: "info", detail: "Nothing has to move." });
+    toast("The branches are about equally full", { kind: "info", detail: "No instance needs to move." });
     return;
   }
   openDialog({
@@ -456,7 +456,7 @@ function moveTable(moves) {
         h(
           "tr",
           {},
-          ["Instance", "From", "To", "Why"].map((each) => h("th", { scope: "col" }, each)),
+          ["Instance", "From", "To", "Reason"].map((each) => h("th", { scope: "col" }, each)),
         ),
       ),
       h(
@@ -484,17 +484,14 @@ function tellMoves(moves, what) {
     toast(what, {
       detail: moving
         ? `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"}.`
-        : "It has no instances to move.",
+        : "No instance needs to move.",
     });
     return;
   }
   openDialog({
     title: what,
     size: "large",
-    body: [
-      h("p", {}, `${plural(moving, "instance")} move; ${plural(staying.length, "instance")} cannot.`),
-      moveTable(moves),
-    ],
+    body: [h("p", {}, `${plural(moving, "instance")} will move, and ${staying.length} cannot.`), moveTable(moves)],
     actions: [{ label: "Close", kind: "primary" }],
   });
 }

@@ -17,7 +17,7 @@ const TASKS_KEPT_MAX = 500;
 
 const KINDS = ["instance", "app", "queue", "schedule", "branch", "broker", "session", "token", "alert", "cluster"];
 const SINCE = [
-  ["", "As far back as known"],
+  ["", "All recorded events"],
   ["3600", "The last hour"],
   ["86400", "The last day"],
   ["604800", "The last week"],
@@ -110,7 +110,7 @@ class EventsScreen {
         },
         {
           id: "kind",
-          label: "What",
+          label: "Kind",
           class: "badge-cell",
           card: "wide",
           value: (event) => event.kind,
@@ -118,7 +118,7 @@ class EventsScreen {
         },
         {
           id: "subject",
-          label: "About",
+          label: "Subject",
           head: true,
           value: (event) => event.instance ?? event.app ?? event.branch,
           render: (event) => [
@@ -128,7 +128,7 @@ class EventsScreen {
         },
         {
           id: "reason",
-          label: "Why",
+          label: "Reason",
           class: "wide-cell",
           card: "wide",
           sortable: false,
@@ -136,10 +136,10 @@ class EventsScreen {
         },
         {
           id: "by",
-          label: "Who",
+          label: "By",
           hide: "narrow",
           value: (event) => whoDid(event) || null,
-          render: (event) => whoDid(event) || h("span", { class: "quiet unbroken" }, "by itself"),
+          render: (event) => whoDid(event) || h("span", { class: "quiet unbroken" }, "automatic"),
         },
         {
           id: "branch",
@@ -155,17 +155,17 @@ class EventsScreen {
       nothing: () =>
         empty({
           icon: "filter",
-          title: "No event passes the filter",
-          body: "Take a filter away, or wait: new events appear by themselves.",
-          actions: [button("Clear the filters", { run: () => this.#clear() })],
+          title: "No event matches the filters",
+          body: "Remove a filter, or wait for new events.",
+          actions: [button("Clear filters", { run: () => this.#clear() })],
         }),
       empty: () =>
         this.error
           ? failed(this.error, () => this.#load())
           : empty({
               icon: "events",
-              title: "Nothing has happened yet",
-              body: "Every change of state and every write appears here, with its reason and who did it.",
+              title: "There are no events yet",
+              body: "Every change of state and every write appears here, with its reason and its author.",
             }),
     });
     this.many = tally("event");
@@ -175,20 +175,20 @@ class EventsScreen {
       run: set("show"),
       options: [
         ["", "All"],
-        ["people", "Done by people"],
-        ["trouble", "Trouble"],
+        ["people", "By users"],
+        ["trouble", "Problems"],
       ],
     });
     this.#root.append(
       screenHead({
         title: "Events",
-        lead: "What happened in the cluster, why, and who did it. New events appear by themselves.",
+        lead: "Every change in the cluster, with its reason and its author. The list is live.",
         actions: [
           this.news,
           this.pause,
           button("Download", {
             icon: "download",
-            title: "Those that are shown, as JSON lines",
+            title: "Download the listed events as JSON lines",
             run: () => this.#download(),
           }),
         ],
@@ -375,10 +375,10 @@ class EventsScreen {
         h("p", { class: "feed-why-large" }, event.reason),
         facts([
           ["When", moment(event.at)],
-          ["About", subjectOf(event, href) || NOTHING],
+          ["Subject", subjectOf(event, href) || NOTHING],
           event.app && ["App", link(event.app, href("apps", event.app))],
-          event.branch && ["Told by", link(event.branch, href("branches", event.branch))],
-          ["Who", whoDid(event) || "by itself"],
+          event.branch && ["Reported by", link(event.branch, href("branches", event.branch))],
+          ["By", whoDid(event) || "automatic"],
         ]),
         code(text),
       ],

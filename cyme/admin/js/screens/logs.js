@@ -77,7 +77,7 @@ class Logs {
     });
     this.#keys = [
       addKey("p", "Pause or resume the log", () => this.#toggle(), { group: "Logs" }),
-      addKey("w", "Wrap long lines, or not", () => this.wrapButton.click(), { group: "Logs" }),
+      addKey("w", "Switch line wrapping on or off", () => this.wrapButton.click(), { group: "Logs" }),
     ];
   }
 
@@ -148,7 +148,7 @@ class Logs {
       this.findFault,
       h("label", { class: "check-line" }, this.onlyBox, "Only lines that match"),
       select({
-        label: "Begin with",
+        label: "Show",
         hideLabel: false,
         value: this.since,
         options: SINCE,
@@ -176,7 +176,7 @@ class Logs {
     if (live.instances.size === 0) {
       return empty({
         icon: "logs",
-        title: "No instance, no log",
+        title: "There are no instances yet",
         body: [
           h("p", {}, "Create an instance, and its worker's log appears here."),
           code(`cyme create instance w1 -a ${anApp(live)}`, { copy: true }),
@@ -187,9 +187,9 @@ class Logs {
     const rows = live.instances.all().slice(0, 12);
     return empty({
       icon: "logs",
-      title: "Whose log?",
+      title: "Choose a log",
       body: [
-        h("p", {}, "Choose one instance or a few. In a terminal the same is:"),
+        h("p", {}, "Choose one or more instances. In a terminal, use this command:"),
         code(`cyme logs -f ${rows[0].name}`, { copy: true }),
         h(
           "ul",
@@ -314,7 +314,9 @@ class Logs {
         notice({
           kind: state === "failed" ? "error" : "warn",
           title:
-            state === "failed" ? `The log of ${name} cannot be shown` : `The log of ${name} broke off; trying again`,
+            state === "failed"
+              ? `The log of ${name} cannot be shown`
+              : `The log of ${name} was interrupted. Reconnecting.`,
           body: problem?.detail ?? "The connection ended.",
           actions: state === "failed" ? [button("Try again", { small: true, run: () => this.#again({}) })] : [],
         }),
@@ -416,7 +418,7 @@ function chooseInstances({ live, go, href }, chosen) {
   };
   show("");
   const opened = openDialog({
-    title: "Whose logs?",
+    title: "Choose instances",
     body: [searchBox({ label: "Search instances", placeholder: "Name, app, branch or state", run: show }), list, note],
     actions: [
       { label: "Cancel" },

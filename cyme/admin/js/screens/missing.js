@@ -15,12 +15,12 @@ export function mount(root) {
       body: h(
         "p",
         {},
-        "The address leads nowhere. Perhaps it was mistyped, or the object has another name by now. ",
+        "Check the address for a typing error, or go to one of these screens: ",
         SCREENS.slice(0, 4).map((screen, index) => [
           index > 0 && ", ",
           link(screen.label, href(screen.name === "overview" ? "" : screen.name)),
         ]),
-        " are there.",
+        ".",
       ),
       actions: [button("Find anything", { icon: "search", kind: "primary", run: () => openPalette() })],
     }),

@@ -139,5 +139,5 @@ function happenings(events, href) {
     .map((event) => h("li", {}, eventRow(event, href)));
   const note = events.length > EVENTS_SHOWN ? `the last ${EVENTS_SHOWN} of ${count(events.length)}` : "";
   const nothing = h("li", { class: "table-none" }, "No alert, restart or release.");
-  return panel({ title: "What happened", note, flush: true }, h("ol", { class: "feed" }, rows.length ? rows : nothing));
+  return panel({ title: "Events", note, flush: true }, h("ol", { class: "feed" }, rows.length ? rows : nothing));
 }

@@ -143,8 +143,8 @@ function silent({ live }) {
             kind: "warn",
             title: `No figures came from ${names.join(", ")}`,
             body:
-              "The tasks of their workers are not counted below, and queues that they look after may be left out. " +
-              "The others go on.",
+              "The figures below leave out the tasks of their workers, and may leave out some queues. " +
+              "The other branches keep working.",
           }),
       );
     },
@@ -407,7 +407,7 @@ function events({ live, href }) {
         list,
         latest.length
           ? latest.map((event) => h("li", {}, eventRow(event, href)))
-          : h("li", { class: "table-none" }, icon("events"), " Nothing has happened yet."),
+          : h("li", { class: "table-none" }, icon("events"), " There are no events yet."),
       );
     },
   };

@@ -8,9 +8,9 @@ import { tally } from "../table-bars.js";
 import { toast } from "../toast.js";
 
 const ROLES = [
-  ["viewer", "viewer: looks, sees no passwords"],
-  ["operator", "operator: also creates, changes, queues"],
-  ["admin", "admin: also chooses code, and makes tokens"],
+  ["viewer", "viewer: reads, and sees no secrets"],
+  ["operator", "operator: also makes changes"],
+  ["admin", "admin: also chooses code and creates tokens"],
 ];
 const RANK = { viewer: 1, operator: 2, admin: 3 };
 const TONES = { viewer: "idle", operator: "info", admin: "warn" };
@@ -22,12 +22,12 @@ export async function mount(root, context) {
       screenHead({ title: "Tokens", lead: "Tokens control access to a branch." }),
       empty({
         icon: "tokens",
-        title: "Tokens are made by administrators",
+        title: "Only administrators manage tokens",
         body: h(
           "p",
           {},
           session.isLoggedIn ? `Your token has the role ${session.role}. ` : "You are the local operator. ",
-          "Log in with a token whose role is admin: the first start of a branch wrote one into ",
+          "Log in with an admin token. At its first start, the branch wrote one into ",
           h("code", {}, "admin.token"),
           " in its directory.",
         ),
@@ -83,7 +83,7 @@ class TokensScreen {
         },
         {
           id: "created_at",
-          label: "Made",
+          label: "Created",
           first: "down",
           value: (row) => row.created_at,
           render: (row) => time(row.created_at, "ago"),
@@ -113,7 +113,7 @@ class TokensScreen {
           : empty({
               icon: "tokens",
               title: "This branch has no tokens",
-              body: "Make one for each person and program, with the least role that does.",
+              body: "Create one for each person and program, with the lowest role that is enough.",
             }),
     });
     const branches = live.branches.all().map((row) => row.id);
@@ -122,17 +122,17 @@ class TokensScreen {
       screenHead({
         title: "Tokens",
         lead:
-          "Tokens control access to a branch. A token counts at the branch that it was made on. " +
-          "Once it is revoked, all that goes on with it ends.",
+          "Tokens control access to a branch. A token is valid only on the branch that created it. " +
+          "Revoking it ends its sessions.",
         actions: [button("New token", { kind: "primary", icon: "plus", run: () => this.#create() })],
       }),
       session.open &&
         notice({
-          title: "This branch asks for no token",
+          title: "This branch does not require a token",
           body: h(
             "p",
             {},
-            "It serves this machine alone, and takes everybody on it for an operator. Start it with ",
+            "It serves only this machine, and treats every local user as an operator. Start it with ",
             h("code", { class: "unbroken" }, "--require-token"),
             " to change that.",
           ),
@@ -206,7 +206,7 @@ class TokensScreen {
       body: h(
         "div",
         { class: "form" },
-        h("p", { class: "lead" }, "Give each person and program a token of its own, with the least role that does."),
+        h("p", { class: "lead" }, "Give each person and program its own token, with the lowest role that is enough."),
         Object.values(fields).map((each) => each.node),
       ),
       actions: [{ label: "Cancel" }, { label: "Create token", kind: "primary", run: make, fields }],
@@ -235,9 +235,9 @@ class TokensScreen {
           "p",
           {},
           "Requests with this token are refused from now on, and streams that were opened with it end. " +
-            "It cannot be brought back.",
+            "You cannot undo this.",
         ),
-        isMine && h("p", {}, h("strong", {}, "It is the token that you are logged in with: you will be logged out.")),
+        isMine && h("p", {}, h("strong", {}, "You are logged in with this token, and will be logged out.")),
       ),
       action: "Revoke",
       danger: true,
@@ -261,8 +261,8 @@ function showSecret({ name, role, token }, branch) {
     body: [
       notice({
         kind: "warn",
-        title: "It is shown this once",
-        body: "Copy it now and keep it where secrets are kept. The branch knows only its hash.",
+        title: "The token is shown only once",
+        body: "Copy it now, and store it as a secret. The branch stores only its hash.",
       }),
       code(token, { copy: true }),
       h(
@@ -273,7 +273,7 @@ function showSecret({ name, role, token }, branch) {
         ".",
       ),
     ],
-    actions: [{ label: "I have kept it", kind: "primary" }],
+    actions: [{ label: "I have saved it", kind: "primary" }],
     once: true,
   });
 }

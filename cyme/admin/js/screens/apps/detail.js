@@ -105,7 +105,7 @@ class AppScreen {
             icon: "apps",
             title: `There is no app ${name}`,
             body: [
-              h("p", {}, "It was deleted, or its name is another. This makes one of that name:"),
+              h("p", {}, "It was deleted, or the name is wrong. This command creates it:"),
               code(`cyme create app ${name}`, { copy: true }),
             ],
             actions: [button("All apps", { run: () => context.go("apps") })],
@@ -124,7 +124,7 @@ class AppScreen {
       screenHead({
         title: row.name,
         back: back(context),
-        lead: "Its settings are the defaults of its instances.",
+        lead: "The app's settings are the defaults of its instances.",
         actions: [
           button("Edit", { icon: "edit", kind: "primary", run: () => this.#edit(), ...guarded }),
           button("Delete", { icon: "trash", kind: "grave", run: () => this.#remove(), ...guarded }),
@@ -185,7 +185,7 @@ class AppScreen {
             },
             this.panels.schedules,
           ),
-          panel({ title: "What its workers run with" }, applicationView(context, name)),
+          panel({ title: "Effective settings" }, applicationView(context, name)),
         ),
         h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
       ),
@@ -205,7 +205,7 @@ class AppScreen {
         icon: "instances",
         title: "No instance yet",
         body: [
-          h("p", {}, "Nothing runs for this app before it has an instance:"),
+          h("p", {}, "An app needs an instance to run tasks. This command creates one:"),
           code(`cyme create instance w1 -a ${this.name}`, { copy: true }),
         ],
       });
@@ -252,7 +252,7 @@ class AppScreen {
         icon: "queues",
         title: "No queue yet",
         body: [
-          h("p", {}, "A queue is where work waits for the instances that consume from it:"),
+          h("p", {}, "Tasks wait in a queue until a worker takes them. This command declares one:"),
           code(`cyme create queue orders -a ${this.name}`, { copy: true }),
         ],
       });
@@ -303,7 +303,7 @@ class AppScreen {
                 link(`All ${count(rows.length)} schedules`, href("schedules", { app: this.name })),
               ),
           ]
-        : h("p", { class: "quiet-note" }, "None of its tasks is periodic."),
+        : h("p", { class: "quiet-note" }, "The app has no schedules."),
     );
   }
 
@@ -331,7 +331,7 @@ class AppScreen {
       body: h(
         "div",
         {},
-        h("p", {}, isEmpty ? "It has no instances, queues or schedules." : "With it go:"),
+        h("p", {}, isEmpty ? "The app has no instances, queues or schedules." : "This also deletes:"),
         h(
           "ul",
           { class: "consequences" },
@@ -342,14 +342,14 @@ class AppScreen {
                 h("strong", {}, plural(instances.length, "instance")),
                 ": ",
                 namesTold(instances.map((row) => row.name)),
-                ". Their workers end.",
+                ". Their workers stop.",
               )
             : null,
           queues.length
             ? h(
                 "li",
                 { class: "consequence" },
-                h("strong", {}, plural(queues.length, "declaration of a queue", "declarations of queues")),
+                h("strong", {}, plural(queues.length, "queue declaration")),
                 ": ",
                 namesTold(queues.map((row) => row.name)),
                 ". Messages in the broker stay.",
@@ -362,7 +362,7 @@ class AppScreen {
                 h("strong", {}, plural(schedules.length, "schedule")),
                 ": ",
                 namesTold(schedules.map((row) => row.name)),
-                ". Their tasks are not sent any more.",
+                ". Their tasks are no longer sent.",
               )
             : null,
         ),

@@ -114,7 +114,7 @@ export function mount(root, context) {
     root,
     screenHead({
       title: "Apps",
-      lead: "How groups of workers are run: the defaults of their instances.",
+      lead: "An app is a Celery application with the default settings of its instances.",
       actions: [
         button("Create app", {
           kind: "primary",
@@ -175,8 +175,7 @@ function nothingYet(refusal, create) {
       h(
         "p",
         {},
-        "An app defines how a group of workers is run: their broker, their pool, their code. " +
-          "Its instances and queues live in it. Make one here, or with:",
+        "An app defines the code, broker and pool of a group of workers. " + "Create one here, or with this command:",
       ),
       code("cyme create app shop", { copy: true }),
     ],

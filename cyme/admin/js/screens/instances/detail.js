@@ -99,7 +99,7 @@ class InstanceScreen {
         : empty({
             icon: "instances",
             title: `There is no instance ${name}`,
-            body: "It was deleted, or its name is another.",
+            body: "It was deleted, or the name is wrong.",
             actions: [button("All instances", { run: () => context.go("instances") })],
           }),
     );
@@ -146,11 +146,11 @@ class InstanceScreen {
         h(
           "div",
           { class: "detail-main" },
-          panel({ title: "Now", actions: [this.pinButton] }, this.panels.facts),
+          panel({ title: "Status", actions: [this.pinButton] }, this.panels.facts),
           this.earlier.node,
           this.running.node,
-          panel({ title: "Queues it consumes" }, this.panels.queues),
-          panel({ title: "What happened", note: "The latest first.", flush: true }, this.panels.events),
+          panel({ title: "Queues" }, this.panels.queues),
+          panel({ title: "Events", note: "Newest first.", flush: true }, this.panels.events),
         ),
         h(
           "div",
@@ -175,7 +175,9 @@ class InstanceScreen {
     const { href } = this.context;
     write(this.pinButton.querySelector(".button-label"), row.pinned ? "Unpin" : "Pin");
     if (!this.pinButton.disabled)
-      this.pinButton.title = row.pinned ? `Let it move away from ${row.branch}` : `Keep it on ${row.branch}`;
+      this.pinButton.title = row.pinned
+        ? `Allow the instance to move away from ${row.branch}`
+        : `Keep the instance on ${row.branch}`;
     this.usage = {
       uptime: h("span"),
       cpu: h("span"),
@@ -192,7 +194,7 @@ class InstanceScreen {
           `${row.state[0].toUpperCase()}${row.state.slice(1)} since`,
           this.#since(row) ? time(this.#since(row)) : NOTHING,
         ],
-        ["Up", this.usage.uptime],
+        ["Uptime", this.usage.uptime],
         ["Restarts", h("span", {}, count(row.restarts))],
         ["CPU", this.usage.cpu],
         ["Memory", this.usage.memory],
@@ -258,7 +260,7 @@ class InstanceScreen {
               `On branch ${row.branch}. ${total}${vitals ? "CPU and memory (RSS) above add up all processes." : ""}`,
             ),
           ]
-        : h("p", { class: "quiet-note" }, "None: it does not run."),
+        : h("p", { class: "quiet-note" }, "The worker is not running."),
     );
   }
 
@@ -282,8 +284,8 @@ class InstanceScreen {
               "p",
               { class: "quiet-note" },
               row.celery_app
-                ? "Those that its application names."
-                : "None but its own: it gets only what is sent to it by name.",
+                ? "The worker consumes from the queues that its application defines."
+                : "The worker consumes only from its own direct queue.",
             ),
       );
       refill(this.adder, free, () =>
@@ -316,7 +318,7 @@ class InstanceScreen {
       return h(
         "p",
         { class: "quiet-note" },
-        "It consumes from every queue of its app. ",
+        "The worker consumes from every queue of its app. ",
         link("Declare another", this.context.href("queues", { app: row.app, create: 1 })),
         ".",
       );
@@ -328,7 +330,7 @@ class InstanceScreen {
       "div",
       { class: "inline-form" },
       choice,
-      button("Consume from it", { icon: "plus", run: () => this.#consume(choice.input.value) }),
+      button("Add queue", { icon: "plus", run: () => this.#consume(choice.input.value) }),
     );
   }
 
@@ -363,7 +365,7 @@ class InstanceScreen {
         h(
           "p",
           { class: "quiet-note" },
-          `The pool ${row.pool} cannot change that while it runs: edit the settings, and it restarts.`,
+          `The pool ${row.pool} cannot be resized while it runs. A change in the settings restarts it.`,
         ),
       ];
     }
@@ -393,7 +395,7 @@ class InstanceScreen {
       event.preventDefault();
       void this.#setLimits(least, most);
     });
-    return [form, h("p", { class: "quiet-note" }, "Autoscale takes this at once, without a restart.")];
+    return [form, h("p", { class: "quiet-note" }, "The worker applies these limits at once, without a restart.")];
   }
 
   async #setLimits(least, most) {
@@ -402,9 +404,9 @@ class InstanceScreen {
     most.say("");
     const [min, max] = [least.value(), most.value()];
     const wrong = (value) => !Number.isInteger(value) || value < 1;
-    if (wrong(min)) return least.say("A whole number, 1 or more.");
-    if (wrong(max)) return most.say("A whole number, 1 or more.");
-    if (min > max) return least.say("Not more than the most.");
+    if (wrong(min)) return least.say("Enter a whole number, 1 or more.");
+    if (wrong(max)) return most.say("Enter a whole number, 1 or more.");
+    if (min > max) return least.say("The minimum cannot exceed the maximum.");
     try {
       await api.put(api.path(this.row.app, "instances", this.name, "autoscale"), { body: { min, max } });
       live.instances.put(await api.get(this.path));
@@ -480,7 +482,7 @@ class InstanceScreen {
                 ),
               ),
           )
-        : h("p", { class: "quiet-note" }, "Nothing yet since its branch started."),
+        : h("p", { class: "quiet-note" }, "The instance has no events yet."),
     );
   }
 }

@@ -55,7 +55,7 @@ export function earlierWorkers(context, instance = undefined) {
 
 function view(context, workers, reload) {
   if (!workers.length) return [];
-  const note = "They take no new tasks, and end when these have finished.";
+  const note = "These workers take no new tasks, and stop when their tasks have finished.";
   return panel(
     { title: "Earlier workers", note },
     workers.map((worker) => row(context, worker, reload)),
@@ -63,7 +63,7 @@ function view(context, workers, reload) {
 }
 
 function row(context, worker, reload) {
-  const refusal = worker.is_ending ? "It is being ended." : roleRefusal(context.session);
+  const refusal = worker.is_ending ? "The worker is already ending." : roleRefusal(context.session);
   const end = button(worker.is_ending ? "Ending" : "End now", {
     small: true,
     disabled: Boolean(refusal),
@@ -97,7 +97,7 @@ async function endWorker({ api }, worker, reload) {
     title: `End process ${worker.pid}?`,
     body:
       `This drops ${tasksOf(worker)}. A task runs again only if it is acknowledged late. ` +
-      `The present worker of ${worker.instance} goes on.`,
+      `The current worker of ${worker.instance} keeps running.`,
     action: "End it",
     danger: true,
   });

@@ -147,7 +147,7 @@ class InstanceList {
         },
         {
           id: "up",
-          label: "Up",
+          label: "Uptime",
           ...shown("uptime_s", (value) => duration(value)),
           watch: (row) => duration(figureOf("uptime_s")(row)),
           hide: "medium",
@@ -200,7 +200,7 @@ class InstanceList {
       icon: "instances",
       title: "No instance yet",
       body: [
-        h("p", {}, "An instance is one Celery worker that Cyme keeps running. Make the first one here, or with:"),
+        h("p", {}, "An instance is one Celery worker that Cyme keeps running. Create one here, or with this command:"),
         code(`cyme create instance w1 -a ${anApp(this.context.live)}`, { copy: true }),
       ],
       actions: roleRefusal(this.context.session)
@@ -212,8 +212,8 @@ class InstanceList {
   #nothingFound() {
     return empty({
       icon: "filter",
-      title: "No instance passes the filters",
-      body: "Loosen one of them, or see all.",
+      title: "No instance matches the filters",
+      body: "Change a filter, or clear all of them.",
       actions: [button("Clear filters", { run: () => this.#clear() })],
     });
   }

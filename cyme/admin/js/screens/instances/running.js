@@ -12,7 +12,7 @@ const SHOWN_MAX = 100;
 export function runningTasks(context, instance) {
   const { api, href, session, signal } = context;
   const place = h("div");
-  const all = link("All its tasks", href("tasks", { instance }), { class: "button small" });
+  const all = link("All tasks", href("tasks", { instance }), { class: "button small" });
   const note = (words) => refill(place, words, () => h("p", { class: "quiet-note" }, words));
   const row = (task) =>
     h(
@@ -46,7 +46,7 @@ export function runningTasks(context, instance) {
           () => h("ul", { class: "row-list" }, rows()),
         );
     } catch (error) {
-      if (!signal.aborted) note(`The running tasks are not known. ${error.message}`);
+      if (!signal.aborted) note(`The running tasks cannot be listed. ${error.message}`);
     }
   };
   return { node: panel({ title: "Running tasks", actions: [all] }, place), update };

@@ -42,8 +42,8 @@ const back = ({ href }) => ({ href: href("queues"), label: "Queues" });
 /** @type {[label: string, words: (usage: any) => string][]} */
 const FIGURES = [
   ["Waiting", waitingText],
-  ["Of these, taken by workers", (usage) => count(usage.reserved)],
-  ["Oldest waits for", oldestWait],
+  ["Reserved by workers", (usage) => count(usage.reserved)],
+  ["Oldest message", oldestWait],
   ["In", (usage) => rate(usage.in_rate)],
   ["Out", (usage) => rate(usage.out_rate)],
   ["Consumers", (usage) => count(usage.consumers)],
@@ -112,8 +112,8 @@ class QueueScreen {
       isPaused
         ? notice({
             kind: "info",
-            title: "It is paused",
-            body: "No worker consumes from it. Messages wait until it is resumed.",
+            title: "The queue is paused",
+            body: "No worker consumes from it. Messages wait until you resume it.",
             actions: [button("Resume", { small: true, run: () => this.#setPause("resume"), ...this.guarded })],
           })
         : null,
@@ -122,7 +122,7 @@ class QueueScreen {
 
   async #setPause(verb) {
     await this.context.api.post(`${this.path}${verb}/`);
-    toast(`${this.name} ${verb === "pause" ? "is paused" : "is consumed again"}`);
+    toast(`${this.name} ${verb === "pause" ? "is paused" : "is resumed"}`);
   }
 
   #drawGone() {
@@ -138,7 +138,7 @@ class QueueScreen {
             icon: "queues",
             title: `The app ${app} has no queue ${name}`,
             body: [
-              h("p", {}, "It was deleted, or is in another app. This declares it:"),
+              h("p", {}, "It was deleted, or belongs to another app. This command declares it:"),
               code(`cyme create queue ${name} -a ${app}`, { copy: true }),
             ],
             actions: [button("All queues", { run: () => context.go("queues") })],
@@ -200,7 +200,7 @@ class QueueScreen {
           "div",
           { class: "detail-main" },
           panel(
-            { title: "Consumers", note: "Instances that take work from it.", actions: [this.stepper] },
+            { title: "Consumers", note: "Instances that consume from this queue.", actions: [this.stepper] },
             this.panels.consumers,
           ),
         ),
@@ -233,12 +233,12 @@ class QueueScreen {
     for (const { words, node } of this.figures) write(node, words(usage));
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck], () => {
-      if (usage.error) return notice({ kind: "warn", title: "It cannot be looked at", body: usage.error });
+      if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });
       return (
         isStuck &&
         notice({
           kind: "warn",
-          title: "Work waits and nobody takes it",
+          title: "Tasks are waiting, and the queue has no consumer",
           body: "Add a consumer below, or start one that is stopped.",
           actions: [button("Why?", { small: true, run: () => this.#diagnose() })],
         })
@@ -274,7 +274,7 @@ class QueueScreen {
                   : h(
                       "span",
                       { class: "row-end" },
-                      iconButton(`Have ${row.name} stop consuming`, "close", () => this.#consumer("delete", row)),
+                      iconButton(`Remove ${row.name} from the consumers`, "close", () => this.#consumer("delete", row)),
                     ),
               ),
             ),
@@ -283,8 +283,8 @@ class QueueScreen {
             "p",
             { class: "quiet-note" },
             led.length
-              ? `No instance is assigned to it. The application's queues are consumed by ${led.join(", ")}.`
-              : "Nobody consumes from it.",
+              ? `No instance names this queue. These consume from the application's queues: ${led.join(", ")}.`
+              : "No instance consumes from this queue.",
           ),
       this.#adder(others, refusal),
     ]);
@@ -296,15 +296,15 @@ class QueueScreen {
       return h(
         "p",
         { class: "quiet-note" },
-        "Every instance of the app consumes from it, or there is none: ",
-        link("create one", this.context.href("instances", { app: this.app, create: 1 })),
+        "The app has no other instance. ",
+        link("Create one", this.context.href("instances", { app: this.app, create: 1 })),
         ".",
       );
     }
     const chosen = this.panels.consumers.querySelector("select")?.value;
     const names = others.map((row) => row.name);
     const choice = select({
-      label: "Instance that is to consume",
+      label: "Instance to add",
       options: names,
       value: names.includes(chosen) ? chosen : names[0],
       run: () => {},
@@ -314,7 +314,7 @@ class QueueScreen {
         "put",
         others.find((row) => row.name === choice.input.value),
       );
-    return h("div", { class: "inline-form" }, choice, button("Have it consume", { icon: "plus", run: add }));
+    return h("div", { class: "inline-form" }, choice, button("Add consumer", { icon: "plus", run: add }));
   }
 
   async #queueUrl() {
@@ -324,7 +324,7 @@ class QueueScreen {
 
   async #diagnose() {
     const view = diagnosisView(this.context);
-    fill(this.panels.diagnosis, panel({ title: "Why it waits" }, view.node));
+    fill(this.panels.diagnosis, panel({ title: "Diagnosis" }, view.node));
     await view.ask(this.name);
   }
 

@@ -52,7 +52,7 @@ class QueueList {
   #build() {
     this.trouble = h("div", { class: "trouble" });
     this.apps = h("div", { class: "filter-selects" });
-    const waiting = button("Only where something waits", {
+    const waiting = button("Only with waiting tasks", {
       pressed: this.filters.waiting,
       run: () => {
         waiting.setAttribute("aria-pressed", String(!this.filters.waiting));
@@ -63,7 +63,7 @@ class QueueList {
       this.root,
       screenHead({
         title: "Queues",
-        lead: "Where work waits until an instance takes it.",
+        lead: "Tasks wait in a queue until a worker takes them.",
         actions: [
           button("Declare queue", {
             kind: "primary",
@@ -146,8 +146,7 @@ class QueueList {
           value: (row) => usage(row)?.error ?? "",
           hide: "medium",
           class: "note-cell",
-          render: (row) =>
-            usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "not looked at yet"),
+          render: (row) => (usage(row) ? usage(row).error || "" : h("span", { class: "quiet-note" }, "no figures yet")),
           watch: (row) => usage(row)?.error ?? NOTHING,
         },
         {
@@ -171,7 +170,7 @@ class QueueList {
               small: true,
               kind: "quiet",
               disabled: Boolean(this.refusal),
-              title: this.refusal || `Empty ${row.name}, with the count first`,
+              title: this.refusal || `Delete the waiting messages of ${row.name}`,
               run: () => purgeQueue(this.context, row),
             }),
           ],
@@ -191,11 +190,7 @@ class QueueList {
       icon: "queues",
       title: "No queue yet",
       body: [
-        h(
-          "p",
-          {},
-          "Work waits in queues until an instance that consumes from them takes it. Declare the first here, or with:",
-        ),
+        h("p", {}, "Tasks wait in a queue until a worker takes them. Declare one here, or with this command:"),
         code(`${live.apps.size ? "" : "cyme create app shop\n"}cyme create queue orders -a ${anApp(live)}`, {
           copy: true,
         }),
@@ -259,6 +254,7 @@ function toneOfQueue(usage) {
 }
 
 function consumersTold(usage) {
-  if (usage?.consumers === 0 && usage.depth > 0) return badge("none", "bad", "Messages wait and nobody takes them");
+  if (usage?.consumers === 0 && usage.depth > 0)
+    return badge("none", "bad", "Messages are waiting, and the queue has no consumer");
   return count(usage?.consumers ?? null);
 }

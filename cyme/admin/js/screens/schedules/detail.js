@@ -15,8 +15,8 @@ const LOOK_MS = 2_000;
 const NOT_FOUND = 404;
 /** Arguments that are longer than that are shown on several lines. */
 const LINE_CHARS_MAX = 40;
-const MISSED = { once: "the latest is made up for", skip: "left out" };
-const OVERLAP = { allow: "runs beside the one before", skip: "left out while the one before goes on" };
+const MISSED = { once: "the latest one runs", skip: "skipped" };
+const OVERLAP = { allow: "allowed", skip: "skipped" };
 
 export async function mount(root, context) {
   const [app, name] = context.params;
@@ -90,7 +90,7 @@ class ScheduleScreen {
       empty({
         icon: "schedules",
         title: `The app ${app} has no schedule ${name}`,
-        body: "It was deleted, or is in another app.",
+        body: "It was deleted, or belongs to another app.",
         actions: [button("All schedules", { run: () => context.go("schedules") })],
       }),
     );
@@ -105,16 +105,20 @@ class ScheduleScreen {
       !row.is_enabled &&
         !isOver(row) &&
         notice({
-          title: "It is paused",
-          body: "Nothing is sent until it is resumed, and it does not catch up on missed runs.",
+          title: "The schedule is paused",
+          body: "It sends no tasks until you resume it, and does not catch up on missed runs.",
           actions:
             this.mayChange && isPausedHere(row)
               ? [button("Resume", { small: true, run: () => this.#pause(false) })]
               : [],
         }),
       row.hook &&
-        notice({ title: "The application sends each run", body: `Its own code takes part in sending: ${row.hook}.` }),
-      row.source && notice({ title: `It follows ${followed(row)}`, body: "When it runs, and what, is changed there." }),
+        notice({
+          title: "The application sends each run",
+          body: `Its own code runs when a task is sent: ${row.hook}.`,
+        }),
+      row.source &&
+        notice({ title: `This schedule comes from ${followed(row)}`, body: "Change the task and the times there." }),
     ]);
     if (this.pause) this.pause.hidden = !row.is_enabled || !isPausedHere(row);
     this.#drawNext();
@@ -175,7 +179,7 @@ class ScheduleScreen {
           "div",
           { class: "detail-main" },
           panel({ title: "Next runs", flush: true }, this.panels.next),
-          panel({ title: "Last runs", note: "The latest first.", flush: true }, this.lastRuns.node),
+          panel({ title: "Last runs", note: "Newest first.", flush: true }, this.lastRuns.node),
         ),
         h("div", { class: "detail-side" }, panel({ title: "Settings" }, this.panels.settings)),
       ),
@@ -208,7 +212,7 @@ class ScheduleScreen {
         h(
           "p",
           { class: "table-none" },
-          this.row.is_enabled || isOver(this.row) ? "It never runs again." : "None while it is paused.",
+          this.row.is_enabled || isOver(this.row) ? "The schedule has no more runs." : "The schedule is paused.",
         ),
     });
   }
@@ -272,11 +276,11 @@ class ScheduleScreen {
       this.mayChange && ["Keyword arguments", json(row.kwargs)],
       ["When", h("span", { class: row.cron ? "mono" : "" }, whenTold(row).text)],
       ["Time zone", row.timezone],
-      ["Queue", row.queue ? link(row.queue, href("queues", row.app, row.queue)) : "as the application routes it"],
+      ["Queue", row.queue ? link(row.queue, href("queues", row.app, row.queue)) : "the application's route"],
       row.priority !== null && ["Priority", row.priority],
       ["Missed runs", MISSED[row.missed]],
       ["Overlapping runs", OVERLAP[row.overlap]],
-      ["Given up after", row.expires === null ? "never" : duration(row.expires)],
+      ["Expires after", row.expires === null ? "never" : duration(row.expires)],
     ]);
   }
 
@@ -289,10 +293,7 @@ class ScheduleScreen {
     this.follow = new TaskFollow({ api, app: this.app, uuid });
     fill(
       this.panels.now,
-      panel(
-        { title: "Run by hand", actions: [link("Open the task", href("tasks", this.app, uuid))] },
-        this.follow.node,
-      ),
+      panel({ title: "Manual run", actions: [link("Open the task", href("tasks", this.app, uuid))] }, this.follow.node),
     );
   }
 

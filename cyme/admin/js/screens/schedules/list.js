@@ -220,8 +220,8 @@ class ScheduleList {
         h(
           "p",
           {},
-          "A schedule has a task sent every five minutes, at times of the clock or by the sun. " +
-            "No beat is needed. Create the first here, or with:",
+          "A schedule sends a task at an interval, at cron times or at a solar event. " +
+            "It needs no Celery beat. Create one here, or with this command:",
         ),
         code(`cyme create schedule nightly -a ${anApp(this.context.live)} task=shop.report cron='30 2 * * *'`, {
           copy: true,

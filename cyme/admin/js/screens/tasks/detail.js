@@ -55,7 +55,7 @@ export function mount(root, context) {
       back: { href: href("tasks"), label: "Tasks" },
       actions: actions.map((each) => each.node),
     }),
-    panel({ title: "What becomes of it" }, place),
+    panel({ title: "Status" }, place),
     log.node,
   );
   begin();

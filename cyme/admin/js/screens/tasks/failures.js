@@ -33,7 +33,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
       h(
         "div",
         { class: "split-actions" },
-        button(isChosen ? "All failures" : "List them", { small: true, run: () => chosen(isChosen ? "" : group.id) }),
+        button(isChosen ? "All failures" : "List tasks", { small: true, run: () => chosen(isChosen ? "" : group.id) }),
         button(group.count === 1 ? "Run it again" : `Run these ${count(group.count)} again`, {
           small: true,
           icon: "restart",
@@ -57,7 +57,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
         h(
           "p",
           { class: "quiet" },
-          "No task of this group is failed now. ",
+          "This group has no failed tasks now. ",
           button("All failures", { small: true, run: () => chosen("") }),
         ),
       !id &&

@@ -110,10 +110,10 @@ class TaskList {
     this.pause = button("Pause", {
       icon: "pause",
       small: true,
-      title: "Hold the list still, to read it",
+      title: "Stop updating the list",
       run: () => this.#toggle(),
     });
-    this.retry = button("Run failed ones again", {
+    this.retry = button("Run failed tasks again", {
       icon: "restart",
       small: true,
       run: () => this.#retry(),
@@ -133,7 +133,7 @@ class TaskList {
     this.older = button("Show older tasks", { small: true, run: () => this.#showOlder() });
     this.older.hidden = true;
     this.list = panel(
-      { title: "One by one", note: this.total, flush: true, actions: [this.retry, this.pause] },
+      { title: "Task list", note: this.total, flush: true, actions: [this.retry, this.pause] },
       this.trouble,
       this.table.node,
       h("div", { class: "list-foot" }, this.older),
@@ -221,12 +221,12 @@ class TaskList {
       return empty({
         icon: "filter",
         title: `No task matches in the ${this.#period()}`,
-        body: "Loosen a filter, or choose a longer time.",
+        body: "Remove a filter, or choose a longer period.",
       });
     }
     return empty({
       icon: "tasks",
-      title: `No task was heard of in the ${this.#period()}`,
+      title: `There are no tasks in the ${this.#period()}`,
       body: [
         h("p", {}, "Send one above, or from a terminal:"),
         code(`cyme send ${anApp(this.context.live)} TASK`, { copy: true }),
@@ -301,12 +301,12 @@ class TaskList {
       this.opensMatch = false;
       fill(this.trouble);
       this.#show([], page);
-      if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, the latest first`);
-      else if (failure) write(this.total, "The tasks of this group, the latest first");
+      if (!this.next) write(this.total, `${plural(this.rows.length, "task")}, newest first`);
+      else if (failure) write(this.total, "The tasks of this group, newest first");
       else if (isThorough) {
         const total = await api.get("/cluster/tasks/count/", { query, signal });
         const number = count(Math.max(total.count, this.rows.length));
-        write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, the latest first`);
+        write(this.total, `${total.is_exact ? "" : "At least "}${number} tasks, newest first`);
       }
     } catch (error) {
       if (signal.aborted) return;

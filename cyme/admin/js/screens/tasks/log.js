@@ -17,7 +17,7 @@ const MARGIN_MS = 2_000;
 export function taskLog({ api, href, live, signal }) {
   const place = h("div");
   const whole = h("span");
-  const node = panel({ title: "Its log lines", actions: [whole] }, place);
+  const node = panel({ title: "Log lines", actions: [whole] }, place);
   node.hidden = true;
   let reading = null;
 

@@ -54,7 +54,7 @@ export function taskNames({ api, signal }, { chosen }) {
     sort: { by: "failed", down: true },
     open: chosen,
     tone: (row) => (row.failed && row.failed / row.ended > TROUBLED ? "bad" : ""),
-    empty: () => h("p", { class: "table-none" }, "No task ended within this time."),
+    empty: () => h("p", { class: "table-none" }, "No task ended in this period."),
   });
   const show = async (query) => {
     try {

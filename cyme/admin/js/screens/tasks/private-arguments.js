@@ -31,7 +31,7 @@ export function privateArguments(context, apps) {
     actions: session.may("admin")
       ? apps
           .slice(0, BUTTONS_MAX)
-          .map((app) => button(`Record those of ${app}`, { small: true, run: () => record(context, app) }))
+          .map((app) => button(`Record arguments of ${app}`, { small: true, run: () => record(context, app) }))
       : [button("Log in", { small: true, run: logIn })],
   });
 }

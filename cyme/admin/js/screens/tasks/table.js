@@ -16,7 +16,7 @@ export function taskTable({ href, go }, empty) {
     columns: [
       {
         id: "at",
-        label: "Heard of",
+        label: "Last event",
         value: (row) => row.at,
         first: "down",
         watch: (row) => row.at,
