@@ -10,6 +10,7 @@ from typing import Any
 import falcon
 import msgspec
 
+from cyme.api.adoptions import AdoptionsResource
 from cyme.api.alert_targets import AlertTargetsResource
 from cyme.api.apps import AppsResource
 from cyme.api.auth import Authenticator
@@ -86,6 +87,7 @@ _RESOURCES = (
     VitalsResource,
     DiagnosisResource,
     UnmanagedWorkersResource,
+    AdoptionsResource,
     DryRunsResource,
     ComparisonsResource,
     HealthResource,

@@ -23,6 +23,7 @@ from cyme.store.files import lock_file, replace_file
 LOCK_FILE = "branch.lock"
 ID_FILE = "branch.id"
 TOKENS_FILE = "tokens.json"
+ADOPTIONS_FILE = "adoptions.json"
 ALERT_TARGETS_FILE = "alert-targets.json"
 DATABASE_FILE = "cyme.sqlite"
 TASKS_FILE = "tasks.sqlite"

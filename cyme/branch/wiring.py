@@ -25,7 +25,13 @@ from cyme.branch.base import Base, open_base
 from cyme.branch.binding import is_loopback, machine_names
 from cyme.branch.cluster_setup import ClusterSetup, check
 from cyme.branch.default_broker import why_silent
-from cyme.branch.directory import ALERT_TARGETS_FILE, CANCELLED_TASKS_FILE, TASKS_FILE, WORKERS_DIR
+from cyme.branch.directory import (
+    ADOPTIONS_FILE,
+    ALERT_TARGETS_FILE,
+    CANCELLED_TASKS_FILE,
+    TASKS_FILE,
+    WORKERS_DIR,
+)
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.brokers.connection.serializers import Serialized
@@ -60,7 +66,9 @@ from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.scheduler.run_watch import RunWatch
 from cyme.scheduler.scheduler import Scheduler
 from cyme.settings import Loaded, worker_environment
+from cyme.store.adoptions import AdoptionFile
 from cyme.store.cancelled_tasks import CancelledTasks
+from cyme.supervisor.celery_multi.foreign_workers import LocalForeignWorkers
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks
@@ -161,6 +169,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     )
     cancelled_tasks = CancelledTasks(base.directory / CANCELLED_TASKS_FILE, clock)
     base.lifetimes.step("", cancelled_tasks.load)
+    adoptions = AdoptionFile(base.directory / ADOPTIONS_FILE)
+    base.lifetimes.step("", adoptions.load)
     known = start_applications(base)
     supervisor = start_supervisor(base, cluster, brokers, known)
 
@@ -243,6 +253,8 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         task_history=history,
         inspections=inspections,
         surveys=CelerySurveys(branch_id, serialize),
+        foreign_workers=LocalForeignWorkers(),
+        adoptions=adoptions,
         browser=KombuBrowser(branch_id),
         read_stacks=read_stacks,
         on_run_by_hand=lambda *its: scheduler.note_run_by_hand(*its),  # noqa: PLW0108 - as above
@@ -312,6 +324,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         ),
     ):
         run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
+    run(controller.adoptions.watch)
     run(controller.release_driver)
     run(parts.queues)
     run(parts.diagnoses)

@@ -337,6 +337,17 @@ RELEASES = ResourceKind("releases", "release", ("rel", "r"), "number", (
     column("driver", wide=True, flexible=True),
     column("reason", flexible=True, folds=True),
 ))  # fmt: skip
+ADOPTIONS = ResourceKind("adoptions", "adoption", (), "node", (
+    column("node", flexible=True),
+    state(),
+    column("app", flexible=True),
+    column("instance", flexible=True),
+    number("pid", wide=True),
+    column("branch", wide=True, flexible=True),
+    column("manager", wide=True),
+    column("reason", flexible=True, folds=True),
+    column("line", wide=True, flexible=True, folds=True),
+))  # fmt: skip
 UNMANAGED_WORKERS = ResourceKind("unmanaged-workers", "unmanaged-worker", ("unmanaged",), "node", (
     column("node", flexible=True),
     state(),
@@ -367,6 +378,7 @@ KINDS = (
     FAILURES,
     RELEASES,
     UNMANAGED_WORKERS,
+    ADOPTIONS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
 #: What begins a word that names a queue with its type; ``a/b`` is the name of a queue.

@@ -255,6 +255,12 @@ def _earlier_workers(session: Session, wanted: Wanted) -> list[Row]:
     return [row for row in rows if not wanted.names or row["instance"] in wanted.names]
 
 
+def _adoptions(session: Session, wanted: Wanted) -> list[Row]:
+    rows: list[Row] = session.get("cluster", "adoptions")
+    named = [row for row in rows if not wanted.names or row["node"] in wanted.names]
+    return [row for row in named if session.app in (None, row["app"])]
+
+
 def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
     rows: list[Row] = session.get("cluster", "unmanaged-workers")
     nodes = [str(row["node"]) for row in rows]
@@ -341,5 +347,6 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.ALERTS: _alerts,
     kinds.EARLIER_WORKERS: _earlier_workers,
     kinds.RELEASES: _releases,
+    kinds.ADOPTIONS: _adoptions,
     kinds.UNMANAGED_WORKERS: _unmanaged_workers,
 }

@@ -8,6 +8,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, Self, Unpack
 
 from cyme.client.addresses import DEFAULT_URL, address_of
+from cyme.client.adoptions import Adoptions
 from cyme.client.alerts import AlertTargets
 from cyme.client.apps import Apps
 from cyme.client.arguments import EventFilters, StreamFilters, TaskFilters
@@ -261,6 +262,11 @@ class Client(Apps):
         """Return the tasks that each worker runs now, and the others that it has taken."""
         query = {"app": app, "instance": instance}
         return self._calls.infos("GET", "/cluster/tasks/running/", query=query)
+
+    @property
+    def adoptions(self) -> Adoptions:
+        """The replacement of workers that no branch has started."""
+        return Adoptions(self._calls)
 
     def unmanaged_workers(self) -> list[Info]:
         """Return the workers on the cluster's brokers that no branch has started."""

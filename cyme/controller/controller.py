@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from cyme.controller.adoptions import Adoptions
 from cyme.controller.alerting import Alerting
 from cyme.controller.application_runs import ApplicationRuns
 from cyme.controller.applications import Applications
@@ -39,6 +40,7 @@ from cyme.controller.task_retries import TaskRetries
 from cyme.controller.task_sending import TaskSending
 from cyme.controller.tasks import Tasks
 from cyme.controller.tokens import Tokens
+from cyme.controller.twins import Twins
 from cyme.controller.unmanaged_workers import UnmanagedWorkers
 from cyme.controller.use_cases import ControllerParts, RemoteCall, UseCases, calls_of
 from cyme.controller.vitals import Vitals
@@ -66,7 +68,7 @@ CALLS: Final[Mapping[str, RemoteCall]] = {
 
 
 class Controller:
-    def __init__(self, parts: ControllerParts) -> None:
+    def __init__(self, parts: ControllerParts) -> None:  # noqa: PLR0915 - one for each noun
         self.parts = parts
         records, members, clock = parts.records, parts.members, parts.clock
         self._records = records
@@ -102,6 +104,7 @@ class Controller:
         )
         self.cancelled = parts.cancelled_tasks or CancelledTasks(None, clock)
         self.application_runs = ApplicationRuns(self)
+        self.adoptions = Adoptions(self)
         self.alerting = Alerting(self)
         self.applications = Applications(self)
         self.apps = Apps(self)
@@ -133,6 +136,7 @@ class Controller:
         self.task_sending = TaskSending(self)
         self.tasks = Tasks(self)
         self.tokens = Tokens(self)
+        self.twins = Twins(self)
         self.unmanaged_workers = UnmanagedWorkers(self)
         self.vitals = Vitals(self)
         self.workers = WorkerCommands(self)

@@ -29,10 +29,11 @@ from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.unwatched import UNWATCHED, Unwatched
+from cyme.store.adoptions import AdoptionFile
 from cyme.store.cancelled_tasks import CancelledTasks
 from cyme.store.interfaces import TokenKeeping
 from cyme.store.records import RecordStore
-from cyme.supervisor.interfaces import Machine, ReadStacks, WorkerLogs
+from cyme.supervisor.interfaces import ForeignWorkers, Machine, ReadStacks, WorkerLogs
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -83,6 +84,8 @@ class ControllerParts:
     task_history: HistoryWriter | None = None
     inspections: Inspections | None = None  # asks workers what they do; None where nobody is asked
     surveys: WorkerSurveys | None = None  # None where no worker is asked
+    foreign_workers: ForeignWorkers | None = None  # None where no worker can be adopted
+    adoptions: AdoptionFile | None = None  # None where they are remembered in memory alone
     browser: QueueBrowser | None = None  # None where no queue is read
     #: Reads the stacks of the workers of this branch; None where it runs none.
     read_stacks: ReadStacks | None = None

@@ -21,7 +21,7 @@ _ASSIGNMENT: Final = re.compile(rf"({VARIABLE})=(.*)", re.DOTALL)
 _SHELLS: Final = frozenset({"sh", "bash", "dash", "ash", "zsh"})
 #: These only start the command behind them, or choose its interpreter.
 _PLAIN_WRAPPERS: Final = frozenset({
-    "exec", "nohup", "setsid", "command", "tini", "dumb-init", "poetry", "uv", "pipenv", "pdm",
+    "env", "nohup", "setsid", "command", "tini", "dumb-init", "poetry", "uv", "pipenv", "pdm",
     "hatch", "rye",
 })  # fmt: skip
 #: These run another program than the words behind them suggest.
@@ -83,7 +83,7 @@ class _Reader:
     def command(self, words: Sequence[str], call: Call, depth: int) -> Iterator[Call]:
         """Yield the calls in one command, which may change ``call``."""
         words = list(words)
-        while words and (_ASSIGNMENT.match(words[0]) or _name(words[0]) in {"env", "exec"}):
+        while words and (_ASSIGNMENT.match(words[0]) or _name(words[0]) in {"exec", "--"}):
             if assigned := _ASSIGNMENT.match(words.pop(0)):
                 call.env[assigned[1]] = assigned[2]
         if not words or _name(words[0]) in _IDLE:
@@ -241,6 +241,8 @@ def _wrapped_at(words: Sequence[str]) -> int:
         if words[index - 1].endswith("manage.py") or _name(words[index - 1]) == "airflow":
             break  # they have a command of that name, which is their own
         if celery_words(rest) or (_name(rest[0]) in _SHELLS and rest[1:]):
+            return index
+        if _name(words[0]) == "env" and not re.match(rf"-|{VARIABLE}=", rest[0]):
             return index
         if _name(words[0]) in {"watchfiles", "su"} and " " in rest[0]:
             return index  # they take the command as one word

@@ -101,7 +101,7 @@ def _processes(
             service.stop = f"supervisorctl stop {shlex.quote(f'{group}:{process}')}"
         if seconds := _number(section, "stopwaitsecs", 0, own):
             service.parameters["stop_timeout"] = float(seconds)
-        if section.get("autostart", "").lower() in {"false", "no", "off", "0"}:
+        if _expanded(section.get("autostart", ""), own).lower() in {"false", "no", "off", "0"}:
             service.parameters["is_enabled"] = False
             service.notes.append("It has autostart=false, so its instance is not enabled.")
         yield service

@@ -236,7 +236,7 @@ def _take(command: CeleryCommand, name: str, value: str | None) -> None:
     if name in _REPLACED or name in {"-P", "-c", "--autoscale"}:
         return
     if name in _LEFT_OUT:
-        spelled = max(_WORKER_OPTIONS[name].names[:2], key=len)
+        spelled = next(each for each in _WORKER_OPTIONS[name].names if each.startswith("--"))
         command.notes.append(f"{spelled} is left out: {_LEFT_OUT[name]}.")
     elif name not in _WORKER_OPTIONS:
         command.options[name] = value

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from typing import Protocol
 
+from cyme.models.adoptions import ForeignWorker
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodePlace
 from cyme.models.stacks import Thread
@@ -106,6 +107,18 @@ class WorkerLogs(Protocol):
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         """Tell whether there is something to read behind a position; cheap, and may be wrong."""
+
+
+class ForeignWorkers(Protocol):
+    """The Celery workers of this machine that no branch has started."""
+
+    def find(self) -> Sequence[ForeignWorker]:
+        """Return their main processes."""
+
+    def is_alive(self, process: Process) -> bool: ...
+
+    def shut_down(self, process: Process, *, by_interrupt: bool) -> None:
+        """Send TERM or INT to this very process, and never to a later one with its pid."""
 
 
 class Machine(Protocol):

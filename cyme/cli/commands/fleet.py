@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import click
@@ -20,6 +20,7 @@ from cyme.cli.text.paint import Paint
 from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Fleet, FleetFault, InvalidFleet, Kind, Plan, Prune
+from cyme.client.fleet.procfile import as_procfile
 
 _PAINTS = {"+": Paint.GOOD, "-": Paint.BAD, "~": Paint.BUSY}
 
@@ -143,26 +144,26 @@ def apply(
 @click.argument("apps", nargs=-1, metavar="[APP]...")
 @option("-f, --file FILE", "Write it there.", type=click.Path(dir_okay=False))
 @option("--env-file FILE", "Write the variables to this file.", type=click.Path(dir_okay=False))
-def export(session: Session, apps: Sequence[str], file: str | None, env_file: str | None) -> None:
+@option("--procfile", "Write the plain 'celery' command of each instance instead, as a Procfile.")
+def export(
+    session: Session, apps: Sequence[str], file: str | None, env_file: str | None, procfile: bool
+) -> None:
     chosen = list(apps) or ([session.app] if session.app else None)
     exported = fleet.export(session.client, chosen)
+    if procfile:
+        exported = as_procfile(exported)
     if file is None:
         session.out(exported.text.rstrip("\n"))
     else:
-        _write(Path(file), exported.text)
+        write_file(Path(file), exported.text)
         session.say(f"{file} is written.")
     if not exported.variables:
         # 'diff' and 'apply' get the same option, and refuse a file that is missing.
         if env_file is not None and not Path(env_file).exists():
-            _write(Path(env_file), "", mode=0o600)
+            write_file(Path(env_file), "", mode=0o600)
         return
     if env_file is not None:
-        # What is not told is left open: an empty secret would be set where the file is applied.
-        lines = [
-            f"#{name}=''" if value is None else f"{name}={_quoted(value)}"
-            for name, value in exported.variables.items()
-        ]
-        _write(Path(env_file), "\n".join(lines) + "\n", mode=0o600)
+        write_file(Path(env_file), variables_text(exported.variables), mode=0o600)
         session.say(
             f"{env_file} contains the variables that the fleet file refers to; only you can read "
             "it."
@@ -251,7 +252,7 @@ def _lines(session: Session, plan: Plan) -> Iterator[str]:
     session.say(plan.summary())
 
 
-def _write(path: Path, text: str, *, mode: int = 0o666) -> None:
+def write_file(path: Path, text: str, *, mode: int = 0o666) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     try:
         with os.fdopen(os.open(path, flags, mode), "w", encoding="utf-8") as file:
@@ -260,6 +261,14 @@ def _write(path: Path, text: str, *, mode: int = 0o666) -> None:
             file.write(text)
     except OSError as exc:
         raise CommandFailed(f"{path} cannot be written: {exc.strerror}.") from exc
+
+
+def variables_text(variables: Mapping[str, str | None]) -> str:
+    """Return a file of variables. An unknown value is a comment, so that no empty secret is set."""
+    return "".join(
+        f"#{name}=''\n" if value is None else f"{name}={_quoted(value)}\n"
+        for name, value in variables.items()
+    )
 
 
 def _quoted(text: str) -> str:

@@ -1,0 +1,170 @@
+"""``cyme adopt``: replaces a worker that Cyme did not start with an instance."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+import click
+
+from cyme.cli.exits import BadUsage, CommandFailed, Exit
+from cyme.cli.files import read_variables
+from cyme.cli.kinds import ResourceKind, column, number
+from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
+from cyme.cli.printing import print_rows, print_told
+from cyme.cli.session import AWAY, Session, present
+from cyme.cli.text.clean import one_line
+from cyme.client.adoptions import ADOPT_S, PATH
+
+_POLL_S = 0.5
+
+_CANDIDATES = ResourceKind("candidates", "worker", (), "node", (
+    column("node", flexible=True),
+    number("pid"),
+    column("branch", flexible=True),
+    column("celery_app", "APPLICATION", flexible=True),
+    column("manager"),
+    column("obstacle", flexible=True, folds=True),
+))  # fmt: skip
+
+Row = Mapping[str, Any]
+
+
+@command(
+    "adopt",
+    """Replace a running Celery worker with an instance, without losing a task.
+
+WORKER is a node name or a pid. Cyme starts a twin with the same application, interpreter,
+directory, environment, pool and queues. When the twin answers, the old worker finishes its tasks
+and ends. The command prints the line that keeps systemd, supervisord or Docker from starting the
+old worker again; run that line yourself. Without WORKER, the command lists the workers on the
+machines of all branches.""",
+    """
+    cyme adopt                                  list the workers that Cyme does not manage
+    cyme adopt celery@web1 --dry-run            show the twin, and change nothing
+    cyme adopt w1@web1 w2@web1 --yes
+    cyme adopt 4711 -a shop --name orders       choose the app and the instance's name
+    """,
+)
+@click.argument("workers", nargs=-1, metavar="[WORKER]...")
+@option("--name NAME", "The name of the instance.  [default: from the node name]")
+@option("--branch BRANCH", "The branch that adopts the worker.", type=BRANCH)
+@option(
+    "--env-file FILE",
+    "Further variables for the twin, as NAME=value.",
+    type=click.Path(dir_okay=False),
+)
+@option("--dry-run", "Only show the twin. The branch loads the application for that.")
+@YES
+@wait_timeout("Stop waiting after this many seconds; the branch continues.")
+@LISTED
+def adopt(
+    session: Session,
+    workers: Sequence[str],
+    name: str | None,
+    branch: str | None,
+    env_file: str | None,
+    dry_run: bool,
+) -> int:
+    if not workers:
+        rows = session.get("cluster", "adoptions", "candidates")
+        nothing = "No branch sees a Celery worker that Cyme does not manage."
+        print_rows(session, _CANDIDATES, rows, nothing=nothing)
+        return Exit.OK
+    if name and len(workers) > 1:
+        raise BadUsage("--name names one instance; adopt the workers one at a time.")
+    env = None if env_file is None else read_variables(env_file)
+    shared = present({"app": session.given.app, "name": name, "branch": branch, "env": env})
+    requests = [
+        {**shared, **({"pid": int(each)} if each.isdecimal() else {"node": each})}
+        for each in dict.fromkeys(workers)
+    ]
+    if dry_run or not session.given.yes:
+        plans = [_post(session, {**each, "dry_run": True}) for each in requests]
+        if dry_run:
+            _print(session, plans, [line for each in plans for line in _described(each)])
+            return Exit.OK
+        for line in (line for each in plans for line in _described(each)):
+            session.say(line)
+        session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
+    return _adopt_all(session, requests)
+
+
+def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
+    """Start the twins one after the other, up to the first that fails; then wait for the rest."""
+    rows: list[Row] = []
+    try:
+        for request in requests:
+            rows.append(_post(session, request))
+            for note in rows[-1]["notes"] if session.given.yes else ():
+                session.warn(note)
+            rows[-1] = _follow(session, rows[-1], {"starting"}, is_new=True)
+            if rows[-1]["state"] in {"starting", "failed"}:
+                break
+        rows = [_follow(session, each, {"stopping", "stopped"}) for each in rows]
+    finally:
+        _print_lines(session, rows)
+    states = {each["state"] for each in rows}
+    if "failed" in states:
+        return Exit.PARTLY if len(rows) > 1 else Exit.FAILED
+    if states - {"done", "returned"}:
+        raise CommandFailed(
+            "The wait is over, and the branch continues; 'cyme get adoptions' shows the state.",
+            Exit.TIMED_OUT,
+        )
+    return Exit.PARTLY if "returned" in states else Exit.OK
+
+
+def _post(session: Session, members: Row) -> Row:
+    row: Row = session.calls.value("POST", PATH, members=members, timeout_s=ADOPT_S)
+    return row
+
+
+def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = False) -> Row:
+    """Report each step of an adoption while it is in one of the states; return the last one."""
+    deadline = time.monotonic() + session.given.wait_timeout_s
+    if is_new:
+        session.say(f"{row['node']}: {row['reason']} as {row['app']}/{row['instance']}")
+    while row["state"] in states and time.monotonic() < deadline:
+        time.sleep(_POLL_S)
+        with suppress(*AWAY):
+            rows = session.get("cluster", "adoptions")
+            key = row["instance"], row["pid"]
+            now = next((each for each in rows if (each["instance"], each["pid"]) == key), row)
+            if now["state"] != row["state"]:
+                report = session.warn if now["state"] in {"failed", "returned"} else session.say
+                report(f"{now['node']}: {now['reason']}")
+            row = now
+    return row
+
+
+def _print_lines(session: Session, rows: Sequence[Row]) -> None:
+    """Print the lines for the old managers; they are the command's only data."""
+    managed = [
+        each for each in rows if each["manager"] and each["state"] not in {"starting", "failed"}
+    ]
+    for manager, advice in {each["manager"]: each["advice"] for each in managed}.items():
+        session.warn(f"Keep {manager} from starting the old worker again. {advice}".strip())
+    if any(each["state"] == "stopping" for each in managed):
+        session.warn("Run the line only after the old worker has ended.")
+    _print(session, rows, list(dict.fromkeys(each["line"] for each in managed if each["line"])))
+
+
+def _print(session: Session, rows: Sequence[Row], lines: Sequence[str]) -> None:
+    names = (f"instance/{each['instance']}" for each in rows)
+    print_told(session, {"items": list(rows)}, map(one_line, lines), names=names)
+
+
+def _described(row: Row) -> Iterator[str]:
+    app = f"{'the new' if row['is_new_app'] else 'the'} app {row['app']}"
+    twin = f"the instance {row['instance']} of {app}"
+    yield f"{row['node']} (pid {row['pid']}) becomes {twin}, on {row['branch']}."
+    for name, value in row["parameters"].items():
+        yield f"  {name} = {value}"
+    if row["variables"]:
+        yield f"  env = {', '.join(row['variables'])}"
+    yield from row["notes"]
+    if row["manager"]:
+        yield f"{row['manager']} runs it. Afterwards, you run: {row['line'] or row['advice']}"

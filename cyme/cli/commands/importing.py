@@ -1,0 +1,127 @@
+"""``cyme import``: the files of another process manager as a fleet file."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Sequence
+from pathlib import Path
+
+import click
+
+from cyme.cli import environment
+from cyme.cli.commands.fleet import variables_text, write_file
+from cyme.cli.exits import BadUsage, CommandFailed
+from cyme.cli.options import command, option
+from cyme.cli.session import Session
+from cyme.importing.fleets import Imported, import_files
+from cyme.importing.services import Unreadable, absolute
+
+#: A note names at most this many of the services that it concerns.
+_ORIGINS_MAX = 6
+
+
+@command(
+    "import",
+    """Translate the Celery workers of systemd units, a supervisord.conf, a Procfile or compose
+files into a fleet file for 'cyme apply'.
+
+The command runs nothing from the files and needs no branch. It lists each part that it leaves out,
+with the reason. The fleet file refers to secrets as variables, which --env-file writes to a file
+that only you can read.""",
+    """
+    cyme import /etc/systemd/system/celery*.service
+    cyme import /etc/supervisor/supervisord.conf -f fleet.toml --env-file fleet.env
+    cyme import Procfile -a shop --python /srv/shop/venv/bin/python
+    cyme import compose.yaml compose.prod.yaml --workdir /srv/shop
+    """,
+)
+@click.argument("paths", nargs=-1, required=True, metavar="FILE...", type=click.Path())
+@option("-f, --file FILE", "Write the fleet file there.", type=click.Path(dir_okay=False))
+@option("--env-file FILE", "Write the variables to this file.", type=click.Path(dir_okay=False))
+@option("--workdir DIR", "The directory of all workers.", type=click.Path(file_okay=False))
+@option("--python FILE", "The interpreter of all workers.", type=click.Path(dir_okay=False))
+@option("--force", "Overwrite existing files.")
+def import_(
+    session: Session,
+    paths: Sequence[str],
+    file: str | None,
+    env_file: str | None,
+    workdir: str | None,
+    python: str | None,
+    force: bool,
+) -> None:
+    for target in filter(None, (file, env_file)):
+        if Path(target).is_file() and not force:
+            raise BadUsage(f"{target} exists, and the command would write it. --force allows that.")
+    if file and env_file and absolute(file) == absolute(env_file):
+        raise BadUsage("--file and --env-file must be two files.")
+    places = {"workdir": workdir, "python": python}
+    try:
+        imported = import_files(
+            [Path(each) for each in paths],
+            environment.whole(),
+            app=session.given.app,
+            given={name: absolute(path) for name, path in places.items() if path},
+        )
+    except Unreadable as exc:
+        raise BadUsage(f"{exc.detail}.") from exc
+    if not imported.fleet.apps:
+        _report_notes(session, imported)
+        raise CommandFailed(
+            "The files have no Celery worker that Cyme can run; nothing is written."
+        )
+    if file is None:
+        session.out(imported.file.text.rstrip("\n"))
+    else:
+        write_file(Path(file), imported.file.text)
+    if env_file is not None:
+        write_file(Path(env_file), variables_text(imported.file.variables), mode=0o600)
+    _report_notes(session, imported)
+    _report_variables(session, imported, env_file)
+    _report_steps(session, imported, file or "FILE", env_file)
+
+
+def _report_notes(session: Session, imported: Imported) -> None:
+    """Print each note once, below the services that it concerns."""
+    origins: dict[str, list[str]] = {}
+    for origin, notes in imported.notes.items():
+        for note in notes:
+            origins.setdefault(note, []).append(origin)
+    sections: dict[tuple[str, ...], list[str]] = {}
+    for note, its in origins.items():
+        sections.setdefault(tuple(its), []).append(note)
+    for names, notes in sections.items():
+        prefix = names[0].rpartition(": ")[0] + ": "
+        shown = [names[0], *(each.removeprefix(prefix) for each in names[1:_ORIGINS_MAX])]
+        more = len(names) - len(shown)
+        session.warn(", ".join(shown) + (f" and {more} more" if more else ""))
+        for note in notes:
+            session.say(f"  - {note}")
+
+
+def _report_variables(session: Session, imported: Imported, env_file: str | None) -> None:
+    variables = imported.file.variables
+    if missing := [*imported.needed, *(name for name in variables if variables[name] is None)]:
+        session.warn(f"No file has a value for {', '.join(missing)}; set them for 'cyme apply'.")
+    if env_file is None and any(value is not None for value in variables.values()):
+        session.warn("The fleet file refers to secret variables; --env-file FILE writes them.")
+
+
+def _report_steps(session: Session, imported: Imported, file: str, env_file: str | None) -> None:
+    apps = imported.fleet.apps
+    count = sum(len(app.instances) for app in apps.values())
+    session.say(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
+    variables = ["--env-file", env_file] if env_file else []
+    steps: list[tuple[str, Sequence[str]]] = [
+        (
+            "Start the new workers:",
+            [shlex.join(["cyme", "apply", "-f", file, *variables, "--wait"])],
+        ),
+        ("Stop the old workers, and keep them from starting again:", imported.stop_workers),
+    ]
+    if any(app.follows_beat for app in apps.values()):
+        steps.insert(0, ("Stop beat, or its tasks are sent twice:", imported.stop_beats))
+    for number, (title, lines) in enumerate(steps, 1):
+        session.say(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
+        for line in lines:
+            session.say(f"     {line}")

@@ -1,0 +1,86 @@
+"""Writes the instances of a fleet as plain ``celery`` commands, in the format of a Procfile."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import tomllib
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from cyme.client.fleet.exporting import Exported
+from cyme.models.pools import pool_named
+
+_REFERENCE = re.compile(r"(\$\$|\$\{\w+\})")
+#: Celery reads these variables, and a command line would show their passwords.
+_VARIABLES = {"broker": "CELERY_BROKER_URL", "result_backend": "CELERY_RESULT_BACKEND"}
+
+
+def as_procfile(exported: Exported) -> Exported:
+    """Return a line for each instance of an exported fleet; secrets stay references."""
+    lines = []
+    for name, app in tomllib.loads(exported.text)["apps"].items():
+        for instance, own in app.get("instances", {}).items():
+            parameters = {**app, "queues": [], **own}
+            is_off = not (parameters.get("is_enabled", True) and "celery_app" in parameters)
+            command = _command(parameters, _worker(instance, parameters))
+            lines.append(f"{'# ' * is_off}{instance.replace('.', '-')}: {command}")
+        if app.get("follows_beat"):
+            lines.append(f"{name.replace('.', '-')}-beat: {_command(app, _beat(app))}")
+        lines += [
+            f"# Add the schedule {each} of {name} to the application's beat_schedule."
+            for each in app.get("schedules", ())
+        ]
+    return Exported("".join(f"{line}\n" for line in lines), exported.variables)
+
+
+def _command(parameters: Mapping[str, Any], words: Iterator[str]) -> str:
+    env = {**parameters.get("env", {})}
+    env |= {name: parameters[key] for key, name in _VARIABLES.items() if key in parameters}
+    program = [parameters.get("python", "python"), "-m", "celery"]
+    application = ["-A", parameters.get("celery_app", "cyme.tasks")]
+    return " ".join(
+        [
+            *(["cd", _quoted(parameters["workdir"]), "&&"] if "workdir" in parameters else []),
+            *(f"{name}={_quoted(value)}" for name, value in env.items()),
+            "exec",
+            *map(_quoted, (*program, *application, *words)),
+        ]
+    )
+
+
+def _worker(name: str, parameters: Mapping[str, Any]) -> Iterator[str]:
+    yield from ("worker", "-n", f"{name}@%h")
+    if parameters["queues"]:
+        yield from ("-Q", ",".join(parameters["queues"]))
+    if "pool" in parameters:
+        yield from ("-P", parameters["pool"])
+    most = parameters.get("max_concurrency") or parameters.get("min_concurrency")
+    least = parameters.get("min_concurrency", 1)
+    if most and least != most and pool_named(parameters.get("pool")).can_autoscale:
+        yield f"--autoscale={most},{least}"
+    elif most:
+        yield f"--concurrency={most}"
+    yield from shlex.split(parameters.get("arguments", ""))
+    if settings := shlex.split(parameters.get("extra_config", "")):
+        yield from ("--", *settings)
+
+
+def _beat(app: Mapping[str, Any]) -> Iterator[str]:
+    yield "beat"
+    settings = dict(each.partition("=")[::2] for each in shlex.split(app.get("extra_config", "")))
+    for setting, option in (("beat_scheduler", "-S"), ("beat_schedule_filename", "-s")):
+        yield from (option, settings[setting]) if setting in settings else ()
+
+
+def _quoted(text: str) -> str:
+    """Return a text of a fleet file as one word for a shell, with the same references."""
+    parts = (part for part in _REFERENCE.split(text) if part)
+    words = (f'"{part}"' if part.startswith("${") else _literal(part) for part in parts)
+    return "".join(words) or "''"
+
+
+def _literal(text: str) -> str:
+    # A Procfile has one line for a command.
+    quoted = shlex.quote(text.replace("$$", "$"))
+    return quoted.replace("\n", "'$'\\n''")

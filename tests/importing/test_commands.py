@@ -1,0 +1,129 @@
+"""Celery behind wrappers and in scripts; secrets; and that nothing is run."""
+
+import pytest
+
+from cyme.client.fleet.exporting import written
+from cyme.client.fleet.procfile import as_procfile
+
+WORKER = "celery -A shop worker -Q orders"
+
+
+@pytest.mark.parametrize(
+    ("command", "note"),
+    [
+        (f"python3 -u -m {WORKER}", None),
+        (f"poetry run {WORKER}", None),
+        (f"uv run --frozen --with celery python -m {WORKER}", None),
+        (f"pipenv run {WORKER}", None),
+        (f"exec /usr/bin/env -i A=1 {WORKER}", None),
+        (f"bash -lc 'set -e; exec {WORKER}' &", None),
+        (f"while true; do {WORKER}; sleep 1; done", None),
+        (f"newrelic-admin run-program {WORKER}", "newrelic.agent.initialize()"),
+        (f"ddtrace-run {WORKER}", "import ddtrace.auto"),
+        (f"gosu celery {WORKER}", "The wrapper gosu"),
+        (f"watchfiles --filter python '{WORKER}'", "--autoreload"),
+        (f"./wait-for-it.sh db:5432 -- sh -c '{WORKER}'", "The wrapper wait-for-it.sh"),
+        (f"python manage.py migrate && {WORKER} | tee log", "The command tee"),
+    ],
+)
+def test_wrappers(imported, command, note):
+    result = imported({"Procfile": f"w: {command}"})
+    assert (result.workers["w"]["celery_app"], result.workers["w"]["queues"]) == (
+        "shop",
+        ["orders"],
+    )
+    assert note in result.notes if note else "left out" not in result.notes
+
+
+def test_a_script_is_read_and_not_run(imported, tmp_path):
+    script = """
+        #!/bin/bash
+        touch HERE/ran
+        cat <<EOF
+        don't celery -A other worker
+        EOF
+        cd /srv/shop && source ../venv/bin/activate
+        set -a; . HERE/vars; set +a
+        OWN=1
+        export STAMP=$(touch HERE/ran) MODE="a b"
+        exec celery -A shop worker "$@"
+    """
+    result = imported({"Procfile": "w: ./run.sh -c 2", "run.sh": script, "vars": "FROM_FILE=1"})
+    assert result.workers["w"] == {
+        "celery_app": "shop",
+        "workdir": "/srv/shop",
+        "python": "/srv/venv/bin/python",
+        "env": {"FROM_FILE": "1", "MODE": "a b"},
+        "min_concurrency": 2,
+        "max_concurrency": 2,
+    }
+    assert "STAMP is left out: it is the output of a command" in result.notes
+    assert not (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("command", "why"),
+    [
+        (f'if [ "$A" ]; then {WORKER}; fi', "decides at run time"),
+        ("celery -A shop flower", "Flower is no worker"),
+        ("celery -A shop inspect ping", "starts no worker"),
+        ("celery worker", "names no application"),
+        ("celery -A shop worker -Q $UNSET", "its queues need $UNSET"),
+        ("celery -A shop -b sqs:// worker", "no remote control"),
+        ("airflow celery worker", "is not 'celery'"),
+        (f"docker run image {WORKER}", "is not 'celery'"),
+        ("celery 'worker", "has no end"),
+        ("sh loop.sh", "too often"),
+    ],
+)
+def test_a_service_that_is_left_out_has_its_reason(imported, command, why):
+    result = imported({"Procfile": f"worker: {command}", "loop.sh": "sh loop.sh; sh loop.sh"})
+    assert not result.apps
+    assert why in result.notes
+
+
+def test_no_secret_is_in_the_file_or_the_notes(imported):
+    files = {
+        "compose.yml": """
+            services:
+              w:
+                command: celery -A shop -b amqp://u:s3cret1@h// worker --api-token=s3cret2
+                env_file: [any.env]
+                environment:
+                  SECRET_KEY: s3cret3
+                  DATABASE: host=db password=s3cret4
+                  HEADER: Bearer ${API_TOKEN}
+                  CACHE: redis://:s3cret6@${UNSET}/0
+                  OTHER: redis://:${NOT_SET}@h/0
+                  COPY: ${ANY_NAME}
+        """,
+        "any.env": "STRIPE=s3cret7",
+    }
+    result = imported(files, environ={"API_TOKEN": "s3cret5-long", "ANY_NAME": "s3cret8-long"})
+    assert "s3cret" not in result.text + result.notes
+    env = result.workers["w"]["env"]
+    assert result.workers["w"]["broker"] == "amqp://u:s3cret1@h//"
+    assert (env["STRIPE"], env["HEADER"]) == ("s3cret7", "Bearer s3cret5-long")
+    assert env["OTHER"] == "redis://:<NOT_SET>@h/0"
+    assert result.imported.file.variables["SHOP_CACHE"] is None
+
+
+def test_workers_of_two_applications_are_two_apps(imported):
+    lines = "worker: celery -A shop worker\ncelery: celery -A admin.tasks worker"
+    apps = imported({"Procfile": lines}).apps
+    assert {name: list(app.instances) for name, app in apps.items()} == {
+        "shop": ["shop-worker"],
+        "admin-2": ["admin-2-worker"],
+    }
+
+
+def test_the_way_out_gives_the_same_workers(imported):
+    lines = """
+        a: cd '/srv/a b' && KEY='$x y' /v/bin/celery -A shop worker -P gevent --autoscale=9,2 -Q q
+        b: cd '/srv/a b' && KEY='$x y' /v/bin/celery -A shop worker -c 2 -O fair
+        c: cd '/srv/a b' && /v/bin/celery -A shop beat
+    """
+    first = imported({"Procfile": lines})
+    procfile = as_procfile(written(first.imported.fleet))
+    assert "$x" not in procfile.text
+    assert imported({"Procfile": procfile.text}, environ=procfile.variables).apps == first.apps
