@@ -20,7 +20,7 @@ _ALL = "/cluster/alert-targets"
 class AlertTargetParameters(msgspec.Struct, kw_only=True):
     """The URL of a target, and the form of the body. ``auto`` recognizes chats by their URLs."""
 
-    url: Annotated[str, msgspec.Meta(max_length=URL_CHARS_MAX, description="a http or https URL")]
+    url: Annotated[str, msgspec.Meta(max_length=URL_CHARS_MAX, description="an http or https URL")]
     format: Literal["auto", "json", "text", "teams", "discord"] = "auto"
 
 

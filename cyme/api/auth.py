@@ -67,7 +67,7 @@ class Authenticator:
                 return _ANYBODY
             remedy = Remedy("send-token")
             raise NotAuthenticated(
-                f"This branch asks for a token: {remedy}. 'cyme-branch token create' makes one."
+                f"This branch requires a token: {remedy}. 'cyme-branch token create' creates one."
             ).suggesting(remedy)
         token = _token_in(credentials)
         known = self.authenticate(token) if token else None
@@ -75,8 +75,8 @@ class Authenticator:
             self.count_unknown(env)
             remedy = Remedy("list-tokens")
             raise NotAuthenticated(
-                f"The token is not known here, or was revoked. {remedy}, "
-                "'cyme-branch token create' makes one."
+                f"The token is unknown, or was revoked. {remedy}, and 'cyme-branch token create' "
+                "creates one."
             ).suggesting(remedy)
         return known
 
@@ -85,7 +85,9 @@ class Authenticator:
         self.unknown_tokens += 1
         if self._rate_limit.take(self._monotonic()):
             address, told = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
-            logger.warning("%s showed an unknown token; %d did since the start", address, told)
+            logger.warning(
+                "%s sent an unknown token (%d such requests since the start)", address, told
+            )
 
 
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:

@@ -138,7 +138,7 @@ class BranchesResource(Resource):
         drain = self._service.draining.drain
         return _moves(req, drain(branch, dry_run=req.given["dry_run"], **req.call))
 
-    @operation("Let a drained branch take instances again", "PUT /branches/{branch}/undrain")
+    @operation("Let a drained branch accept instances again", "PUT /branches/{branch}/undrain")
     def undrain(self, req: ApiRequest, branch: str) -> Ok:
         """Undrain a branch; what moved away stays where it is."""
         self._service.draining.undrain(branch, **req.call)

@@ -58,8 +58,8 @@ class BrowserGuard:
         name = (match[1] or match[2]).rstrip(".").lower() if match else ""
         if name not in self._names and not (self._any_address and _is_address(name)):
             raise Misdirected(
-                f"This branch is not known as {host[:200]!r}. Use one of its own names, or "
-                "allow this one (cyme-branch --allowed-host)."
+                f"This branch does not serve the host name {host[:200]!r}. Use one of its own "
+                "names, or allow this one (cyme-branch --allowed-host)."
             )
 
 

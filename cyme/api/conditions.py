@@ -59,14 +59,17 @@ def expected_version(req: falcon.Request, find: Callable[[], Record]) -> int | N
             ) from None
         return MUST_BE_NEW
     if must_be_new:
-        raise PreconditionFailed("It exists already, and If-None-Match: * asks that it does not.")
+        raise PreconditionFailed(
+            "The object exists already, but If-None-Match: * requires that it does not."
+        )
     tags = [tag.strip() for tag in str(wanted).split(",")]
     if tags == ["*"]:
         return None
     current = _version_tag(record)
     if not any(_bare(tag) == current for tag in tags):
         raise PreconditionFailed(
-            f'It has changed meanwhile: its ETag is now "{current}". Read it again, then repeat.'
+            f'The object has changed: its ETag is now "{current}". Read it again, then repeat the '
+            "request."
         )
     return record.version
 
@@ -82,7 +85,7 @@ def preferred_wait_s(req: falcon.Request) -> float | None:
         name, equals, value = (part.strip() for part in preference.partition("="))
         if equals and name == "wait":
             if not (value.isascii() and value.isdigit() and len(value) <= len(str(_WAIT_S_MAX))):
-                raise InvalidRequest.of("Prefer", f"wait= takes whole seconds to {_WAIT_S_MAX}")
+                raise InvalidRequest.of("Prefer", f"wait= takes whole seconds up to {_WAIT_S_MAX}")
             return float(min(int(value), _WAIT_S_MAX))
     return None
 

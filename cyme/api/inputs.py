@@ -67,18 +67,18 @@ Delay = Annotated[
     float, Meta(ge=0, le=DURATION_S_MAX, description="a number of seconds from 0 to a year")
 ]
 Moment = Annotated[
-    datetime, Meta(tz=True, description="a moment with its time zone, as 2030-01-31T12:00:00Z")
+    datetime, Meta(tz=True, description="a time with its time zone, such as 2030-01-31T12:00:00Z")
 ]
 _DelayOrMoment = (
     Annotated[float, Meta(ge=0, le=DURATION_S_MAX)] | Annotated[datetime, Meta(tz=True)]
 )
 Since = Annotated[
     _DelayOrMoment,
-    Meta(description="a number of seconds ago, up to a year, or a moment with its time zone"),
+    Meta(description="a number of seconds ago, up to a year, or a time with its time zone"),
 ]
 Expiry = Annotated[
     _DelayOrMoment,
-    Meta(description="a number of seconds from 0 to a year, or a moment with its time zone"),
+    Meta(description="a number of seconds from 0 to a year, or a time with its time zone"),
 ]
 Port = Annotated[int, Meta(ge=1, le=65535, description="a port number from 1 to 65535")]
 Hostname = Annotated[

@@ -82,7 +82,7 @@ class Limits(msgspec.Struct, frozen=True):
 
 class InstancesResource(Resource):
     @operation(
-        "List the instances of an app, or of all",
+        "List the instances of an app, or of all apps",
         "GET /{app}/instances",
         "GET /instances",
         takes=ListParameters,

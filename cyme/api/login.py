@@ -80,7 +80,7 @@ class LoginResource(Resource):
     @operation("Log in to the page", "POST /admin/session", is_public=True, takes=SessionParameters)
     def log_in(self, req: ApiRequest) -> SessionReply:
         if req.query_string:
-            raise InvalidRequest.of("token", "must come in the body; URLs end up in logs")
+            raise InvalidRequest.of("token", "must be in the body, because URLs end up in logs")
         token = req.given["token"]
         caller = self._authenticator.authenticate(token) if len(token) <= _TOKEN_CHARS_MAX else None
         if caller is None:
@@ -127,8 +127,7 @@ class LoginResource(Resource):
         if self._delayed >= DELAYED_MAX:
             raise Refusal(
                 429,
-                "Too many logins fail at this moment. Wait a little; a good token is let in at "
-                "once.",
+                "Too many logins have failed. Wait a little; a valid token is accepted at once.",
                 {"Retry-After": "4"},
             )
         self._delayed += 1
@@ -137,6 +136,6 @@ class LoginResource(Resource):
         finally:
             self._delayed -= 1
         raise NotAuthenticated(
-            "This token is not known here, or was revoked. The branch's administrator can create "
-            "one: cyme-branch token create NAME --role operator"
+            "This token is unknown, or was revoked. The branch's administrator can create one: "
+            "cyme-branch token create NAME --role operator"
         )

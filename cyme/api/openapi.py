@@ -22,8 +22,8 @@ _FORM = "application/x-www-form-urlencoded"
 _VERBS_NOT_DESCRIBED = frozenset({"connect", "head"})
 
 _STATUSES = {
-    200: "It is so.",
-    201: "It was created.",
+    200: "Success.",
+    201: "The object was created.",
     202: "The request is accepted and will be carried out.",
     304: "The client's copy is up to date.",
 }

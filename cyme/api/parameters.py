@@ -86,7 +86,7 @@ class Parameters:
                     raise _Wrong(self._unknown(name))  # noqa: TRY301 - collected with the others
                 converted = rule.convert(value)
                 if accepted.setdefault(rule.name, converted) != converted:
-                    raise _Wrong("is there twice with different values")  # noqa: TRY301 - as above
+                    raise _Wrong("is given twice with different values")  # noqa: TRY301 - as above
             except _Wrong as wrong:
                 faults.append(Fault(name[:_NAME_CHARS_TOLD], str(wrong)))
         known = accepted.keys() | {fault.parameter for fault in faults}
@@ -103,7 +103,7 @@ class Parameters:
         if hint := suggestion(name, known):
             return f"is not known{hint}"
         if known:
-            return f"is not known; there are {', '.join(sorted(known))}"
+            return f"is not known; use one of {', '.join(sorted(known))}"
         return "is not known; this request takes no parameters"
 
 
@@ -204,7 +204,9 @@ def parse_json(text: str | bytes) -> object:
             f"The JSON is not valid at line {exc.lineno}, column {exc.colno}: {exc.msg}."
         ) from None
     except (ValueError, RecursionError):
-        raise InvalidRequest("The JSON has a number too long or is nested too deep.") from None
+        raise InvalidRequest(
+            "The JSON has a number that is too long, or is nested too deeply."
+        ) from None
     return value
 
 
@@ -217,7 +219,7 @@ def _from_body(req: falcon.Request, body: bytes) -> Iterable[tuple[str, object]]
             raise InvalidRequest("The JSON body must be an object of parameters.")
         return value.items()
     if media not in {"", _FORM}:
-        raise Refusal(415, f"A body of type {media!r} is not taken; send {_FORM} or {_JSON}.")
+        raise Refusal(415, f"A body of type {media!r} is not supported; send {_FORM} or {_JSON}.")
     if looks_like_json:
         raise InvalidRequest(
             f"The body looks like JSON and is sent as a form; add 'Content-Type: {_JSON}'."
@@ -244,7 +246,7 @@ def _object_without_doubles(pairs: list[tuple[str, object]]) -> dict[str, object
     found: dict[str, object] = {}
     for name, value in pairs:
         if found.setdefault(name, value) != value:
-            raise InvalidRequest.of(name[:_NAME_CHARS_TOLD], "is there twice with different values")
+            raise InvalidRequest.of(name[:_NAME_CHARS_TOLD], "is given twice with different values")
     return found
 
 
@@ -275,7 +277,7 @@ def _check_whole(value: object, depth: int = 0) -> None:
     match value:
         case str():
             if _UNWRITABLE.search(value):
-                raise _Wrong("contains a zero byte or half a character")
+                raise _Wrong("contains a zero byte or an unpaired surrogate")
         case Mapping():
             for item in (*value, *value.values()):
                 _check_whole(item, depth + 1)

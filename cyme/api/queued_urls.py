@@ -133,7 +133,9 @@ def _with_scheme(url: str, path: str) -> str:
 def _send_options(given: Mapping[str, Any]) -> SendOptions:
     countdown_s, eta = given.get("X-Cyme-Countdown"), given.get("X-Cyme-Eta")
     if countdown_s is not None and eta is not None:
-        raise InvalidRequest.of("X-Cyme-Eta", "excludes X-Cyme-Countdown; send one of them")
+        raise InvalidRequest.of(
+            "X-Cyme-Eta", "cannot be combined with X-Cyme-Countdown; send only one of them"
+        )
     expires = given.get("X-Cyme-Expires")
     return SendOptions(
         countdown_s=countdown_s,
@@ -150,5 +152,5 @@ def _in_utc(header: str, moment: datetime) -> datetime:
         in_utc = moment.astimezone(UTC)
         _ = in_utc - _DAY, in_utc + _DAY
     except OverflowError:
-        raise InvalidRequest.of(header, "is beyond the calendar") from None
+        raise InvalidRequest.of(header, "is too far in the future") from None
     return in_utc

@@ -49,7 +49,9 @@ class PurgeParameters(msgspec.Struct, kw_only=True):
     expect: Annotated[
         int,
         msgspec.Meta(
-            ge=0, le=2**53 - 1, description="a whole number, 0 or more: how many you expect"
+            ge=0,
+            le=2**53 - 1,
+            description="a whole number, 0 or more: the number of messages that you expect",
         ),
     ]
 

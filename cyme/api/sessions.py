@@ -150,7 +150,7 @@ def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
     shown = str(env.get("HTTP_X_CSRF_TOKEN", ""))
     if not hmac.compare_digest(shown.encode("latin-1", "replace"), session.csrf.encode()):
         raise Forbidden(
-            f"A request with the page's cookie must show the session's {CSRF_HEADER} too. Reload "
+            f"A request with the page's cookie must also send the session's {CSRF_HEADER}. Reload "
             "the page; programs send 'Authorization: Bearer TOKEN' instead of a cookie."
         )
 

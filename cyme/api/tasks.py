@@ -263,7 +263,7 @@ def _check_may_read(req: ApiRequest, task: str) -> None:
     the ids of all tasks.
     """
     if origin_hint(task) is None:
-        require(req.caller, Role.OPERATOR, "read the result of a task that is no queued URL")
+        require(req.caller, Role.OPERATOR, "read the result of a task that is not a queued URL")
 
 
 def _result(task: str, outcome: TaskOutcome) -> TaskResultReply:

@@ -30,8 +30,8 @@ def alert_secret(settings: Settings) -> bytes | None:
     secret = given if path is None else _read(path.absolute())
     if secret is not None and len(secret) < SECRET_BYTES_MIN:
         raise SettingsError(
-            f"The secret that alerts are signed with has less than {SECRET_BYTES_MIN} characters. "
-            "Draw a longer one by chance: openssl rand -hex 32"
+            f"The secret that signs alerts has fewer than {SECRET_BYTES_MIN} characters. Generate "
+            "a longer one: openssl rand -hex 32"
         )
     return secret
 

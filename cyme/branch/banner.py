@@ -90,21 +90,21 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
     settings = loaded.settings
     if is_public and settings.tls_cert is None:
         yield (
-            "tokens and passwords travel unprotected (--insecure): whoever sees the traffic "
+            "tokens and passwords are sent unencrypted (--insecure): anyone who sees the traffic "
             "can use them"
         )
     if os.geteuid() == 0:
         yield (
-            "it runs as root, and so do its workers: whoever may create them runs code as "
-            "root; start it as another user, or with --uid"
+            "the branch and its workers run as root, so anyone who may create workers can run "
+            "code as root; start it as another user, or with --uid"
         )
     if is_exposed(settings) and settings.broker is None:
         yield (
-            "the embedded broker is reached from this machine alone, and branches on other "
-            "machines cannot use it: name one that all can reach with CYME_BROKER"
+            "only this machine can reach the embedded broker; for branches on other machines, set "
+            "CYME_BROKER to a broker that all can reach"
         )
     if "numc" in loaded.sources:
-        yield "-C/--numc is only shown with the branch: one process serves all requests at once"
+        yield "-C/--numc has no effect: one process serves all requests at once"
 
 
 def commands_for(
@@ -149,6 +149,6 @@ def banner(facts: BranchFacts, fate: str, columns: int) -> str:
         ),
     ]
     if facts.commands:
-        lines += ["To go on, in another terminal:", *(f"  {each}" for each in facts.commands)]
+        lines += ["Next steps, in another terminal:", *(f"  {each}" for each in facts.commands)]
     lines.append(f"Ctrl-C stops the branch; {fate}.")
     return "\n".join(lines)

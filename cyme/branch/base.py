@@ -78,7 +78,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     default = choose(loaded, records, clock, lifetimes)
     journal = Journal(clock, branch_id)
     event_writer = EventWriter(journal, FileEventLog(directory), clock)
-    lifetimes.run(event_writer, "reading what happened before")
+    lifetimes.run(event_writer, "reading past events")
     return Base(
         settings=settings,
         lifetimes=lifetimes,
@@ -105,7 +105,7 @@ def _insist_on_own_id(settings: Settings, place: BranchDirectory, branch_id: str
             raise DuplicateBranch(
                 f"Another branch {branch_id!r} runs on this machine, at {other.url or 'no URL'} "
                 f"in {other.directory}. A branch id is unique in its cluster: start this one with "
-                "an --id and a directory of its own."
+                "its own --id and directory."
             )
 
 

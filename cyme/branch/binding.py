@@ -22,10 +22,10 @@ def bind(settings: Settings) -> socket.socket | None:
     if not (is_loopback(listening) or settings.tls_cert or settings.insecure):
         listening.close()
         raise SettingsError(
-            f"{settings.address} can be reached from other machines, and without TLS whoever sees "
-            "the traffic can read tokens and broker passwords and use them. Give --tls-cert and "
-            "--tls-key, or serve this machine alone "
-            f"(cyme-branch :{settings.address.port}), or accept the risk with --insecure."
+            f"Other machines can reach {settings.address}. Without TLS, anyone who sees the "
+            "traffic can read and use tokens and broker passwords. Give --tls-cert and --tls-key, "
+            f"or serve only this machine (cyme-branch :{settings.address.port}), or accept the "
+            "risk with --insecure."
         )
     return listening
 

@@ -36,10 +36,10 @@ class Cleanup(PeriodicTask):
         try:
             forgotten = self._records.prune(self._clock.wall())
         except CymeError as exc:
-            logger.warning("tidying up was put off: %s", exc)
+            logger.warning("the cleanup was postponed: %s", exc)
         else:
             if forgotten:
-                logger.info("forgot %d old tombstones", forgotten)
+                logger.info("removed %d old tombstones", forgotten)
         if self._count() >= self._set_apart + SET_APART_MIN:
             gc.collect()
             gc.freeze()

@@ -113,10 +113,10 @@ def check(settings: Settings) -> None:
     """Refuse a cluster that other machines can reach without a secret that keeps strangers out."""
     if settings.cluster_secret is None and is_exposed(settings):
         raise SettingsError(
-            f"--bind {settings.bind} can be reached from other machines, and whoever joins a "
-            "cluster can run code on all of it. Make a secret, copy it to every machine and name "
-            "it to each branch:\n  cyme-branch secret cyme.secret\n"
-            f"  cyme-branch --bind {settings.bind} --cluster-secret cyme.secret"
+            f"--bind {settings.bind} can be reached from other machines, and anyone who joins a "
+            "cluster can run code on all its machines. Create a secret, copy it to every machine "
+            "and pass it to each branch:\n  cyme-branch secret cyme.secret\n  cyme-branch --bind "
+            f"{settings.bind} --cluster-secret cyme.secret"
         )
 
 
@@ -166,8 +166,8 @@ def check_profile(node: NodeSettings, tag: bytes) -> None:
         wire.unpack(wire.pack(hello, cluster=tag), cluster=tag, published=False)
     except (ProtocolError, TooLarge) as exc:
         raise SettingsError(
-            f"Other branches would not take what this one says of itself: {exc.detail} Shorten the "
-            "path of the log, or name another address with --advertise."
+            f"Other branches would refuse this branch's description of itself: {exc.detail} "
+            "Shorten the path of the log, or name another address with --advertise."
         ) from exc
 
 

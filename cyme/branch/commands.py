@@ -95,7 +95,7 @@ def _tokens(given: dict[str, Any]) -> TokenFile:
     if not directory.is_dir():
         raise DirectoryUnusable(
             f"There is no branch directory {directory}. Name the branch's directory with -D, or "
-            "start the branch once, which makes it."
+            "start the branch once to create it."
         )
     return TokenFile(directory / TOKENS_FILE)
 
@@ -124,8 +124,8 @@ def status(**given: Any) -> int:
             return _NOT_RUNNING
         case EmbeddedState.SILENT:
             click.echo(
-                "The embedded broker runs and does not answer: it loads its data, or hangs. "
-                f"{place}"
+                "The embedded broker runs but does not answer: it is loading its data, or it "
+                f"hangs. {place}"
             )
             return 1
     if report.service is not None:

@@ -125,7 +125,7 @@ def take_pid_file(path: Path) -> Callable[[], None]:
 def _write_pid(path: Path, descriptor: int) -> None:
     written = os.pread(descriptor, _PID_CHARS_MAX, 0)
     if written.strip() and not written.strip().isdigit():
-        raise SettingsError(f"--pidfile: {path} holds something else; name another file.")
+        raise SettingsError(f"--pidfile: {path} is not a pid file; name another file.")
     try:
         fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as exc:
@@ -150,7 +150,9 @@ def become(uid: int | None, gid: int | None) -> None:
         account = None
     group = gid if gid is not None else (account.pw_gid if account else None)
     if uid is not None and group is None:
-        raise SettingsError(f"--uid: the user {uid} has no entry here; name its group with --gid.")
+        raise SettingsError(
+            f"--uid: the user {uid} has no passwd entry; name its group with --gid."
+        )
     try:
         if os.geteuid() == 0:
             if account is not None and group is not None:
@@ -179,8 +181,8 @@ def check_readable(uid: int, places: Sequence[str]) -> None:
     for place in places:
         if not os.access(place, os.R_OK):
             raise SettingsError(
-                f"--uid: the user {uid} may not read {place}, which a branch runs. Install Python "
-                "and Cyme where that user may read, as in /opt."
+                f"--uid: the user {uid} may not read {place}, which the branch needs. Install "
+                "Python and Cyme where that user can read them, such as in /opt."
             )
 
 

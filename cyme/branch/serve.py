@@ -122,7 +122,7 @@ def _enter(settings: Settings) -> None:
 def _fate_of_workers(stop_with_it: bool) -> str:
     if stop_with_it:
         return "its workers finish their tasks and stop with it"
-    return "its workers run on and its next start takes them over"
+    return "its workers keep running, and the next start adopts them"
 
 
 def _announce(loaded: Loaded, facts: BranchFacts, fate: str) -> None:

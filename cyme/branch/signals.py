@@ -63,7 +63,7 @@ class Signals:
         name = signal.Signals(number).name
         self.is_for_good |= number == signal.SIGQUIT
         if self._asked.is_set():
-            logger.warning("%s again: ending at once; the workers run on", name)
+            logger.warning("%s again: ending at once; the workers keep running", name)
             logging.shutdown()
             sys.stderr.flush()
             os._exit(_FORCED)

@@ -55,4 +55,4 @@ class ServiceManager:
                 sender.connect(self._address)
                 sender.sendall(message.encode())
         except OSError as exc:
-            logger.warning("the service manager at NOTIFY_SOCKET cannot be told: %s", exc)
+            logger.warning("cannot notify the service manager at NOTIFY_SOCKET: %s", exc)

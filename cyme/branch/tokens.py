@@ -132,7 +132,7 @@ class TokenFile:
             content = self._read()
             kept = {key: info for key, info in content.tokens.items() if info.name != name}
             if len(kept) == len(content.tokens):
-                raise NotFound.of("token", name, "Ask for the names: cyme-branch token list")
+                raise NotFound.of("token", name, "To list the names: cyme-branch token list")
             self._write(replace(content, tokens=kept))
 
     def ensure_admin(self, secret_path: Path) -> bool:
@@ -166,7 +166,7 @@ class TokenFile:
             self._tokens = self._read().tokens
         except DirectoryUnusable as exc:
             if look != self._faulty:
-                logger.error("%s The tokens read before it stay valid.", exc)  # noqa: TRY400 - foreseen
+                logger.error(("%s The tokens that were read earlier stay valid."), exc)  # noqa: TRY400 - foreseen
             self._faulty = look
         else:
             self._known, self._faulty = look, _NEVER_SEEN
@@ -179,8 +179,8 @@ class TokenFile:
             return _Content({})
         except (OSError, ValueError, KeyError, TypeError, AttributeError, InvalidRequest) as exc:
             raise DirectoryUnusable(
-                f"The token file {self.path} cannot be read ({exc!r}). Put a copy of it back; if "
-                "there is none, remove it and make the tokens anew: cyme-branch token create"
+                f"The token file {self.path} cannot be read ({exc!r}). Restore it from a copy, or "
+                "remove it and create new tokens: cyme-branch token create"
             ) from exc
 
     def _write(self, content: _Content) -> None:
@@ -222,9 +222,9 @@ def _check_secret(secret: str, role: Role) -> None:
     """Check that a token is of our form, and not one that somebody made up."""
     letter, chance = secret[5:6], secret[7:]
     if _SECRET.fullmatch(secret) is None or letter != role.label[0]:
-        detail = f"is not a token of the role {role.label}; leave it out to have one made"
+        detail = f"is not a token of the role {role.label}; leave it out to generate one"
     elif len(set(chance)) < _DISTINCT_MIN:
-        detail = "can be guessed; leave it out to have a token made"
+        detail = "can be guessed; leave it out to generate a token"
     else:
         return
     raise InvalidRequest(f"The secret {detail}.", [Fault("secret", detail)])
@@ -277,5 +277,5 @@ def _replace(path: Path, text: str) -> None:
         replace_file(path, text)
     except OSError as exc:
         raise StorageUnavailable.of(
-            exc, f"{path} cannot be written: {exc.strerror}. It is as it was."
+            exc, f"{path} cannot be written: {exc.strerror}. The file is unchanged."
         ) from exc

@@ -322,8 +322,8 @@ class Brokers:
                 self.leave_idle()
             if len(self._watches) >= BROKERS_MAX:
                 raise Overloaded(
-                    f"This branch speaks to {BROKERS_MAX} brokers already; "
-                    "use another branch for instances on further ones."
+                    f"This branch already uses {BROKERS_MAX} brokers. Use another branch for "
+                    "instances on more brokers."
                 )
             watch = self._watches[broker] = self._monitor_of(broker, self._control_of(broker))
             watch.start()

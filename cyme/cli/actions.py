@@ -53,14 +53,14 @@ def create(
             reply = ask("PUT", path, members=members, headers=headers)
         except PreconditionFailed as exc:
             raise CommandFailed(
-                f"There is already the {kind.singular} {name}. 'cyme set {kind.singular} {name} "
+                f"The {kind.singular} {name} exists already. 'cyme set {kind.singular} {name} "
                 "NAME=VALUE' changes it.",
                 Exit.CONFLICT,
             ) from exc
     written: Row = value_of(reply)
     how = "declared" if kind is kinds.QUEUES else "created"
     if name and reply.status == _NOTHING_NEW:
-        how = "there already, and has what is given here"
+        how = "there already, with these parameters"
     elif kind is kinds.INSTANCES and written.get("branch"):
         how += f" on the branch {written['branch']}"
         how += " and pinned to it" if written.get("pinned") else ""
@@ -88,7 +88,7 @@ def change(
             raise
         raise CommandFailed(
             f"Only its application declares the queue {name}. 'cyme create queue {name} -a {app} "
-            "NAME=VALUE' declares it in its place.",
+            "NAME=VALUE' overrides that declaration.",
             Exit.CONFLICT,
         ) from exc
     _done(session, f"The {kind.singular} {name} {what}.")
@@ -141,18 +141,18 @@ def start(session: Session, row: Row) -> None:
         session.calls.value("PUT", path_of(*path), members={"is_enabled": True})
     elif row.get("state") in {"disabled", "backoff"}:
         session.post(*path, "restart")
-    session.say(f"The instance {row['name']} is to run.")
+    session.say(f"The instance {row['name']} will start.")
 
 
 def stop(session: Session, row: Row) -> None:
     """Stop an instance until it is started; say what its worker finishes first."""
     try:
-        _stop_worker(session, row, "stop", "is to stop")
+        _stop_worker(session, row, "stop", "will stop")
     except NotFound:  # an older branch knows no such verb, and no limit
         if session.given.stop_timeout_s is not None:
             raise
         app, name = str(row["app"]), str(row["name"])
-        change(session, kinds.INSTANCES, app, name, {"is_enabled": False}, what="is to stop")
+        change(session, kinds.INSTANCES, app, name, {"is_enabled": False}, what="will stop")
 
 
 def restart(session: Session, row: Row) -> None:

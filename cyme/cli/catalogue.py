@@ -45,7 +45,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
     "Place": {
         "move": Entry("Move an instance to another branch.", "place"),
         "drain": Entry("Move all instances off a branch, and give it no new ones.", "place"),
-        "undrain": Entry("Let a drained branch take instances again.", "place"),
+        "undrain": Entry("Let a drained branch accept instances again.", "place"),
         "rebalance": Entry("Spread instances evenly over the branches.", "place"),
     },
     "Whole fleets": {

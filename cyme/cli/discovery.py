@@ -71,7 +71,7 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
         nearby, why = _nearby(state_dir)
         urls = tuple(nearby)
     elif source in {"--url", "CYME_URL"}:
-        urls, why = _urls(text.split(","), source), f"{source} says so"
+        urls, why = _urls(text.split(","), source), f"{source} names it"
     else:
         kept, name = read_config().context(text), text
         urls = _urls(kept.urls, f"the context {name!r}")
@@ -82,7 +82,7 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     else:
         tokens, token_from = _tokens_of(nearby or _on_this_machine(urls, state_dir))
     if not all(map(may_be_token, tokens.values())):
-        raise BadUsage(f"The token from {token_from} has characters that no token has.")
+        raise BadUsage(f"The token from {token_from} contains invalid characters.")
     ca, app = variable("CYME_CA") or kept.ca, variable("CYME_APP") or kept.app
     return Chosen(urls, why, tokens, token_from, ca, app, name)
 

@@ -60,7 +60,7 @@ def read_variables(path: str) -> dict[str, str]:
         word = _WORD.match(text, end)
         line = text.count("\n", 0, end) + 1
         if word is None or text[word.end() : word.end() + 1] in {"'", '"'}:
-            raise BadUsage(f"{path}, line {line}: a quote in it has no end.")
+            raise BadUsage(f"{path}, line {line}: a quote is not closed.")
         if _VARIABLE.match(word[0]):
             name, _, value = "".join(shlex.split(word[0])).partition("=")
             found[name] = value

@@ -410,7 +410,7 @@ def split_types(
     kind = kind_named(first)
     if kind not in among:
         raise BadUsage(
-            f"This cannot be done with {kind.plural}, but with "
+            f"This command does not apply to {kind.plural}, only to "
             f"{', '.join(each.plural for each in among)}."
         )
     names = [name] if name else []
@@ -419,7 +419,7 @@ def split_types(
         if kind in {QUEUES, CONSUMERS} and not has_type(word):
             slash = ""
         if not slash and "/" in words[0]:
-            raise BadUsage(f"{word!r} has no type, as {words[0]!r} has.")
+            raise BadUsage(f"{word!r} has no type, but {words[0]!r} has one.")
         if slash and other.lower() not in _BY_NAME:
             raise BadUsage(
                 f"{word!r} is not a name. If {other!r} is the app, write "

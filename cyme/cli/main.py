@@ -84,8 +84,8 @@ def _told(error: Exception) -> int:
             _say(told(error))
             return exit_of(error)
     _say(
-        f"This should not have happened: {type(error).__name__}: {error}. "
-        "CYME_DEBUG=1 shows where; please report it."
+        f"Internal error: {type(error).__name__}: {error}. CYME_DEBUG=1 shows the traceback; "
+        "please report it."
     )
     return Exit.FAILED
 

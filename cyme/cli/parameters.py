@@ -44,7 +44,7 @@ def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None)
         if dot:
             _set_member(found, name, member, value, before or {})
         elif name in found:
-            raise BadUsage(f"{name} is there twice.")
+            raise BadUsage(f"{name} is given twice.")
         else:
             found[name] = value
     return _with_whole_broker(found, before or {})
@@ -91,10 +91,10 @@ def _set_member(
     found: dict[str, Any], name: str, member: str, value: Any, before: Mapping[str, Any]
 ) -> None:
     if name not in _MAPS:
-        raise BadUsage(f"{name} has no members; {', '.join(sorted(_MAPS))} have.")
+        raise BadUsage(f"{name} has no members; only {', '.join(sorted(_MAPS))} have members.")
     members = found.setdefault(name, dict(before.get(name) or {}))
     if not isinstance(members, dict):
-        raise BadUsage(f"{name} is there twice.")
+        raise BadUsage(f"{name} is given twice.")
     if value is None:
         members.pop(member, None)
     else:
@@ -116,7 +116,7 @@ def _value(name: str, text: str) -> Any:
         return None
     if name == "args" and not text.startswith(("[", "@")):
         # Of a list of words the branch makes texts, and nobody means 42 to be one.
-        raise BadUsage(f"args must be a JSON list, as args='[{text}]' is one.")
+        raise BadUsage(f"args must be a JSON list, such as args='[{text}]'.")
     if name == "cron" or not text.startswith("@"):  # @daily is no file
         return _number(name, text) if name in NOTATIONS else text
     return read_text(text[1:]).rstrip("\r\n")

@@ -27,7 +27,7 @@ LATE_S = 60.0
 #: Older figures of a queue show their age, in seconds.
 _FRESH_S = 2.0
 
-_UNWATCHED: Row = {"trouble": "it is not watched; 'cyme get queue' asks for one by itself"}
+_UNWATCHED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
 #: Where those of all apps are listed.
 _EVERYWHERE = {kinds.QUEUES: ("queues",), kinds.SCHEDULES: ("cluster", "schedules")}
 #: A branch lists so many tasks at most, and says where the next ones are.
@@ -161,10 +161,10 @@ def _trouble_of(schedule: Row) -> str:
     if state_paint(str(run["state"])) is Paint.BAD:
         return str(run["exception"] or f"its last run is {run['state']}")
     if (run["delay_s"] or 0) > LATE_S:
-        return f"a worker took it {seconds(run['delay_s'])} late"
+        return f"a worker received it {seconds(run['delay_s'])} late"
     due = parsed(run["due"]) or datetime.now(UTC)
     if run["state"] == "PENDING" and (datetime.now(UTC) - due).total_seconds() > LATE_S:
-        return f"no worker has taken its run of {clock_time(run['due'])}"
+        return f"no worker has received its run of {clock_time(run['due'])}"
     return ""
 
 

@@ -118,8 +118,8 @@ def _progress(release: Row) -> str:
 
 def goes_on(release: Row) -> str:
     return (
-        f"The cluster carries release {release['number']} on. 'cyme get releases -a "
-        f"{release['app']}' shows it, and 'cyme rollback {release['app']}' takes it back."
+        f"The cluster continues release {release['number']}. 'cyme get releases -a "
+        f"{release['app']}' shows it, and 'cyme rollback {release['app']}' rolls it back."
     )
 
 

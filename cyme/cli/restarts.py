@@ -42,7 +42,7 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
                 raise
             if done:
                 return Exit.PARTLY
-            raise CommandFailed("None was seen to run again.", exit_of(error)) from exc
+            raise CommandFailed("No instance is known to run again.", exit_of(error)) from exc
         done += turn
     session.say(f"{len(done)} {'instance was' if len(done) == 1 else 'instances were'} restarted.")
     return Exit.OK

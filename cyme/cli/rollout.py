@@ -31,8 +31,8 @@ def check_rollout(plan: Plan) -> None:
         reset = [name for name in ROLLED if change.parameters.get(name, "") is None]
         if reset:
             raise BadUsage(
-                f"{', '.join(sorted(reset))} of the app {change.app} is reset, which --rolling "
-                "does not do. Give it a value in the file, or leave out --rolling."
+                f"The file resets {', '.join(sorted(reset))} of the app {change.app}, which "
+                "--rolling cannot do. Give it a value in the file, or leave out --rolling."
             )
 
 

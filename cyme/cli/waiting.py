@@ -52,7 +52,7 @@ def until(
             if left_s < 0 or time.monotonic() - answered_at > _AWAY_S_MAX:
                 raise
             if not is_away:
-                session.warn(f"{exc.detail} It is asked again.")
+                session.warn(f"{exc.detail} Trying again.")
             is_away = True
         else:
             answered_at, is_away = time.monotonic(), False
@@ -79,7 +79,7 @@ def is_running(name: str, row: Row | None) -> bool:
     if row.get("state") == "disabled":
         raise CommandFailed(
             f"The instance {name} does not run: {row.get('reason')}. 'cyme logs {name}' shows its "
-            f"worker's log, 'cyme start {name}' gives it another chance."
+            f"worker's log, 'cyme start {name}' tries again."
         )
     check_taken_up(name, row)
     # One whose turn to take up a change has not come runs, but not with what it is to run with.
@@ -90,7 +90,7 @@ def is_running(name: str, row: Row | None) -> bool:
 def check_taken_up(name: str, row: Row) -> None:
     """Raise an error where a worker runs on, as nothing runs with what it was changed to."""
     if row.get("state") == "running" and NOT_TAKEN_UP in str(row.get("reason")):
-        raise CommandFailed(f"The instance {name} runs on as it was: {row['reason']}")
+        raise CommandFailed(f"The instance {name} keeps running unchanged: {row['reason']}")
 
 
 def is_stopped(_name: str, row: Row | None) -> bool:
@@ -193,12 +193,12 @@ def wait_until_empty(session: Session, branch: str) -> None:
         nonlocal told
         row = session.get("branches", branch)
         if not row.get("drained"):
-            raise CommandFailed(f"The branch {branch} takes instances again.")
+            raise CommandFailed(f"The branch {branch} accepts instances again.")
         left = _left(row)
         if is_last and left:
-            raise CommandFailed(f"On the branch {branch} {left}.", Exit.TIMED_OUT)
+            raise CommandFailed(f"The branch {branch} still has {left}.", Exit.TIMED_OUT)
         if left and left != told:
-            session.say(f"On the branch {branch} {left}.")
+            session.say(f"The branch {branch} still has {left}.")
             told = left
         return not left
 
@@ -211,6 +211,6 @@ def _left(row: Row) -> str:
     names = row.get("leaving")
     if names is None:
         # It cannot be asked, or runs an earlier version.
-        return f"are {row.get('instances')} instances" if row.get("instances") else ""
+        return f"{row.get('instances')} instances" if row.get("instances") else ""
     more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
-    return f"are workers of {', '.join(names[:_NAMES_MAX])}{more}" if names else ""
+    return f"workers of {', '.join(names[:_NAMES_MAX])}{more}" if names else ""

@@ -86,7 +86,7 @@ def _as_they_change(
         try:
             yield from _streamed(session, kind, wanted, rows)
         except (NotFound, NotSupported, InvalidRequest, BadReply):
-            session.warn("The branch has no stream of events; it is asked every two seconds.")
+            session.warn("The branch has no event stream; polling it every two seconds.")
     is_away = False
     while True:
         time.sleep(POLL_S)
@@ -95,7 +95,7 @@ def _as_they_change(
             is_away = False
         except AWAY as exc:
             if not is_away:
-                session.warn(f"{exc.detail} It is asked again.")
+                session.warn(f"{exc.detail} Trying again.")
             is_away = True
 
 

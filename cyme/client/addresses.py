@@ -43,9 +43,11 @@ def address_of(url: str) -> BranchAddress:
         parts = urlsplit("")
     scheme = parts.scheme.lower()
     if scheme not in _PORTS or not host or not text.isascii() or not text.isprintable():
-        raise ValueError(f"{_shown(url)!r} is no URL of a branch, as {DEFAULT_URL} is one.")
+        raise ValueError(f"{_shown(url)!r} is not a branch URL such as {DEFAULT_URL}.")
     if "@" in parts.netloc:
-        raise ValueError("A URL of a branch has no user or password; use token= or 'cyme login'.")
+        raise ValueError(
+            "A branch URL must not contain a user or password; use token= or 'cyme login'."
+        )
     if parts.query or parts.fragment:
         raise ValueError(f"The URL {_shown(url)!r} has a query or a fragment; leave it out.")
     prefix = parts.path.rstrip("/")

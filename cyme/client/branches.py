@@ -19,25 +19,25 @@ class Branch(Model):
 
     id: Field[str] = Field("Its name.")
     state: Field[str] = Field("``alive``, ``suspect``, ``failed``, ``leaving``, ``left``.")
-    url: Field[str | None] = Field("Where it serves HTTP.")
-    address: Field[str | None] = Field("Where its peers reach it.")
-    port: Field[int | None] = Field("The port of HTTP.")
+    url: Field[str | None] = Field("The URL of its HTTP API.")
+    address: Field[str | None] = Field("The address at which other branches reach it.")
+    port: Field[int | None] = Field("The port of its HTTP API.")
     version: Field[str] = Field("Its version of Cyme.")
-    labels: Field[Mapping[str, str]] = Field("What it has.", mapping)
-    drained: Field[bool] = Field("Whether it takes no instances.", bool)
+    labels: Field[Mapping[str, str]] = Field("Its labels.", mapping)
+    drained: Field[bool] = Field("Whether it is drained, and accepts no instances.", bool)
     leaving: Field[tuple[str, ...]] = Field(
-        "Instances that have a worker left there while it is drained.", names
+        "The instances that still have a worker there while it is drained.", names
     )
-    capacity: Field[int] = Field("How many instances it takes.")
-    instances: Field[int] = Field("How many it owns.")
+    capacity: Field[int] = Field("The maximum number of its instances.")
+    instances: Field[int] = Field("The number of instances that it owns.")
     load: Field[float | None] = Field("The load of its machine.")
-    hub_lag_s: Field[float | None] = Field("How late its event loop was lately.")
-    loglevel: Field[str] = Field("How much it logs.")
+    hub_lag_s: Field[float | None] = Field("The recent lag of its event loop.")
+    loglevel: Field[str] = Field("Its log level.")
     logfile: Field[str | None] = Field("Where to.")
-    numc: Field[int] = Field("As ``--numc`` had it.")
+    numc: Field[int] = Field("The value of ``--numc``.")
     sup_interval: Field[float] = Field("How often its supervisor wakes, in seconds.")
     since: Field[datetime | None] = Field("When its state began.", moment)
-    heard_s: Field[float] = Field("How long ago it was heard of, in seconds.")
+    heard_s: Field[float] = Field("Seconds since its last message.")
 
     def delete(self, *_: Any, force: bool = False, **__: Any) -> list[Move]:  # type: ignore[override]
         """Delete a branch whose machine is gone for good; return where its instances go.

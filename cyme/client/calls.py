@@ -148,7 +148,7 @@ class Calls:
                     # An earlier attempt deleted it; only its answer was lost.
                     return Reply(200, {}, b'{"ok": "ok"}', self.transport.url)
                 raise
-            logger.info("%s: is tried again in %.1f s", request, wait_s)
+            logger.info("%s: retrying in %.1f s", request, wait_s)
             time.sleep(wait_s)
             pause_s = min(pause_s * 2, PAUSE_S_MAX)
         raise AssertionError("the last attempt returns or raises")
@@ -179,7 +179,7 @@ def object_of(reply: Reply) -> Mapping[str, Any]:
     """Return the JSON object that a branch answered with."""
     found = value_of(reply)
     if not isinstance(found, dict):
-        raise _no_branch(reply, "no JSON object where one was due")
+        raise _no_branch(reply, "something that is not a JSON object")
     return found
 
 
@@ -187,7 +187,7 @@ def list_of(reply: Reply) -> list[Any]:
     """Return the JSON list that a branch answered with."""
     found = value_of(reply)
     if not isinstance(found, list):
-        raise _no_branch(reply, "no JSON list where one was due")
+        raise _no_branch(reply, "something that is not a JSON list")
     return found
 
 

@@ -227,11 +227,11 @@ class _BranchConnection(HTTPConnection):
             if isinstance(exc, ssl.SSLCertVerificationError):
                 remedies = [Remedy("name-authority")]
                 why = (
-                    f"shows a certificate that is not trusted ({exc.verify_message}). Name the "
+                    f"has a certificate that is not trusted ({exc.verify_message}). Name the "
                     f"authority that signed it {remedies[0]}."
                 )
             elif isinstance(exc, ssl.SSLError):
-                why = f"cannot be reached: {_reason(exc)}. Does it speak https, or http?"
+                why = f"cannot be reached: {_reason(exc)}. Does it use https, or http?"
             error = ConnectionFailed(f"{self.address.url} {why}", **self._about())
             raise error.suggesting(*remedies) from exc
 
@@ -260,7 +260,7 @@ class _BranchConnection(HTTPConnection):
         if isinstance(exc, TimeoutError):
             is_read = asked.method in {"GET", "HEAD"}
             rest = (
-                "It is busy, or stands still."
+                "It is busy, or it hangs."
                 if is_read
                 else "The branch may still carry out the request."
             )
@@ -268,13 +268,13 @@ class _BranchConnection(HTTPConnection):
             return Timeout(f"{url} did not answer {asked} {within}. {rest}", **self._about())
         if isinstance(exc, OSError | IncompleteRead):
             return ConnectionFailed(
-                f"{url} broke the connection before it had answered {asked}: {_reason(exc)}.",
+                f"{url} closed the connection before it answered {asked}: {_reason(exc)}.",
                 was_sent=True,
                 **self._about(),
             )
         return BadReply(
-            f"{url} does not answer {asked} as a branch does ({type(exc).__name__}). Is it the "
-            "port of one, and http or https as it should?",
+            f"The answer of {url} to {asked} is not from a branch ({type(exc).__name__}). Check "
+            "the port, and whether it uses http or https.",
             **self._about(),
         )
 
@@ -410,5 +410,5 @@ def _reason(exc: BaseException) -> str:
     if isinstance(exc, OSError) and exc.strerror:
         return exc.strerror.lower()
     if isinstance(exc, IncompleteRead):
-        return "the answer is cut short"
+        return "the answer is truncated"
     return str(exc).lower() or type(exc).__name__

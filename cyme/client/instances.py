@@ -68,15 +68,15 @@ class Instance(RunsWorkers):
 
     min_concurrency: Field[int]
     max_concurrency: Field[int]
-    is_enabled: Field[bool] = Field("Whether its worker is to run.", bool)
+    is_enabled: Field[bool] = Field("Whether its worker should run.", bool)
     branch: Field[str] = Field("The branch that owns it.")
     state: Field[str] = Field("``running``, ``stopped``, ``starting``, ...")
     reason: Field[str] = Field("Why it is in that state.")
-    since: Field[datetime | None] = Field("When it came into that state.", moment)
+    since: Field[datetime | None] = Field("When it entered that state.", moment)
     pids: Field[tuple[int, ...]] = Field("Its processes, the main one first.", tuple)
     restarts: Field[int] = Field("How often its worker was restarted.")
     pinned: Field[bool] = Field("Whether it stays on its branch.", bool)
-    as_of: Field[datetime | None] = Field("When all that was so.", moment)
+    as_of: Field[datetime | None] = Field("When that state was observed.", moment)
 
     @property
     def queue_names(self) -> tuple[str, ...]:

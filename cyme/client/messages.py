@@ -145,7 +145,8 @@ def path_of(*segments: str) -> str:
         is_text = isinstance(segment, str) and segment
         if not is_text or ("/" in segment and before not in _NAMED_BY_APPLICATIONS):
             raise NotFound(
-                f"{segment!r} cannot be asked for: it must be a text, not empty and without '/'."
+                f"{segment!r} is not valid in a path: it must be a string that is not empty and "
+                "has no '/'."
             )
     return "/" + "".join(f"{quote(segment, safe='!')}/" for segment in segments)
 

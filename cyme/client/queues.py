@@ -34,7 +34,7 @@ class Queue(Model):
     kind = "Queue"
 
     exchange: Field[str | None] = Field("The exchange it is bound to.")
-    exchange_type: Field[str | None] = Field("The type of that.")
+    exchange_type: Field[str | None] = Field("The type of the exchange.")
     routing_key: Field[str | None] = Field("The routing key it is bound by.")
     options: Field[Mapping[str, Any] | None] = Field("Other options for kombu.")
 

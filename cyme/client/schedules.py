@@ -82,24 +82,24 @@ class Schedule(Model):
     kind = "Schedule"
 
     task: Field[str] = Field("The name of the task.")
-    args: Field[Sequence[Any] | None] = Field("Its arguments; None to a viewer.")
-    kwargs: Field[Mapping[str, Any] | None] = Field("Its arguments by name, likewise.")
-    queue: Field[str | None] = Field("Where it goes; where its application sends it.")
+    args: Field[Sequence[Any] | None] = Field("Its positional arguments; None for a viewer.")
+    kwargs: Field[Mapping[str, Any] | None] = Field("Its keyword arguments; None for a viewer.")
+    queue: Field[str | None] = Field("Its queue; by default, the application's route.")
     priority: Field[int | None] = Field("Its priority.")
     expires: Field[float | None] = Field("A run is discarded after so many seconds.")
     cron: Field[str | None] = Field("Minute, hour, day, month and day of the week.")
     every: Field[float | None] = Field("Seconds between two runs.")
-    solar: Field[str | None] = Field("An event of the sun, and where.")
+    solar: Field[str | None] = Field("A solar event, with latitude and longitude.")
     at: Field[str | None] = Field("A time, for a task that is sent once.")
-    timezone: Field[str] = Field("The zone that ``cron`` and ``at`` mean.")
-    missed: Field[str] = Field("Whether a missed run is made up for: ``once``, ``skip``.")
+    timezone: Field[str] = Field("The time zone of ``cron`` and ``at``.")
+    missed: Field[str] = Field("Whether a missed run is sent late: ``once``, ``skip``.")
     overlap: Field[str] = Field("Whether runs may overlap: ``allow``, ``skip``.")
     is_enabled: Field[bool] = Field("Whether it runs; False while it is paused.")
     source: Field[str] = Field(
         "The source that the schedule follows: ``application``, or usually empty."
     )
-    hook: Field[str] = Field("Why the application sends each run itself; mostly empty.")
-    next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the first first.", _next_runs)
+    hook: Field[str] = Field("Why the application sends each run itself; usually empty.")
+    next_runs: Field[tuple[NextRun, ...]] = Field("The next runs, the earliest first.", _next_runs)
     last_runs: Field[tuple[PastRun, ...]] = Field("The last runs, the latest first.", _past_runs)
 
     @property

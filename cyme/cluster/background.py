@@ -43,7 +43,7 @@ class BackgroundCalls:
     def run(self, perform: Callable[..., None], *arguments: object) -> None:
         """Begin something; when there is too much it is not done, and will be asked for again."""
         if self.full:
-            self._log.warn("too much to do at once", perform.__name__)
+            self._log.warn("too many concurrent operations", perform.__name__)
             return
         self._pool.spawn(_guarded, perform, *arguments)
 
@@ -87,7 +87,7 @@ class RecordMerger:
             self._batches.append(records)
             self._merging.wake()
         else:
-            self._refuse(records, "too many wait for the disk")
+            self._refuse(records, "too many are waiting for the disk")
 
     def _merge_all(self) -> None:
         while self._batches:
@@ -106,7 +106,7 @@ class RecordMerger:
             self._refused(batch)
         else:
             if refused:
-                self._refuse(refused, "there is no room for them, or they cannot be right")
+                self._refuse(refused, "they exceed a limit or are invalid")
 
     def _refuse(self, records: Sequence[Record], why: str) -> None:
         self._log.warn("records of other branches were not merged", why)
@@ -123,7 +123,7 @@ class KnownAddresses:
         self._keeping = PeriodicTask(
             self._keep,
             period_s=lambda: None if self._latest is None else RETRY_S,
-            what="keeping the addresses of branches",
+            what="saving the addresses of branches",
             gather_s=PAUSE_S,
         )
 
@@ -147,7 +147,7 @@ class KnownAddresses:
         try:
             self._remember(branches)
         except CymeError as exc:
-            self._log.warn("the addresses of branches could not be kept", exc.detail)
+            self._log.warn("the addresses of branches could not be saved", exc.detail)
             return
         if self._latest is branches:
             self._latest = None

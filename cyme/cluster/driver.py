@@ -149,7 +149,7 @@ class Driver:
         self._performers = self._table_of_performers()
         self._clocks = ClockDifferences()
         self._stamping = PeriodicTask(
-            self._stamp_anew, period_s=STAMPS_PERIOD_S, what="stamping records anew"
+            self._stamp_anew, period_s=STAMPS_PERIOD_S, what="renewing the timestamps of records"
         )
 
     # --- life -----------------------------------------------------------------------------------
@@ -176,7 +176,7 @@ class Driver:
         self._joined.wait(timeout_s)
         if self._joins and not self._halted and not self.node.cluster.members.present():
             logger.warning(
-                "no other branch answers at %s yet; they are tried again and again. See that one "
+                "no other branch answers at %s yet; this branch keeps trying. Check that a branch "
                 "runs there with the same --cluster and secret, and that its ports are open to "
                 "this machine",
                 ", ".join(self._joins),
@@ -359,7 +359,7 @@ class Driver:
     def _record(self, told: ReportEvent) -> None:
         """Tell the journal; what is said of branches comes from others, and so has a limit."""
         if told.instance is None and not self._rate_limit.take(self.now()):
-            self._log.warn("an event was left out, as were others", f"{told.kind}, {told.reason}")
+            self._log.warn("one or more events were dropped", f"{told.kind}, {told.reason}")
             return
         self._journal.record(
             told.kind, told.reason, app=told.app, instance=told.instance, **told.data

@@ -83,7 +83,7 @@ class LivenessCheck:
         """
         app = self._records.app(instance.app)
         if app is None:
-            return Verdict.UNFIT, f"its app {instance.app!r} is not known here"
+            return Verdict.UNFIT, f"this branch does not know its app {instance.app!r}"
         wanted = wanted_spec(self._records, instance, app)
         if why := self._why_unfit(wanted):
             last_good = self._spec_in_use(instance, app)
@@ -118,9 +118,12 @@ class LivenessCheck:
             return Verdict.ALIVE, f"its worker {node} answers on {broker.masked_url}"
         back_s = self._brokers.back_s(broker)
         if back_s is not None and back_s < self._wait_after_revived_s:
-            return Verdict.BROKER_AWAY, (
-                f"the broker {broker.masked_url} came back {back_s:.0f} s ago, and its workers "
-                f"have {self._wait_after_revived_s:.0f} s to follow"
+            return (
+                Verdict.BROKER_AWAY,
+                (
+                    f"the broker {broker.masked_url} came back {back_s:.0f} s ago, and its workers "
+                    f"have {self._wait_after_revived_s:.0f} s to reconnect"
+                ),
             )
         return Verdict.FREE, ""
 
@@ -131,7 +134,7 @@ class LivenessCheck:
         try:
             gevent.sleep(0)  # let those join who examine in the same moment
             if not turns.lock.acquire(timeout=TURN_TIMEOUT_S):
-                raise DeadlineExceeded("The broker was too busy to be asked in time.")
+                raise DeadlineExceeded("The broker was too busy to answer in time.")
             try:
                 if node not in turns.answers:
                     asked = frozenset({node, *turns.waiting})

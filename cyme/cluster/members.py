@@ -96,7 +96,7 @@ class ClusterMembers:
         if state is None or state not in PRESENT:
             return self._left_alone(instance, status_update if told else None), age_s
         if status_update is None or not told:
-            return _unknown(f"its branch {owner!r} has not told of it yet"), age_s
+            return _unknown(f"its branch {owner!r} has not reported it yet"), age_s
         status = InstanceStatus(
             state=status_update.state,
             reason=status_update.reason,
@@ -116,7 +116,7 @@ class ClusterMembers:
             fate = f"its branch {owner!r} has {state}"
         else:
             was_deleted = owner in self._cluster.deleted()
-            fate = f"its branch {owner!r} {'was deleted' if was_deleted else 'is not known here'}"
+            fate = f"its branch {owner!r} {'was deleted' if was_deleted else 'is unknown'}"
             since = since if was_deleted else 0.0
             why_not = "" if was_deleted else why_not  # another branch runs it soon
         if status_update is not None and status_update.state is InstanceState.STOPPED:
@@ -199,13 +199,13 @@ class ClusterMembers:
             why_not = self._driver.take(instance, timeout_s=timeout_s)
         except gevent.Timeout:
             raise DeadlineExceeded(
-                f"The worker of {instance.name!r} does not run on {self._cluster.me!r} yet; it "
-                "stays where it is until it does. Check again later."
+                f"The worker of {instance.name!r} is not running on {self._cluster.me!r} yet. The "
+                "instance moves when it is. Check again later."
             ) from None
         if why_not:
             raise WorkerStartFailed(
-                f"The worker of {instance.name!r} did not come to run on {self._cluster.me!r}: "
-                f"{why_not}. It stays where it is."
+                f"The worker of {instance.name!r} did not start on {self._cluster.me!r}: "
+                f"{why_not}. The instance stays where it is."
             )
         return self._records.instance(instance.name) or instance
 
@@ -225,8 +225,8 @@ def _outcome(branch: str, call: str, settled: Settle) -> object:
     if settled.value is None:
         doubt = ""
         if settled.in_doubt and described.writes:
-            doubt = " Whether it was done is not known: look before you try again."
-        raise OwnerUnreachable(f"Branch {branch!r} cannot be asked: {settled.why}.{doubt}")
+            doubt = " The request may or may not have been carried out: check before you try again."
+        raise OwnerUnreachable(f"Branch {branch!r} cannot be reached: {settled.why}.{doubt}")
     if not settled.ok:
         raise calls.decode_error(settled.value)
     return calls.decode(settled.value, described.returns)
@@ -236,8 +236,8 @@ def _pinned(instance: Instance) -> str:
     if not instance.pinned:
         return ""
     return (
-        ", and is pinned to that branch, so no other one runs it: "
-        f"'cyme move {instance.name} BRANCH' has another one run it"
+        ", and is pinned to that branch, so no other branch takes it over; 'cyme move "
+        f"{instance.name} BRANCH' moves it"
     )
 
 

@@ -79,7 +79,7 @@ class ClusterMemory:
         except FileNotFoundError:
             return Remembered()
         except (OSError, ValueError, KeyError, TypeError, AttributeError) as exc:
-            logger.warning("what was remembered of the cluster is lost: %s: %s", self._path, exc)
+            logger.warning("the saved state of the cluster is lost: %s: %s", self._path, exc)
             return Remembered()
 
     def _write(self, known: Remembered) -> None:
@@ -94,6 +94,6 @@ class ClusterMemory:
             replace_file(self._path, json.dumps(stored))
         except OSError as exc:
             raise StorageUnavailable.of(
-                exc, f"{self._path} cannot be written: {exc.strerror}. It is as it was."
+                exc, f"{self._path} cannot be written: {exc.strerror}. The file is unchanged."
             ) from exc
         self._known = known

@@ -50,7 +50,7 @@ class RpcServer:
         reads = described is not None and not described.writes
         background = self._reads if reads else self._writes
         if background.full:
-            busy = Overloaded("The branch performs too many calls already. Try again.")
+            busy = Overloaded("The branch is handling too many calls. Try again.")
             self._answer(asked.call, False, encode_error(busy), reads)
         else:
             background.run(self._serve, asked, reads)
@@ -68,8 +68,8 @@ class RpcServer:
         described = CALLS.get(asked.method)
         if described is None:
             raise NotSupported(
-                f"This branch knows no call {asked.method!r}; it may run an older Cyme. Bring all "
-                "branches to the same version."
+                f"This branch does not know the call {asked.method!r}; it may run an older Cyme. "
+                "Upgrade all branches to the same version."
             )
         given = decode_arguments(asked.arguments, described.arguments, described.required)
         left_s = max(0.0, asked.deadline - self._clock.monotonic())

@@ -34,21 +34,20 @@ def read_secret(path: Path) -> bytes:
             content = file.read(FILE_BYTES_MAX + 1)
     except FileNotFoundError as exc:
         raise SettingsError(
-            f"There is no cluster secret at {path}. Copy that of another branch of the cluster "
-            f"to it, or make the first one: cyme-branch secret {_quoted(path)}"
+            f"There is no cluster secret at {path}. Copy it from another branch of the cluster, "
+            f"or create the first one: cyme-branch secret {_quoted(path)}"
         ) from exc
     except OSError as exc:
         raise SettingsError(
-            f"The cluster secret {path} cannot be read: {exc.strerror}. It has to be readable for "
-            f"the user with the number {os.geteuid()}, and for nobody else."
+            f"The cluster secret {path} cannot be read: {exc.strerror}. It must be readable for "
+            f"uid {os.geteuid()}, and for nobody else."
         ) from exc
     secret = without_mark(content).strip()
     if not SECRET_BYTES_MIN <= len(secret) <= FILE_BYTES_MAX:
         raise SettingsError(
-            f"The cluster secret {path} should have {SECRET_BYTES_MIN} to {FILE_BYTES_MAX} "
-            "characters, drawn by chance, and has not. Copy that of another branch of the "
-            "cluster to it, or remove it and make the first one: "
-            f"cyme-branch secret {_quoted(path)}"
+            f"The cluster secret {path} must have {SECRET_BYTES_MIN} to {FILE_BYTES_MAX} random "
+            "characters. Copy it from another branch of the cluster, or remove it and create the "
+            f"first one: cyme-branch secret {_quoted(path)}"
         )
     return secret
 
@@ -63,7 +62,8 @@ def make_secret(path: Path) -> None:
         _create(path)
     except FileExistsError as exc:
         raise SettingsError(
-            f"{path} exists already and is left as it is: branches may use it. Name another file."
+            f"{path} exists already and was not changed, because branches may use it. Name "
+            "another file."
         ) from exc
     except OSError as exc:
         raise SettingsError(
@@ -131,18 +131,19 @@ def _opened(path: Path) -> int:
 
 def _check(path: Path, status: os.stat_result) -> None:
     if not stat.S_ISREG(status.st_mode):
-        raise SettingsError(f"The cluster secret {path} is not a file. Name one that holds it.")
+        raise SettingsError(
+            f"The cluster secret {path} is not a file. Name the file that contains the secret."
+        )
     user = os.geteuid()
     if status.st_uid not in {user, 0}:
         raise SettingsError(
-            f"The cluster secret {path} belongs to the user with the number {status.st_uid}, who "
-            f"could change it, and the branch runs as {user}. Make it its own: "
-            f"chown {user} {_quoted(path)}"
+            f"The cluster secret {path} belongs to uid {status.st_uid}, who could change it, and "
+            f"the branch runs as {user}. Change its owner: chown {user} {_quoted(path)}"
         )
     if not is_private(status):
         raise SettingsError(
-            f"The cluster secret {path} is open to other users, who could join the cluster with "
-            f"it. Make it private: chmod 600 {_quoted(path)}"
+            f"Other users can read the cluster secret {path}, and could join the cluster with it. "
+            f"Make it private: chmod 600 {_quoted(path)}"
         )
 
 

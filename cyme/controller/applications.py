@@ -258,7 +258,7 @@ class Applications(UseCases):
 
 
 def _still_loading(told: WorkerSpec) -> str:
-    return f"The application {told.celery_app!r} is still being loaded in the background."
+    return f"The application {told.celery_app!r} is still loading in the background."
 
 
 def _with_variable(source: ApplicationSource, name: str, value: str) -> ApplicationSource:

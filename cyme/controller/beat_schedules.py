@@ -109,7 +109,7 @@ class BeatSchedules(UseCases):
         try:
             self._controller.applications.at(app, self.follow_beat_here, timeout_s=READ_S)
         except CymeError as exc:
-            logger.info("schedules of %s are not compared now: %s", app.name, exc.detail)
+            logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
             if isinstance(exc, WorkerStartFailed):
                 self._retry_at[app.name] = self._clock.monotonic() + RETRY_S
             if app.follows_beat and isinstance(exc, WorkerStartFailed | BrokerUnavailable):
@@ -259,7 +259,7 @@ class BeatSchedules(UseCases):
             why = f"'cyme take-over {app.name} --dry-run' shows why"
             what = f"{len(new)} entries of beat are not sent: {why}"
             if new == [""]:
-                what = f"changes of its schedules are not seen: {refused['']}"
+                what = f"changes to its schedules are not detected: {refused['']}"
             elif len(new) == 1:
                 what = f"the entry {new[0]!r} of beat is not sent: {refused[new[0]]}"
             self._journal.record("schedule.refused", what, app=app.name, schedules=new[:TOLD_MAX])

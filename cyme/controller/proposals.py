@@ -90,8 +90,8 @@ class Judge:
             except InvalidRequest as exc:
                 about = f"for the instance {instance.name!r}"
                 raise InvalidRequest(
-                    f"The instance {instance.name!r} would not fit any more: {exc.detail}. "
-                    "Change it first.",
+                    f"The change would make the instance {instance.name!r} invalid: {exc.detail}. "
+                    "Change the instance first.",
                     [Fault(each.parameter, f"{about}: {each.detail}") for each in exc.faults],
                 ) from exc
 
@@ -100,8 +100,8 @@ class Judge:
         instance = self._instance(name)
         if instance is not None and instance.app != app:
             raise Conflict(
-                f"There is an instance {name!r} in the app {instance.app!r} already, and names "
-                "of instances are unique. Choose another name."
+                f"The app {instance.app!r} already has an instance {name!r}, and instance names "
+                "are unique in the cluster. Choose another name."
             )
         return instance
 
@@ -292,8 +292,7 @@ def queue_missing(app: str) -> InvalidRequest:
     """Return the error for a task without a queue in an app that has no application to route it."""
     return InvalidRequest.of(
         "queue",
-        f"must be named: the app {app!r} runs no application of its own, that could route its "
-        "tasks",
+        f"is required: the app {app!r} has no application that could route its tasks",
     )
 
 

@@ -189,11 +189,11 @@ class Releases(UseCases):
     def _undoable(self, app: App, number: int | None) -> Release:
         undone = self.undoable(app.name)
         if undone is None:
-            raise Conflict(f"The app {app.name!r} has no release to go back from.")
+            raise Conflict(f"The app {app.name!r} has no release to roll back.")
         if number not in (None, undone.number):
             raise Conflict(
-                f"A rollback would undo release {undone.number} now, not release {number}. "
-                "Look at the releases again."
+                f"A rollback would now undo release {undone.number}, not release {number}. Check "
+                "the releases again."
             )
         return undone
 
@@ -258,7 +258,7 @@ class Releases(UseCases):
         for record in records[:-1]:
             self._record_step(record, release)
         names = what_changed(release.before.spec, release.after.spec)
-        what = f"undoes release {release.undoes}" if release.undoes else "brings new code"
+        what = f"undoes release {release.undoes}" if release.undoes else "deploys new code"
         what = f"changes {', '.join(names)}" if names and not release.undoes else what
         reason = f"release {release.number} by {release.by} {what}"
         self._record("release.started", reason, release)

@@ -116,7 +116,7 @@ class UnmanagedWorkers(UseCases):
                 asked = sorted(nodes)[:WORKERS_MAX]
                 profiles = surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
         except CymeError as exc:
-            logger.debug("the workers on a broker cannot be surveyed: %s", exc.detail)
+            logger.debug("cannot list the workers on a broker: %s", exc.detail)
         self._surveys[plan.broker] = _Survey(began_at, frozenset(nodes), profiles)
 
     # --- descriptions ----------------------------------------------------------------------------

@@ -95,7 +95,7 @@ class Connection:
             except TimeoutError:
                 if not buffer:
                     return None
-                raise Refusal(408, "The request's head did not come in time.") from None
+                raise Refusal(408, "The request headers did not arrive in time.") from None
             if not piece:
                 return None
             buffer += piece
@@ -160,11 +160,11 @@ class Connection:
         try:
             piece = self._receive(deadline)
         except TimeoutError:
-            raise Refusal(408, "The request's body did not come in time.") from None
+            raise Refusal(408, "The request body did not arrive in time.") from None
         except OSError as exc:
             raise Refusal(400, "The connection broke within the request's body.") from exc
         if not piece:
-            raise Refusal(400, "The request's body is shorter than it was said to be.")
+            raise Refusal(400, "The request body is shorter than announced.")
         self._buffer += piece
 
     def _receive(self, deadline: float | None) -> bytes:

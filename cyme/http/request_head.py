@@ -78,7 +78,7 @@ def find_head_end(buffer: bytearray, searched: int) -> int:
     if 0 <= end <= HEAD_BYTES_MAX - len(HEAD_END):
         return end + len(HEAD_END)
     if buffer and buffer[0] == _TLS_HANDSHAKE:
-        raise Refusal(400, "This port speaks plain HTTP; use http:// in the URL.")
+        raise Refusal(400, "This port serves plain HTTP; use http:// in the URL.")
     if b"\r\n" not in buffer and len(buffer) > REQUEST_LINE_BYTES_MAX:
         raise _line_too_long()
     if len(buffer) > HEAD_BYTES_MAX:
@@ -125,7 +125,7 @@ def _request_line(line: str) -> tuple[str, str, str]:
     method, target, version = words
     if version not in {"HTTP/1.1", "HTTP/1.0"}:
         if version.startswith("HTTP/"):
-            raise Refusal(505, f"{version!r} is not spoken here; use HTTP/1.1.")
+            raise Refusal(505, f"{version!r} is not supported; use HTTP/1.1.")
         raise Refusal(400, "The request line does not end with HTTP/1.1.")
     if target.encode("latin-1").translate(None, _TARGET_BYTES):
         raise Refusal(400, "The request target must percent-encode '#', blanks and controls.")
@@ -162,7 +162,7 @@ def _fields(lines: list[str]) -> dict[str, str]:
         if key not in fields:
             fields[key] = value
         elif key in _SINGLE:
-            raise Refusal(400, f"The header {name} is there twice.")
+            raise Refusal(400, f"The header {name} occurs twice.")
         else:
             fields[key] += ("; " if key == "HTTP_COOKIE" else ", ") + value
     return fields
@@ -180,7 +180,7 @@ def _body_length(fields: dict[str, str], version: str) -> int | None:
     if length is not None:
         raise Refusal(400, "Content-Length and Transfer-Encoding exclude each other.")
     if version == "HTTP/1.0":
-        raise Refusal(400, "HTTP/1.0 knows no Transfer-Encoding; send a Content-Length.")
+        raise Refusal(400, "HTTP/1.0 has no Transfer-Encoding; send a Content-Length.")
     if coding.lower() != "chunked":
         raise Refusal(501, "The only Transfer-Encoding understood is 'chunked'.")
     return None

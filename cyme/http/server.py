@@ -167,9 +167,9 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
     def _why_not_admitted(self, origin: str) -> str | None:
         of_one_max = self._limits.per_address_max
         if self._open_from[origin] >= of_one_max and not self._end_idle(origin):
-            return f"{origin} has {of_one_max} connections at work and gets no more."
+            return f"{origin} has reached the limit of {of_one_max} active connections."
         if self._open_from.total() >= self._total_max and not self._end_idle():
-            return f"The branch serves {self._total_max} connections at a time and no more."
+            return f"The branch has reached its limit of {self._total_max} connections."
         return None
 
     def _end_idle(self, origin: str | None = None) -> bool:
@@ -183,7 +183,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         return True
 
     def _turn_away(self, sock: Any, reason: str) -> None:
-        logger.debug("Connection turned away: %s", reason)
+        logger.debug("Connection refused: %s", reason)
         if self._tls is not None or self._turning_away >= _TURNED_AWAY_MAX:
             return
         connection = Connection(sock, self.timeouts)
@@ -192,7 +192,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
             connection.send(refusal_bytes(Overloaded(reason + " Close some, or try later.")))
             connection.linger()
         except OSError as exc:
-            logger.debug("It did not wait for its refusal: %s", exc)
+            logger.debug("The refused client had already disconnected: %s", exc)
         finally:
             self._turning_away -= 1
 
@@ -216,7 +216,7 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
             try:
                 latest = _context_of(certificate, key)
             except SettingsError as exc:
-                logger.warning("%s Until then the one before is shown.", exc)
+                logger.warning("%s Until then, the previous certificate is used.", exc)
         connection.context = latest
 
     context.sni_callback = show_latest  # type: ignore[assignment] # it is called without a name too
@@ -250,7 +250,7 @@ def listen(address: tuple[str, int]) -> socket.socket:
         )[0]
     except OSError as exc:
         raise AddressUnavailable(
-            f"{host!r} is not the name of an address; name one of this machine."
+            f"{host!r} does not resolve to an address; use a name or address of this machine."
         ) from exc
     listening = socket.socket(family, kind, protocol)
     try:
@@ -282,9 +282,9 @@ def _why_not_bound(address: str, error: OSError) -> str:
         case errno.EACCES:
             return f"{address} needs privileges that this user lacks. Choose a port over 1023."
         case errno.EADDRNOTAVAIL:
-            return f"{address} is not an address of this machine. Name one of its own."
+            return f"{address} is not an address of this machine. Use one of its addresses."
         case _:
-            return f"{address} cannot be listened on ({error.strerror or error})."
+            return f"Cannot listen on {address} ({error.strerror or error})."
 
 
 def open_files_max() -> int:

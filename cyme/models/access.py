@@ -69,6 +69,6 @@ def require(caller: Caller, role: Role, action: str) -> None:
     if caller.role < role:
         remedy = Remedy("create-token")
         raise Forbidden(
-            f"To {action} takes the role {role.label}; {caller.name!r} has {caller.role.label}. "
-            f"Use a token with the role {role.label} ({remedy})."
+            f"To {action} you need the role {role.label}; {caller.name!r} has "
+            f"{caller.role.label}. Use a token with the role {role.label} ({remedy})."
         ).suggesting(remedy)

@@ -73,7 +73,7 @@ def checked_declaration(queue: Queue) -> Queue:
 
 def _short_string_fault(value: str) -> str:
     if not value:
-        return "is empty; leave it out for the queue's name"
+        return "is empty; leave it out to use the queue's name"
     if not value.isprintable():
         return "contains a control character or a line break"
     if len(value.encode()) > SHORT_STRING_BYTES_MAX:
@@ -110,7 +110,7 @@ def _no_constant(name: str) -> object:
 
 def _check_option(name: str, value: object) -> None:
     if name in _PARAMETERS:
-        raise _fault(f"{name} is a parameter of its own; it does not belong into options")
+        raise _fault(f"{name} is a separate parameter; it does not belong in options")
     if name not in OPTIONS:
         raise _fault(f"{name!r} is not an option of a queue{suggestion(name, OPTIONS)}")
     if name in _BOOLEANS and not isinstance(value, bool):

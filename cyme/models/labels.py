@@ -31,12 +31,12 @@ def read_labels(value: object) -> Labels:
         for word in (key, text):
             if _WORD.match(word) is None:
                 raise _fault(
-                    f"{word[:LABEL_CHARS_MAX]!r} is not a word for a label: use 1 to "
-                    f"{LABEL_CHARS_MAX} letters, digits, '.', '_' and '-', the first neither "
-                    "'.' nor '-'"
+                    f"{word[:LABEL_CHARS_MAX]!r} is not a valid label name or value: use 1 to "
+                    f"{LABEL_CHARS_MAX} letters, digits, '.', '_' and '-', and do not begin with "
+                    "'.' or '-'"
                 )
         if labels.setdefault(key, text) != text:
-            raise _fault(f"{key!r} is there twice with different values")
+            raise _fault(f"{key!r} is given twice with different values")
     if len(labels) > LABELS_MAX:
         raise _fault(f"has {len(labels)} labels; at most {LABELS_MAX} are allowed")
     return tuple(sorted(labels.items()))

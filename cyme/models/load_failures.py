@@ -26,6 +26,6 @@ class LoadFailure:
         consequence = (
             "its workers stay on the last code that loaded"
             if self.has_fallback
-            else "running workers go on, but no worker can start with this code"
+            else "running workers continue, but no worker can start with this code"
         )
         return f"the application does not load on {self.branch}; {consequence}: {self.error}"

@@ -54,8 +54,8 @@ def check_name(kind: str, name: str) -> str:
     if kind == "queue" and name.startswith(DIRECT_QUEUE_PREFIX):
         raise InvalidRequest.of(
             "name",
-            f"{name!r} begins with {DIRECT_QUEUE_PREFIX!r}, which is kept for the direct queues "
-            "of instances; choose another name for the queue",
+            f"{name!r} begins with {DIRECT_QUEUE_PREFIX!r}, which is reserved for the direct "
+            "queues of instances; choose another name for the queue",
         )
     return name
 

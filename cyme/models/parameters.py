@@ -110,10 +110,12 @@ def check_spec(
     if spec.celery_app is None:
         faults += _faults_without_application(spec)
     if minimum > maximum:
-        detail = f"{minimum} is over max_concurrency, {maximum}"
+        detail = f"{minimum} is greater than max_concurrency, {maximum}"
         faults.append(Fault("min_concurrency", detail))
     if maximum > pool.concurrency_max:
-        detail = f"{maximum} is over {pool.concurrency_max}, the most that pool {pool.name} takes"
+        detail = (
+            f"{maximum} is greater than {pool.concurrency_max}, the maximum of pool {pool.name}"
+        )
         faults.append(Fault("max_concurrency", detail))
     if not pool.can_autoscale and spec.min_concurrency not in (None, maximum):
         detail = (
@@ -132,7 +134,7 @@ def _faults_without_application(spec: WorkerSpec) -> list[Fault]:
         if (parameter := _CONNECTION_VARIABLES.get(name))
     ]
     if spec.result_backend is not None and "://" not in spec.result_backend:
-        detail = "must be a URL, such as redis://host/1; only a celery_app can look up a name"
+        detail = "must be a URL, such as redis://host/1; a backend name needs a celery_app"
         faults.append(Fault("result_backend", detail))
     return faults
 
@@ -151,7 +153,7 @@ def uncontrolled(url: str) -> str:
         return "memory:// works only inside one process; name a real broker"
     for scheme in sorted(UNCONTROLLED_BROKER_SCHEMES.intersection(schemes)):
         return (
-            f"{scheme}:// has no remote control, by which Cyme manages workers; use RabbitMQ, "
+            f"{scheme}:// has no remote control, which Cyme needs to manage workers; use RabbitMQ, "
             "Redis or Valkey"
         )
     return ""
@@ -279,7 +281,7 @@ def _check_path(value: object) -> None:
     if not path.startswith("/"):
         raise _fault("must be an absolute path")
     if ".." in path.split("/"):
-        raise _fault("must not go up by '..'")
+        raise _fault("must not contain '..'")
 
 
 def _check_env(value: object) -> None:
@@ -292,9 +294,11 @@ def _check_env(value: object) -> None:
         if _VARIABLE.match(name) is None:
             raise _fault(f"{name!r} is not a name for a variable: use letters, digits and '_'")
         if any(char == "\0" or "\ud800" <= char <= "\udfff" for char in text):
-            raise _fault(f"the value of {name} contains a character that no variable can hold")
+            raise _fault(
+                f"the value of {name} contains a character that is not allowed in a variable"
+            )
         if name.startswith("CYME_"):
-            raise _fault(f"{name} cannot be set here: CYME_ is kept for Cyme itself")
+            raise _fault(f"{name} cannot be set here: the prefix CYME_ is reserved for Cyme")
 
 
 def _pairs(value: object) -> list[tuple[str, str]]:

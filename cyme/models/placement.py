@@ -150,29 +150,31 @@ def _unlabelled(candidates: Sequence[Candidate], wanted: str | None, labels: Lab
     missing = [label for label in labels if all(c.lacks((label,)) for c in candidates)]
     if wanted is not None:
         return (
-            f"Branch {wanted!r} lacks {_labels(missing)}, which the instance needs. Name another "
-            "branch, or none."
+            f"Branch {wanted!r} lacks {_labels(missing)}, which the instance needs. Choose another "
+            "branch, or let Cyme choose."
         )
     together, them = ("", "it") if missing else (" together", "all of them")
     return (
-        f"No living branch that it could go to has {_labels(missing or labels)}{together}, which "
-        f"the instance needs. Start one with {them}, or change the labels of the instance or its "
-        "app."
+        f"No available branch has {_labels(missing or labels)}{together}, which the instance "
+        f"needs. Start one with {them}, or change the labels of the instance or its app."
     )
 
 
 def _drained(wanted: str | None, labels: Labels) -> str:
     if wanted is not None:
-        return f"Branch {wanted!r} is drained and takes no instances. Name another, or none."
+        return (
+            f"Branch {wanted!r} is drained and accepts no instances. Choose another branch, or let "
+            "Cyme choose."
+        )
     return (
-        f"{_all_branches(labels)} are drained and take no instances. Have one take instances "
-        "again, or start another branch."
+        f"{_all_branches(labels)} are drained and accept no instances. Undrain one, or start "
+        "another branch."
     )
 
 
 def _full(suiting: Sequence[Candidate], wanted: str | None, labels: Labels) -> str:
     if wanted is not None:
-        return f"Branch {wanted!r} is full. Delete instances of it, or name another branch."
+        return f"Branch {wanted!r} is full. Delete some of its instances, or choose another branch."
     room = sum(candidate.instances_max for candidate in suiting)
     return (
         f"{_all_branches(labels)} are full ({room} instances). Delete instances, or start "
@@ -315,10 +317,10 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
     reasons = (
         (others, "there is no other living branch"),
         (labelled, f"no other living branch has {_labels(labels)}"),
-        (suiting, "all other branches that it suits are drained"),
+        (suiting, "all other suitable branches are drained"),
         (equipped, _lacking(suiting, needs)),
     )
-    full = "all other branches that it suits are full"
+    full = "all other suitable branches are full"
     return next((why for left, why in reasons if not left), full)
 
 

@@ -330,7 +330,7 @@ def starting(app: App, latest: Release | None, release: Release, writer: Writer)
 
 def _replaced(latest: Release, successor: Release) -> Release:
     if _is_everywhere(latest):
-        reason = f"every worker was given it before release {successor.number} began"
+        reason = f"every worker had it before release {successor.number} began"
         return replace(latest, state=ReleaseState.DONE, reason=reason)
     return superseded(latest)
 
@@ -380,9 +380,9 @@ def taken_back(release: Release, by: str, at_a_time: str) -> Release:
     release = replace(release, taken_back_by=by)
     if is_blocked(release):
         return replace(
-            release, is_declared=False, reason=f"{release.reason}; {by} set the app back"
+            release, is_declared=False, reason=f"{release.reason}; {by} rolled the app back"
         )
-    reason = f"release {release.number} was taken back by {by}"
+    reason = f"release {release.number} was rolled back by {by}"
     return replace(going_back(release, reason), at_a_time=at_a_time)
 
 
@@ -410,13 +410,13 @@ def moved_links(release: Release) -> list[tuple[str, str]]:
 def way_back(release: Release) -> str:
     """Return in words what going back from a release restores."""
     names = what_changed(release.before.spec, release.after.spec)
-    sentences = [f"Going back restores {', '.join(names)}."] if names else []
+    sentences = [f"A rollback restores {', '.join(names)}."] if names else []
     sentences += [
-        f"Going back runs the code in {old} again; keep that directory."
+        f"A rollback runs the code in {old} again; keep that directory."
         for old in sorted({old for old, _ in moved_links(release)})
     ]
     if release.is_in_place:
         sentences.append(
-            "Workers restart in the same directory. Going back cannot restore files there."
+            "Workers restart in the same directory. A rollback cannot restore files there."
         )
     return " ".join(sentences)

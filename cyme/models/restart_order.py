@@ -44,7 +44,9 @@ def restart_strategy(given: WorkerSpec, application: Application | None) -> Rest
         reason = f"a worker may own a port, a lock or a file through {hooks}"
         return RestartStrategy(RestartOrder.STOP_FIRST, reason, is_exclusive=True)
     if given.max_concurrency == 1:
-        return RestartStrategy(RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at once")
+        return RestartStrategy(
+            RestartOrder.STOP_FIRST, "max_concurrency=1 allows one task at a time"
+        )
     if given.celery_app is not None and application is None:
         return RestartStrategy(RestartOrder.START_FIRST, "the application is not loaded yet")
     reason = "the application has no handlers of worker signals and no boot steps"

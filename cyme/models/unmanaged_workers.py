@@ -92,7 +92,10 @@ class UnmanagedWorker:
             self.state is Presence.SILENT and "It does not answer, so its queues are not known.",
             self.shared_queues
             and self.sends_events is False
-            and "It sends no task events, so the task list lacks its tasks and their failures.",
+            and (
+                "It sends no task events, so its tasks and their failures are missing from the "
+                "task list."
+            ),
         )
         return tuple(each for each in sentences if isinstance(each, str))
 

@@ -170,7 +170,7 @@ def split_words(parameter: str, text: str, chars_max: int, what: str) -> list[st
         detail = f"has {len(text)} characters; at most {chars_max} are allowed"
         raise InvalidRequest.of(parameter, detail)
     if not text.isprintable():
-        detail = "holds a control character or a line break; write it in one line"
+        detail = "contains a control character or a line break; write it on one line"
         raise InvalidRequest.of(parameter, detail)
     try:
         return shlex.split(text)
@@ -210,7 +210,7 @@ def _options(words: deque[str]) -> Iterator[tuple[Option, str | None]]:
 
 def _not_an_option(word: str) -> str:
     if word == "--" or "=" in word:
-        return f"{word!r} is not an option; Celery settings belong into extra_config"
+        return f"{word!r} is not an option; Celery settings belong in extra_config"
     return f"{word!r} is not an option of celery worker, nor the value of one"
 
 

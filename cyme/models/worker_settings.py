@@ -127,8 +127,8 @@ _INSTEAD = {
     _USE.format("pool"): "worker_pool",
     "use a broker whose URL begins with amqps:// or rediss:// instead": "broker_use_ssl",
     "Cyme sets it for every instance": "worker_state_db",
-    "Cyme speaks to its workers by remote control": "worker_enable_remote_control",
-    "Cyme speaks to its workers by it": "control_exchange",
+    "Cyme manages its workers by remote control": "worker_enable_remote_control",
+    "Cyme needs this exchange to manage its workers": "control_exchange",
     "every instance has its direct queue, dq.<name>, already": "worker_direct",
     "declare the queues in the app instead": "task_queues",
     "use --include in the parameter arguments instead": "imports include",
@@ -191,8 +191,8 @@ def _known(name: str) -> Option:
         raise _fault(f"{name} cannot be given here: {_MANAGED[name]}")
     if _SECRET.search(name):
         raise _fault(
-            f"{name} may contain a secret, and everybody on the machine can read a command line: "
-            "read it from env in the application of celery_app"
+            f"{name} may contain a secret, and every user of the machine can read a command line: "
+            "pass it in env, and read it in the application (celery_app)"
         )
     raise _fault(
         f"{name} is not a Celery setting that can be given here{suggestion(name, SETTINGS)}"
@@ -226,8 +226,8 @@ def _checked_json(name: str, value: str) -> str:
     # Routes name tasks, queues and routing keys, whatever words are in these.
     if name != "task_routes" and _SECRET.search(text.lower()):
         raise _fault(
-            f"the value of {name} seems to contain a secret, and everybody on the machine can "
-            "read a command line: set it in the application of celery_app"
+            f"the value of {name} seems to contain a secret, and every user of the machine can "
+            "read a command line: set it in the application (celery_app)"
         )
     return text
 

@@ -47,7 +47,7 @@ class WorkerSpec:
         Parameter(
             Kind.URL,
             "Result backend",
-            "Set it only if the broker shall not store the results.",
+            "Set it only if results should not be stored in the broker.",
             usual="the broker",
             group=CONNECTIONS,
             effect=Effect.RESTART,
@@ -186,7 +186,7 @@ class WorkerSpec:
         Parameter(
             Kind.DURATION,
             "Time for tasks at a stop",
-            "Such as 90s or 5m. A worker that stops drops the tasks that run longer.",
+            "Such as 90s or 5m. A stopping worker drops the tasks that run longer.",
             usual="the branch's setting, by default no limit",
             group=WORK,
         ),

@@ -38,8 +38,11 @@ POLL_S: Final = 4.0
 #: Queues of one broker that are looked at; of more it is told that they are not.
 QUEUES_MAX: Final = 1_000
 
-_TOO_MANY = f"{QUEUES_MAX} other queues of this broker are watched already; ask for one by itself"
-_NOT_YET = "it has not been looked at yet"
+_TOO_MANY = (
+    f"the branch already watches {QUEUES_MAX} other queues of this broker; ask for this queue by "
+    "name"
+)
+_NOT_YET = "it has not been checked yet"
 
 _NOBODY = Consumption()
 
@@ -174,7 +177,7 @@ class BrokerQueuePoller(PeriodicTask):
     def _look_at(self, names: list[str]) -> None:
         if not names:
             return
-        error = f"the broker did not tell within {POLL_S:g} s"
+        error = f"the broker did not answer within {POLL_S:g} s"
         statuses: Mapping[str, QueueStatus] = {}
         try:
             statuses = self._statuses(names, POLL_S)

@@ -60,11 +60,11 @@ _WORDS: Final = {
     TaskEventKind.STARTED: "was started",
     TaskEventKind.SUCCEEDED: "succeeded",
     TaskEventKind.FAILED: "failed",
-    TaskEventKind.RETRIED: "is tried again",
+    TaskEventKind.RETRIED: "is retried",
     TaskEventKind.REVOKED: "was revoked",
     TaskEventKind.REJECTED: "was rejected",
     TaskEventKind.LOST: "was lost: its worker ended while it ran",
-    TaskEventKind.REQUEUED: "is delivered again, as its worker ended",
+    TaskEventKind.REQUEUED: "is delivered again because its worker ended",
 }
 
 
@@ -172,7 +172,9 @@ class TaskPulling(PeriodicTask):
         branch_id: str,
         feed: Feed,
     ) -> None:
-        super().__init__(self._poll, period_s=POLL_S, what="looking who watches tasks", is_due=True)
+        super().__init__(
+            self._poll, period_s=POLL_S, what="checking for clients that watch tasks", is_due=True
+        )
         self._collecting = collecting
         self._here = here
         self._members = members

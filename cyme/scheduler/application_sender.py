@@ -136,7 +136,7 @@ class ApplicationSender:
             sending = Sending(why=exc.detail[:1].lower() + exc.detail[1:].rstrip("."))
         except Exception:  # the top of a greenlet; the next run must be sent
             logger.exception("handing a run to its application failed")
-            sending = Sending(why="the branch failed; its log has the traceback")
+            sending = Sending(why="internal error in the branch; its log has the traceback")
         if not sending.id and not sending.is_declined:
             self._unsent.refused(run, sending.why)
             return

@@ -177,17 +177,17 @@ class BrokerSchedules:
                 if self._is_up_to_date():
                     turn_s = self._ask()
             except BrokerRefused as exc:
-                self._log.warn("runs of schedules cannot be sent from here", exc.detail)
+                self._log.warn("this branch cannot send scheduled runs", exc.detail)
                 self._note_obstacle(exc.detail, stops_all=True)
                 pause_s = REFUSED_S
             except CymeError as exc:
-                self._log.warn("runs of schedules are not sent from here", exc.detail)
+                self._log.warn("this branch does not send scheduled runs", exc.detail)
                 is_first = self._obstacle is None or self._obstacle.reason == _HELD_ELSEWHERE
                 if is_first and not self.is_held:
                     pause_s = AGAIN_S  # mostly the broker has closed a connection that waited
                 self._note_obstacle(exc.detail)
             except Exception:  # the top of a greenlet; it must go on
-                logger.exception("sending the runs of schedules failed")
+                logger.exception("sending scheduled runs failed")
             if turn_s is None:
                 was_steady = self.is_held and self._clock.monotonic() > began + STEADY_S
                 self.is_held = False
@@ -212,7 +212,7 @@ class BrokerSchedules:
         if not was_holder:
             self._journal.record(
                 "schedules.taken",
-                f"this branch sends the runs of schedules on {self.broker.masked_url}",
+                f"this branch sends the scheduled runs on {self.broker.masked_url}",
             )
         try:
             return self._hold(RunSender(self._lease, moments, self._parts, was_holder=was_holder))

@@ -112,7 +112,7 @@ class _Field:
             raise self._fault(part)
         first, last, step = match.groups()
         if step is not None and int(step) == 0:
-            raise _fault(f"{part!r} has steps of 0; write 1 or more behind the slash")
+            raise _fault(f"{part!r} has a step of 0; write 1 or more after the slash")
         if first is None:
             numbers = self._range(self.first, self.last)
         elif last is not None:
@@ -121,7 +121,7 @@ class _Field:
             numbers = [self._number(first)]
             if step is not None:
                 instead = f"{first}-{self.last}/{step}"
-                raise _fault(f"{part!r} has steps without an end; write {instead}")
+                raise _fault(f"{part!r} has a step but no range; write {instead}")
         return numbers[:: int(step or 1)]
 
     def _range(self, first: int, last: int) -> Sequence[int]:
@@ -180,7 +180,7 @@ def read_crontab(text: str) -> Crontab:
 def _short_form(word: str) -> str:
     if word not in SHORT_FORMS:
         known = ", ".join(SHORT_FORMS)
-        raise _fault(f"{word!r} is none of {known}{suggestion(word, SHORT_FORMS)}")
+        raise _fault(f"{word!r} is not one of {known}{suggestion(word, SHORT_FORMS)}")
     return SHORT_FORMS[word]
 
 

@@ -97,7 +97,7 @@ class _ByClock(Recurrence):
             day = "on that day" if named.date() == shown.date() else "on the day before"
             return f"{named:%H:%M} does not exist {day}"
         if comes_twice(self.zone, named):
-            return f"{named:%H:%M} comes twice; it runs the first time"
+            return f"{named:%H:%M} occurs twice; the schedule runs the first time"
         return ""
 
 

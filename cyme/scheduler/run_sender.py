@@ -225,7 +225,7 @@ class RunSender:
         overlapping = self._parts.overlapping(asked) if asked else ()
         for run in asked:
             if run.id in overlapping:
-                self._parts.unsent.skipped(run, "the run before has not ended")
+                self._parts.unsent.skipped(run, "the previous run has not ended")
         return [run for run in runs if run.id not in overlapping] if overlapping else runs
 
 

@@ -229,7 +229,7 @@ def _why_declined(runs: Sequence[WatchedRun]) -> str:
     """Name a schedule whose application sends no run though none goes on; else return nothing."""
     if len(runs) < FAILURES_MIN or not all(each.is_declined for each in runs):
         return ""
-    return f"its application sent none of the last {len(runs)} runs; a lock may be left over"
+    return f"its application sent none of the last {len(runs)} runs; a stale lock may be the cause"
 
 
 def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str:
@@ -240,9 +240,9 @@ def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str
         return "its last run was not sent"
     if not _is_gone(queue, now - watched.begins_at):
         subject = watched.queue or watched.run.schedule.app
-        return f"no worker has taken its last run; 'cyme why {subject}' tells why"
+        return f"no worker has received its last run; 'cyme why {subject}' shows why"
     if watched.is_waited_for and not watched.task.is_over:
-        return "its runs are left out, since no worker tells whether the one before has ended"
+        return "its runs are skipped, because no worker reports whether the previous run has ended"
     return ""
 
 

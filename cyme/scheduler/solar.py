@@ -109,7 +109,7 @@ def read_sun_event(text: str) -> SunEvent:
             f"{text!r} is not an event with latitude and longitude; write it like sunset 48.2 16.4"
         ) from None
     if event not in EVENTS:
-        raise _fault(f"{event!r} is none of {', '.join(EVENTS)}{suggestion(event, EVENTS)}")
+        raise _fault(f"{event!r} is not one of {', '.join(EVENTS)}{suggestion(event, EVENTS)}")
     if not (abs(latitude) <= _LATITUDE_MAX and abs(longitude) <= _LONGITUDE_MAX):
         raise _fault(
             f"latitude goes from -{_LATITUDE_MAX} to {_LATITUDE_MAX} and longitude from "

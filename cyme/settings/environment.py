@@ -44,8 +44,8 @@ def shared_dir(settings: Settings) -> Path:
         return settings.state_dir.absolute()
     if (usual := usual_state_dir(os.environ)) is None:
         raise SettingsError(
-            "This user has no home directory; say with --state-dir where the branches of this "
-            "machine may keep what they share."
+            "This user has no home directory. Use --state-dir to name a directory that the "
+            "branches of this machine can share."
         )
     return usual
 

@@ -154,7 +154,7 @@ def path(text: str) -> Path:
     if not text:
         raise ValueError("it is empty")
     if "\0" in text:
-        raise ValueError("a path cannot hold a NUL character")
+        raise ValueError("a path cannot contain a NUL character")
     try:
         return Path(text).expanduser()
     except RuntimeError as exc:
@@ -216,7 +216,7 @@ def database(text: str) -> str:
             "postgresql://user:password@host/name or mysql://user:password@host/name"
         )
     if any(c.isspace() for c in text):
-        raise ValueError("there is a space in it; write it as %20")
+        raise ValueError("it contains a space; write it as %20")
     check(text, "postgresql://user:password@host/name")
     return text
 
@@ -228,8 +228,8 @@ def depth(text: str) -> tuple[str | None, int]:
     is_number = number.isascii() and number.isdigit() and int(number) <= _DEPTH_MAX
     if not is_number or (equals and not queue):
         raise ValueError(
-            f"{text!r} is not a number of messages; write 10000, 0 for any number, or tasks=500 "
-            "for the queues of one name"
+            f"{text!r} is not a number of messages; write 10000, 0 for no limit, or tasks=500 for "
+            "the queues named tasks"
         )
     return queue or None, int(number)
 
@@ -239,7 +239,7 @@ def label(text: str) -> tuple[str, str]:
     key, equals, value = text.partition("=")
     if not equals or not _LABEL_PART.match(key) or not _LABEL_PART.match(value):
         raise ValueError(
-            f"{text!r} is not a label; write it as zone=a, both parts of up to 63 letters, "
+            f"{text!r} is not a label; write it as zone=a, each part with up to 63 letters, "
             "digits, '.', '_' and '-'"
         )
     return key, value

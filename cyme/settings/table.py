@@ -67,7 +67,7 @@ class Settings:
         kinds.peer,
         "The address of a branch on another machine. One reachable branch is enough to find all "
         "the others. May be repeated.",
-        default_text="branches found on this network, and those known before",
+        default_text="the branches found on this network or known from earlier runs",
         default=(),
     )
     bind: Address = setting(
@@ -76,19 +76,19 @@ class Settings:
         "or 0.0.0.0. The branch binds two ports, PORT and the next one. Any address but loopback "
         "needs --cluster-secret.",
         default=Address(LOOPBACK, 0),
-        default_text=f"this machine alone; with an address but no port {CLUSTER_PORT}",
+        default_text=f"this machine only; port {CLUSTER_PORT} if an address has none",
     )
     advertise: str | None = setting(
         kinds.host,
         "The host name or address that other branches use to reach this branch.",
-        default_text="the bound address, or this machine's where that is 0.0.0.0",
+        default_text="the bound address, or the machine's address if that is 0.0.0.0",
     )
     cluster_secret: Path | None = setting(
         kinds.path,
         "The file with the cluster's secret. It must be the same on every machine, and only its "
         "owner may read it. cyme-branch secret FILE creates one. Anyone who has the secret can "
         "run code on every machine of the cluster.",
-        default_text="for a cluster on this machine one is made in the state directory",
+        default_text="created in the state directory for a cluster on one machine",
     )
     takeover_s: float | None = setting(
         kinds.seconds_or_off,
@@ -119,7 +119,7 @@ class Settings:
         "redis://host:6379/0. Prefer the environment variable: every user of the machine can read "
         "the command line.",
         short="b",
-        default_text="an embedded one, which is not for production",
+        default_text="an embedded broker, which is not for production",
         section=SettingsSection.BROKER,
     )
     result_backend: str | None = setting(
@@ -184,7 +184,7 @@ class Settings:
         kinds.seconds(0.0, DAY_S),
         "How long a stopping worker may take to finish its tasks. Tasks that run longer are "
         "dropped. Apps and instances can set their own limit.",
-        default_text="as long as they take",
+        default_text="no limit",
     )
     kill_timeout_s: float = setting(
         kinds.seconds(0.0, DAY_S),
@@ -236,9 +236,10 @@ class Settings:
     )
     alert_urls: tuple[str, ...] = setting(
         kinds.target,
-        "A URL that receives alerts by POST. The branch sends an alert when an instance is given "
-        "up or is silent, a branch fails, a queue is too deep or has no consumer, or a broker or "
-        "a database is lost. May be repeated. Prefer the environment variable to the command line.",
+        "A URL that receives alerts by POST. The branch sends an alert when an instance is "
+        "disabled after failures or is silent, a branch fails, a queue is too deep or has no "
+        "consumer, or a broker or a database is unavailable. May be repeated. Prefer the "
+        "environment variable to the command line.",
         key="alert-url",
         default_text="nowhere",
         default=(),
@@ -313,12 +314,12 @@ class Settings:
     pidfile: Path | None = setting(kinds.path, "A file for the process id.", default_text="none")
     uid: int | None = setting(
         kinds.user,
-        "The user to become once the address is bound (name or number).",
+        "The user to switch to once the address is bound (name or number).",
         default_text="unchanged",
     )
     gid: int | None = setting(
         kinds.group,
-        "The group to become once the address is bound (name or number).",
+        "The group to switch to once the address is bound (name or number).",
         default_text="the user's own",
     )
     umask: int | None = setting(

@@ -30,11 +30,11 @@ def test_all_that_would_be_refused_is_told_and_nothing_is_changed(branch, client
          {"broker": "must be a URL such as", "polo": "is not known; did you mean pool?"}),
         ("queue", {"exchange_type": "odd"}, {"exchange_type": "must be one of"}),
         ("instance", {"min_concurrency": 3, "max_concurrency": 2},
-         {"min_concurrency": "3 is over max_concurrency"}),
+         {"min_concurrency": "3 is greater than max_concurrency"}),
         ("instance", {"queues": "nope"}, {"queues": "the app 'shop' has no queue 'nope'"}),
         ("schedule", {"task": "t", "cron": "0 25 * * *"}, {"cron": "hour takes 0 to 23"}),
         ("schedule", {"cron": "0 3 * * mon"}, {"task": "is missing"}),
-        ("schedule", {"task": "t", "every": 60}, {"queue": "must be named"}),
+        ("schedule", {"task": "t", "every": 60}, {"queue": "is required"}),
         ("schedule", {"task": "t", "every": 60, "queue": "nope"},
          {"queue": "There is no queue named 'nope'"}),
     ):  # fmt: skip
@@ -92,7 +92,10 @@ def test_changes_are_tried_one_upon_the_other(client):
     )
     ((parameter, detail),) = refused.pop("taken")
     assert (parameter, refused) == ("", {})
-    assert "There is an instance 'taken' in the app 'other'" in detail
+    assert (
+        "The app 'other' already has an instance 'taken', and instance names are unique in the "
+        "cluster" in detail
+    )
 
 
 def test_a_schedule_needs_no_queue_where_an_instance_runs_an_application(client):

@@ -303,7 +303,7 @@ def test_so_many_may_follow_and_requests_have_their_own_room(branch):
         with served.follow(), RawClient(served.server.address) as client:
             reply = client.request("GET /events/ HTTP/1.1")
             assert (reply.status, "retry-after" in reply.headers) == (503, True)
-            assert "127.0.0.1 follows 2 streams already" in reply.json["detail"]
+            assert "127.0.0.1 has reached the limit of 2 streams" in reply.json["detail"]
             assert client.request("GET /ping/ HTTP/1.1").status == 200
         eventually(lambda: served.streams.listeners == 1)
         with served.follow() as follower:

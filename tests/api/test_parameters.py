@@ -68,7 +68,7 @@ def test_tells_all_faults_at_once():
     assert found["prot"] == "is not known; did you mean port?"
     assert found["pool"] == "must be one of prefork, threads, gevent, eventlet, solo, custom"
     (detail,) = faults_of(INSTANCE, ("z" * 1_000_000, "1")).values()
-    assert "there are arguments, branch" in detail
+    assert "use one of arguments, branch" in detail
 
 
 def test_refuses_a_parameter_given_twice_with_different_values():
@@ -165,8 +165,8 @@ def test_parameters_come_by_query_form_and_json(client):
 def test_refuses_parameters_that_cannot_be_read(client):
     client.put("/foo/")
     for query, body, headers, status, says in (
-        ("exchange=a", "exchange=b", FORM, 400, "exchange: is there twice"),
-        ("exchange=a&exchange=b", "", {}, 400, "exchange: is there twice"),
+        ("exchange=a", "exchange=b", FORM, 400, "exchange: is given twice"),
+        ("exchange=a&exchange=b", "", {}, 400, "exchange: is given twice"),
         ("", '{"exchange": "a"}', FORM, 400, "Content-Type: application/json"),
         ("", "{", JSON, 400, "not valid at line 1"),
         ("", "[]", JSON, 400, "must be an object"),

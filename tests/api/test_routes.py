@@ -104,7 +104,7 @@ def test_every_error_has_a_problem(error):
         Refusal: (418, "No coffee."),
         StillWaiting: ("id", "PENDING", 1.0),
     }
-    problem, headers = problem_of(error(*arguments.get(error, ("It is so.",))))
+    problem, headers = problem_of(error(*arguments.get(error, ("Success.",))))
     assert 400 <= problem.status <= 507
     assert problem.detail
     assert problem.title

@@ -25,7 +25,7 @@ def test_loopback_is_bound_without_a_word(host):
 
 @pytest.mark.parametrize("host", ["0.0.0.0", "::"])
 def test_other_addresses_take_a_word(host):
-    with pytest.raises(SettingsError, match="can be reached from other machines") as caught:
+    with pytest.raises(SettingsError, match="Other machines can reach") as caught:
         bound(host)
     assert "--tls-cert" in caught.value.detail
     assert "--insecure" in caught.value.detail

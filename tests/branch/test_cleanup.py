@@ -30,8 +30,8 @@ def test_old_tombstones_are_forgotten_now_or_later(caplog):
         records.error = StorageUnavailable("the disk is gone")
         Cleanup(records, FakeClock()).tidy()
     assert [record.message for record in caplog.records] == [
-        "forgot 2 old tombstones",
-        "tidying up was put off: the disk is gone",
+        "removed 2 old tombstones",
+        "the cleanup was postponed: the disk is gone",
     ]
 
 

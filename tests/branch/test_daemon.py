@@ -157,7 +157,7 @@ def test_what_cannot_be_a_pid_file_is_refused_and_left_alone(tmp_path):
     (tmp_path / "notes.txt").write_text("precious")
     (tmp_path / "link").symlink_to(tmp_path / "pid")
     for path, why in (
-        (tmp_path / "notes.txt", "holds something else"),
+        (tmp_path / "notes.txt", "is not a pid file"),
         (tmp_path / "link", "cannot be written"),
         (Path("/dev/null"), "/dev/null cannot be written"),
     ):

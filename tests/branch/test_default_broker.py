@@ -50,9 +50,9 @@ class Embedded:
     [
         ((HERE, False), ""),
         ((HERE, True), "was started again"),
-        (None, "its program is gone"),
+        (None, "its program is no longer installed"),
         ((ELSEWHERE, False), "it is at redis://:********@127.0.0.1:2/0"),
-        (EmbeddedBrokerFailed("no room"), "the embedded broker is away: no room"),
+        (EmbeddedBrokerFailed("no room"), "the embedded broker is unavailable: no room"),
     ],
 )
 def test_a_broker_that_runs_is_not_worth_a_word_and_all_else_is_told(answer, told, caplog):

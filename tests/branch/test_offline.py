@@ -90,7 +90,7 @@ def test_a_worker_is_told_to_be_there_only_if_it_is(directory):
             w1, w2 = app.instances.add("w1"), app.instances.add("w2", wait_s=5)
             w1.wait("unknown", timeout_s=5)
             assert w1.pids == (process.pid,)
-            assert "its worker does, and is left alone" in w1.reason
+            assert "its worker runs unsupervised" in w1.reason
             assert (w2.state, w2.pids) == ("stopped", ())
             assert w2.reason == "its branch does not run, and neither does its worker"
         finally:
@@ -131,7 +131,7 @@ def test_what_needs_the_branch_is_refused_at_once(directory):
         worker = app.instances.add("w1", queues=["q"])
         send = partial(app.queue_url, "q", "http://host/")
         for action in (worker.restart, send, app.task("u").state):
-            with pytest.raises(Unavailable, match="start it with cyme-branch"):
+            with pytest.raises(Unavailable, match=r"Start it with cyme-branch"):
                 action()
         with pytest.raises(Unavailable):
             client.branch("b1").drain()
@@ -159,7 +159,7 @@ def test_only_one_writes_and_the_others_read_a_copy(directory):
 
 
 def test_no_branch_or_no_records_are_told_and_nothing_is_made(directory, tmp_path):
-    with pytest.raises(DirectoryUnusable, match="No branch lives in"):
+    with pytest.raises(DirectoryUnusable, match="is not the directory of a branch"):
         open_directory(tmp_path / "nowhere")
     assert not (tmp_path / "nowhere").exists()
     (directory / DATABASE_FILE).unlink()

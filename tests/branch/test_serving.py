@@ -110,7 +110,7 @@ def test_a_person_at_a_terminal_sees_what_happens_and_how_to_go_on(embedded, ter
     assert "embedded, started now" in shown
     assert "not for production" in shown
     assert "curl -X PUT http://127.0.0.1:" in shown
-    assert "... stopping; its workers run on" in shown
+    assert "... stopping; its workers keep running" in shown
     # What the banner says is not said a second time by the log.
     assert "is ready: HTTP" not in shown
     assert "Traceback" not in shown

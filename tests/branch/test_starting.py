@@ -36,7 +36,7 @@ def test_a_branch_comes_up_is_alone_and_goes_down(program):
         f"branch 'one' is ready: HTTP http://127.0.0.1:{program.port}", str(program.directory)
     )
     assert program.says("the branch keeps trying", "redis://user:********@127.0.0.1:1/0")
-    assert program.says("-C/--numc is only shown with the branch")
+    assert program.says("-C/--numc has no effect")
     (found,) = running(state)
     assert (found.id, found.pid, found.token) == ("one", program.pid, program.admin_token)
     assert found.url == f"http://127.0.0.1:{program.port}"
@@ -47,7 +47,7 @@ def test_a_branch_comes_up_is_alone_and_goes_down(program):
     assert program.get("/ping/") == 200
 
     assert program.stop() == 0
-    assert program.says("its workers run on and its next start takes them over", "has stopped")
+    assert program.says("its workers keep running, and the next start adopts them", "has stopped")
     assert "Traceback" not in program.text
     assert "hushhush" not in program.text
     assert list((state / "branches").iterdir()) == []
@@ -82,7 +82,7 @@ def test_tokens_are_asked_for_on_an_address_for_other_machines(program, command)
     program.start("--insecure", host="0.0.0.0")
     assert program.get("/") == 401
     assert program.get("/", program.admin_token) == 200
-    assert program.says("tokens and passwords travel unprotected")
+    assert program.says("tokens and passwords are sent unencrypted")
     made = command("token", "create", "watch", "-r", "viewer", "-D", "branch").stdout.strip()
     eventually(lambda: program.get("/", made) == 200)
     # What a terminal that is closed sends stops a branch that logs there.
@@ -102,7 +102,7 @@ def test_tls_and_tokens_open_an_address_for_other_machines(program):
         connection.request("GET", "/", headers=headers)
         assert connection.getresponse().status == status
         connection.close()
-    assert not program.says("travel unprotected")
+    assert not program.says("are sent unencrypted")
 
 
 def test_settings_come_from_a_file(program):
@@ -133,7 +133,7 @@ def test_the_service_manager_hears_of_the_start_the_life_and_the_end(program, no
 def test_a_service_manager_that_is_gone_does_no_harm(caplog):
     manager = ServiceManager("@nobody-listens-here", watchdog_s=None)
     manager.ready()
-    assert "NOTIFY_SOCKET cannot be told" in caplog.text
+    assert "cannot notify the service manager" in caplog.text
 
 
 def test_a_second_signal_ends_it_at_once(program):

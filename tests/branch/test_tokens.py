@@ -151,7 +151,7 @@ def test_says_so_where_the_file_cannot_be_written(file, path, tmp_path, monkeypa
         TokenFile(tmp_path / "nowhere" / "tokens.json").create("ci", Role.VIEWER)
     token = file.create("ci", Role.VIEWER)
     monkeypatch.setattr(os, "fsync", no_descriptor_left)
-    with pytest.raises(StorageUnavailable, match="It is as it was"):
+    with pytest.raises(StorageUnavailable, match="The file is unchanged"):
         file.revoke("ci")
     assert file.authenticate(token)
 

@@ -34,7 +34,7 @@ def test_a_token_opens_the_page_until_it_is_revoked(start_branch, open_page, axe
 
     page.watch.allow(r"reply: POST .*/admin/session/: 401")  # type: ignore[attr-defined]
     log_in(page, "cyme_o_guessed")
-    expect(page.get_by_role("alert").first).to_contain_text("not known here")
+    expect(page.get_by_role("alert").first).to_contain_text("is unknown")
     expect(page.get_by_label("Token")).to_be_focused()
 
     log_in(page, branch.admin_token)

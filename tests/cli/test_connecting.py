@@ -171,7 +171,7 @@ def test_login_tries_and_keeps_a_token(cli, branch, monkeypatch):
         ran = cli("login", "--context", "prod", url, "--token-stdin")
         assert "is not encrypted" not in ran.err, "it does not leave the machine"
         assert OPERATOR_TOKEN not in ran.err + ran.out
-        assert "as the context prod" in ran.err
+        assert "in the context prod" in ran.err
         cli("create app shop")
         assert OPERATOR_TOKEN not in cli("context show").out
         assert OPERATOR_TOKEN not in cli("context list -o json").out
@@ -186,7 +186,7 @@ def test_login_tries_and_keeps_a_token(cli, branch, monkeypatch):
 def test_what_can_be_no_token_is_not_sent_and_not_told(token, cli, url, monkeypatch):
     monkeypatch.setenv("CYME_TOKEN", token)
     ran = cli("--url", url, "get", "apps", code=Exit.USAGE)
-    assert "The token from CYME_TOKEN has characters that no token has." in ran.err
+    assert "The token from CYME_TOKEN contains invalid characters." in ran.err
     assert "hush" not in ran.err
 
 

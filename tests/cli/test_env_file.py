@@ -25,7 +25,7 @@ def test_a_value_is_what_a_shell_would_make_of_it(tmp_path, text, variables):
 @pytest.mark.parametrize(
     ("text", "told"),
     [
-        ("A=1\nPW=it's s3cret\n", "line 2: a quote in it has no end"),
+        ("A=1\nPW=it's s3cret\n", "line 2: a quote is not closed"),
         ("A=1\n\nPW=two s3cret words", "line 3: it must be NAME='value'"),
         ("PW = s3cret", "line 1: it must be NAME='value'"),
         ("1A=s3cret", "line 1"),

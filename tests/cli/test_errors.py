@@ -16,8 +16,8 @@ get i -o jsonpath | 2 | Use jsonpath=TEMPLATE.
 get | 2 | Missing argument
 get instance/w1 w2 | 2 | has no type
 get instance/w1 app/shop | 2 | one command for each type
-get queues -l zone=a | 2 | --selector is for apps, instances, consumers, branches
-get instances --search x | 2 | --search is for tasks
+get queues -l zone=a | 2 | --selector applies to apps, instances, consumers, branches
+get instances --search x | 2 | --search applies to tasks
 get instances --sort name -w | 2 | leave --sort out
 get instances --sort nmae | 2 | Did you mean 'name'?
 get instances -l zone | 2 | has no value
@@ -25,7 +25,7 @@ get instance w11 | 3 | Did you mean 'w1'?
 get queues -a nope | 3 | 'cyme create app nope' creates it.
 get queue nope | 3 | No app has a queue
 describe instance | 2 | Which instance?
-describe events | 2 | cannot be done with events
+describe events | 2 | does not apply to events
 events --since soon | 2 | 'soon' is not a time; use 90s
 create instance shop/w9 | 2 | write 'instance w9 -a shop'
 create queue a/b -a shop | 2 | is not a name for a queue
@@ -40,21 +40,21 @@ create app x --wait | 2 | are for instances
 create app x Bad=1 | 2 | is not a parameter
 create app x nope=1 | 2 | nope: is not known
 create app x pool.a=1 | 2 | pool has no members
-create app x pool=solo pool=solo | 2 | is there twice
+create app x pool=solo pool=solo | 2 | is given twice
 set app x | 2 | Use: cyme set TYPE NAME PARAMETER=VALUE.
 set app shpo pool=solo | 3 | Did you mean 'shop'?
 set app shop userid=x | 2 | give its hostname
 set app shop password=@nope | 2 | cannot be read
 set app shop pool= --rolling | 2 | --rolling cannot reset a parameter
-set app shop labels.a=b --rolling | 2 | --rolling is not for labels, but for
-set instance w1 pool=solo --rolling | 2 | One app at a time
-create schedule x -a shop every=5x | 2 | every must be a duration, as 90s, 5m
-create schedule x -a shop args=42 | 2 | must be a JSON list, as args='[42]' is one
+set app shop labels.a=b --rolling | 2 | --rolling does not apply to labels, only to
+set instance w1 pool=solo --rolling | 2 | one app at a time
+create schedule x -a shop every=5x | 2 | every must be a duration such as 90s, 5m
+create schedule x -a shop args=42 | 2 | must be a JSON list, such as args='[42]'
 create schedule x -a shpo every=5m | 3 | 'cyme create app shpo' creates it.
 set schedule x -a shop every=5m | 3 | 'cyme create schedule x -a shop' creates it
 describe schedule x | 3 | No app has a schedule named 'x'
 pause schedule | 2 | Name only one schedule
-pause instance/w1 | 2 | cannot be done with instances, but with queues, schedules
+pause instance/w1 | 2 | does not apply to instances, only to queues, schedules
 run nightly | 2 | Which app? Name it with -a APP
 delete queues --all | 2 | Which app? Name it with -a APP
 delete app shop --stop-timeout 0 | 2 | --stop-timeout is for instances
@@ -78,10 +78,10 @@ purge a b c | 2 | Name only one queue.
 pause nope -a shop | 3 | 'cyme create queue nope -a shop' declares it.
 wait task a b -a shop | 2 | Name only one task.
 wait instance w1 --wait-timeout nan | 2 | 'nan' is not a number of seconds, or a duration such as
-wait branch b | 2 | cannot be done with branches
+wait branch b | 2 | does not apply to branches
 token create x --branch a --all-branches | 2 | not both
 --url a --context b get apps | 2 | not both
---url ftp://a get apps | 2 | is no URL of a branch
+--url ftp://a get apps | 2 | is not a branch URL
 --url http://me:pw@a get apps | 2 | use token= or 'cyme login'
 context use prd | 3 | There is no context named 'prd'
 login | 2 | Name the branch.

@@ -48,7 +48,7 @@ def test_a_difference_is_shown_and_made_once(cli, file, branch, monkeypatch):
     assert ran.err.endswith("done: create instance shop/w1\n3 changes are made.\n")
     assert cli("diff -f fleet.toml").out == ""
     ran = cli("apply -f fleet.toml")
-    assert (ran.out, ran.err) == ("", "Nothing changes: the cluster is as the file says.\n")
+    assert (ran.out, ran.err) == ("", "Nothing changes: the cluster matches the file.\n")
     file.write_text(FLEET.replace("= 4", "= 8"))
     assert cli("diff -f fleet.toml -o name", code=1).out == "app/shop\n"
     assert json.loads(cli("diff -f fleet.toml -o json", code=1).out) == {
@@ -111,9 +111,9 @@ def test_what_the_branch_would_refuse_is_told_before_anything_is_changed(cli, fi
     """)
     ran = cli("apply --yes -f fleet.toml", code=Exit.USAGE)
     for told in (
-        "[apps.first.instances.w1] min_concurrency: 3 is over max_concurrency",
+        "[apps.first.instances.w1] min_concurrency: 3 is greater than max_concurrency",
         "[apps.second] broker: must be a URL such as",
-        "[apps.second] polo: is not known here; did you mean pool?",
+        "[apps.second] polo: is not a known key; did you mean pool?",
         "3 faults; nothing was changed",
     ):
         assert told in ran.err
@@ -347,7 +347,7 @@ def test_wait_fails_when_the_release_of_a_change_goes_back(cli, branch, workers,
 def test_deploy_and_rollback_report_each_step(cli, branch, workers):
     told = cli("deploy shop pool=threads --at-a-time 100%").err.splitlines()
     assert told[:3] == [
-        "Release 1 of shop begins.", "~ pool: (not set) -> threads", "Going back restores pool.",
+        "Release 1 of shop begins.", "~ pool: (not set) -> threads", "A rollback restores pool.",
     ]  # fmt: skip
     assert told[-1].startswith("done: w1 answers")
     assert "Release 2 of shop would begin, to undo release 1." in cli("rollback shop --dry-run").err
@@ -365,7 +365,10 @@ def test_deploy_and_rollback_report_each_step(cli, branch, workers):
 @pytest.mark.usefixtures("workers")
 def test_whom_a_change_of_the_app_does_not_reach_is_told(cli):
     cli("set instance w1 w2 pool=threads")
-    told = "Not for w1, w2, with pool of their own: 'cyme set instance w1 w2 pool=' takes it back."
+    told = (
+        "This does not apply to w1, w2, where pool is set on the instance; 'cyme set instance w1 "
+        "w2 pool=' resets it."
+    )
     for words in ("", "--rolling"):
         assert told in cli(f"set app shop pool=gevent {words}").err
     cli("set instance w1 w2 pool=")
@@ -379,7 +382,7 @@ def test_a_release_goes_on_when_the_command_is_interrupted(cli, monkeypatch):
 
     monkeypatch.setattr(waiting, "until", interrupted)
     ran = cli("set app shop pool=threads --rolling", code=Exit.INTERRUPTED)
-    assert "The cluster carries release 1 on." in ran.err
+    assert "The cluster continues release 1." in ran.err
 
 
 @pytest.mark.usefixtures("workers")
@@ -387,6 +390,6 @@ def test_what_no_instance_can_be_given_is_not_taken_up_in_turn(cli, file):
     cli("set app shop pool=threads")
     file.write_text("[apps.shop]\nmax_concurrency = 4\n[apps.shop.instances.w1]\n")
     ran = cli("apply -f fleet.toml --rolling", code=Exit.USAGE)
-    assert "pool of the app shop is reset" in ran.err
+    assert "The file resets pool of the app shop" in ran.err
     assert ran.out == ""
     cli("apply -f fleet.toml")

@@ -155,7 +155,7 @@ def test_a_log_that_does_not_come_is_told_once(cli, branch, monkeypatch):
     cli("logs", "-f", "w1", SECOND.name, code=Exit.INTERRUPTED)
     assert len(warned) == 1
     assert warned[0].startswith("w1: This request needs branch 'branch2', which has failed")
-    assert warned[0].endswith("It is tried again.")
+    assert warned[0].endswith("Trying again.")
 
 
 def test_follows_instances_that_come_later(cli, branch, interrupted_after, monkeypatch):
@@ -196,7 +196,7 @@ def test_too_many_logs_are_not_followed(cli, branch, interrupted_after, monkeypa
     cli("logs -a shop -f --tail 1", code=Exit.INTERRUPTED)
     (told,) = warned
     assert told.startswith("3 logs are too many to follow; choose at most 2 by -a,")
-    assert told.endswith("Later ones are not followed.")
+    assert told.endswith("Instances that are created later are not followed.")
 
 
 def test_lists_what_happened(cli):
@@ -279,4 +279,4 @@ def test_depths_are_watched_and_a_branch_that_is_away_is_asked_again(
     interrupted_after(2)
     ran = cli("get queues -w -o json", code=Exit.INTERRUPTED)
     assert [json.loads(line)["depth"] for line in ran.lines] == [0, 1]
-    assert ran.err == "Nobody answers. It is asked again.\n"
+    assert ran.err == "Nobody answers. Trying again.\n"

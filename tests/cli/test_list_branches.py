@@ -67,7 +67,7 @@ def test_lists_those_that_own_instances_on_a_broker(monkeypatch, capsys):
 @pytest.mark.parametrize(
     ("url", "arguments", "code", "said"),
     [
-        ("gopher://x", [], 2, "no URL of a branch"),
+        ("gopher://x", [], 2, "not a branch URL"),
         ("", ["--limit", "-1"], 2, "--limit"),
         ("refusing", [], 1, "Ask somebody."),
     ],

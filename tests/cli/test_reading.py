@@ -154,7 +154,7 @@ def test_describes_one_thing(cli, branch):
 
 def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
     branch.watching.depths["orders"] = 7
-    assert "'cyme get queue' asks for one by itself" in cli("get queues -a shop").out
+    assert "ask for it by name with 'cyme get queue'" in cli("get queues -a shop").out
     assert cli("get queue orders").lines[1].split() == [
         "orders",
         "shop",
@@ -213,7 +213,7 @@ def test_describes_what_instances_belong_to_with_the_instances(cli):
     assert told("queue", "orders") == ["w1"]
     assert told("branch", "branch1") == ["w1", "w2", "w3"]
     cli("delete consumer w1 orders")
-    assert cli("describe queue orders").lines[-1] == "no instance names it"
+    assert cli("describe queue orders").lines[-1] == "no instance is set to consume from it"
 
 
 def test_what_a_lost_branch_knows_is_not_waited_for(cli, branch):

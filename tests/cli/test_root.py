@@ -86,7 +86,7 @@ def test_an_error_that_nobody_foresaw_is_a_sentence(cli, monkeypatch):
 
     monkeypatch.setattr(session.Session, "close", fails)
     ran = cli("version --client", code=1)
-    assert "This should not have happened: RuntimeError: \\x1b[2Jboom." in ran.err
+    assert "Internal error: RuntimeError: \\x1b[2Jboom." in ran.err
     assert "Traceback" not in ran.err
     monkeypatch.setenv("CYME_DEBUG", "1")
     with pytest.raises(RuntimeError):
@@ -98,7 +98,7 @@ def test_code_for_the_shell_is_to_blame_for_its_own_errors(cli):
     assert cli("shell", "-c", "print(client.all())").out == "['blog', 'shop']\n"
     ran = cli("shell", "-c", "\nnope", code=1)
     assert 'File "<cyme shell>", line 2' in ran.err
-    assert "should not have happened" not in ran.err
+    assert "Internal error" not in ran.err
 
 
 def test_requests_are_logged_where_that_is_wanted(branch, url, tmp_path):

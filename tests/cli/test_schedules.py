@@ -83,10 +83,10 @@ def test_runs_are_told_by_the_clocks_of_the_zone_and_of_the_reader(cli, here):
     ("told", "shown", "trouble"),
     [
         ([("RECEIVED", 0.25, {}), ("SUCCEEDED", 2, {"runtime_s": 1.5})], "SUCCESS 250ms", "-"),
-        ([("RECEIVED", 90, {})], "RECEIVED 1m30s", "a worker took it 1m30s late"),
+        ([("RECEIVED", 90, {})], "RECEIVED 1m30s", "a worker received it 1m30s late"),
         ([("RECEIVED", 0, {}), ("FAILED", 1, {"exception": "KeyError(7)"})], "FAILURE 0ms",
          "KeyError(7)"),
-        ([("SENT", 0, {})], "PENDING -", "no worker has taken its run of 2011-08-15 23:36:43"),
+        ([("SENT", 0, {})], "PENDING -", "no worker has received its run of 2011-08-15 23:36:43"),
         ([], "- -", "-"),
     ],
 )  # fmt: skip

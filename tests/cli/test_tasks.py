@@ -58,15 +58,15 @@ def test_a_search_says_that_it_skips_arguments(cli, failed, command):
 def test_cancels_tasks(cli, branch, failed):
     branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
     assert cli("cancel -a foo --dry-run").err == (
-        "1 task would be cancelled. "
-        "1 more task has begun and goes on; --terminate ends running tasks.\n"
+        "1 task would be cancelled. 1 more task has started and keeps running; --terminate "
+        "ends running tasks.\n"
     )
     assert "but not both" in cli("cancel c --name x", code=2).err
     assert "Leave it out" in cli("cancel c --dry-run", code=2).err
     assert json.loads(cli("cancel --all -o json").out)["count"] == 1
     assert "Not ended: 1 task on w1@branch1" in cli("cancel --all --terminate", code=8).err
     assert "No waiting task was found" in cli("cancel unknown").err
-    assert "is over" in cli("cancel a elsewhere --terminate", code=8).err
+    assert "has already ended" in cli("cancel a elsewhere --terminate", code=8).err
 
 
 def test_a_purge_says_how_many_tasks_workers_have_taken_already(cli, branch, failed):
@@ -74,7 +74,7 @@ def test_a_purge_says_how_many_tasks_workers_have_taken_already(cli, branch, fai
     branch.surveys.held["w1@branch1"] = Holdings(tasks=(OpenTask("d", "shop.add", "orders"),))
     for depth in (0, 5):
         branch.watching.depths["orders"] = depth
-        assert "Workers have taken 1 more" in cli("purge foo orders --yes").err
+        assert "Workers have reserved 1 more" in cli("purge foo orders --yes").err
 
 
 def test_the_client_sends_what_json_can_hold(branch, failed):

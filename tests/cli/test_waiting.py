@@ -62,7 +62,7 @@ def test_a_change_that_no_worker_can_take_up_is_not_waited_for(cli, branch, on_r
     on_restart["w1"] = lambda: put_in_state(branch, "w1", "running", why, pids=(1,))
     cli("create instance w2 -a shop")
     for command in ("restart w1 w2 --at-a-time 1", "wait app shop"):
-        assert f"w1 runs on as it was: {why}" in cli(command, code=Exit.FAILED).err
+        assert f"w1 keeps running unchanged: {why}" in cli(command, code=Exit.FAILED).err
 
 
 def test_a_change_of_an_app_is_given_time_to_be_seen(cli, branch, monkeypatch):
@@ -96,7 +96,7 @@ def test_a_branch_may_be_restarted_meanwhile(cli, branch, monkeypatch):
     monkeypatch.setattr(Session, "get", asked)
     ran = cli("wait instance w1")
     assert ran.err.splitlines()[1:] == [
-        "Nobody answers. It is asked again.",
+        "Nobody answers. Trying again.",
         "w1: running: it answers",
     ]
     answers = [away]
@@ -116,7 +116,7 @@ def test_a_branch_that_tells_of_a_task_may_be_restarted_meanwhile(cli, branch, m
     monkeypatch.setattr(Task, "wait", away_once)
     ran = cli("queue shop orders http://t/ --wait")
     assert ran.out == "done\n"
-    assert "Nobody answers. It is asked again." in ran.err
+    assert "Nobody answers. Trying again." in ran.err
 
 
 def test_says_that_a_worker_ended_again_and_again(cli, branch):
@@ -149,7 +149,7 @@ def test_a_restart_is_done_when_the_earlier_tasks_are(cli, branch, on_restart):
     branch.supervisor.runs("w1", 1, 3)
     on_restart["w1"] = lambda: branch.supervisor.runs("w1", 2, 1)
     late = cli("restart w1 --wait --wait-timeout 0", code=Exit.TIMED_OUT)
-    assert "not running anew with its earlier tasks done" in late.err
+    assert "not restarted with its earlier tasks done" in late.err
     on_restart["w1"] = lambda: branch.supervisor.runs("w1", 4)
     cli("restart w1 --wait")
 
@@ -202,15 +202,15 @@ def test_a_queue_of_the_application_may_have_a_slash_in_its_name(cli, branch):
 def test_purges_after_showing_how_many(cli, branch):
     branch.watching.depths["orders"] = 3
     ran = cli("purge orders -a shop", code=Exit.REFUSED)
-    assert "Throw away 3 messages of the queue orders of the app shop?" in ran.err
+    assert "Delete 3 messages of the queue orders of the app shop?" in ran.err
     ran = cli("purge queue/orders -a shop --yes")
-    assert ran.err == "3 messages are gone.\n"
+    assert ran.err == "3 messages were deleted.\n"
     branch.watching.depths["orders"] = 0
     assert "is empty" in cli("purge orders -a shop").err
     cli("wait queue orders -a shop")
     branch.watching.depths["orders"] = 2
     ran = cli("wait queue orders -a shop --wait-timeout 0.2", code=7)
-    assert "still holds 2 messages" in ran.err
+    assert "still has 2 messages" in ran.err
 
 
 def test_several_restart_in_turn_until_one_does_not_come_back(cli, branch, on_restart):
@@ -259,7 +259,7 @@ def test_a_branch_that_knows_no_stop_is_told_in_older_words(cli, branch, monkeyp
 
     monkeypatch.setattr(Session, "post", is_unknown)
     cli("stop w1 --stop-timeout 0", code=Exit.NOT_FOUND)
-    assert cli("stop w1").err == "The instance w1 is to stop.\n"
+    assert cli("stop w1").err == "The instance w1 will stop.\n"
     assert not shown(branch, "/instances/w1/")["is_enabled"]
 
 

@@ -99,9 +99,9 @@ def test_nobody_waits_with_nowait(cli, branch):
 def test_what_exists_is_not_created_again_unless_that_is_fine(cli):
     cli("create app shop")
     ran = cli("create app shop pool=solo", code=Exit.CONFLICT)
-    assert "There is already the app shop. 'cyme set app shop" in ran.err
+    assert "The app shop exists already. 'cyme set app shop" in ran.err
     ran = cli("create app shop pool=solo --exist-ok")
-    assert ran.err == "The app shop is there already, and has what is given here.\n"
+    assert ran.err == "The app shop is there already, with these parameters.\n"
     assert json.loads(cli("get app shop -o json").out)["pool"] == "solo"
 
 
@@ -210,7 +210,7 @@ def test_moves_drains_and_spreads(cli, branch):
     cli("set instance w1 pinned=true")
     ran = cli("drain branch1", code=1)
     assert "'cyme move INSTANCE BRANCH' moves a pinned instance" in ran.err
-    assert "takes no instances any more" in ran.err
+    assert "accepts no more instances, and its instances are moving" in ran.err
     assert "w1" in ran.out
     cli("undrain branch1")
 
@@ -226,14 +226,14 @@ def test_waits_until_a_drained_branch_has_no_worker(cli, branch, monkeypatch):
     monkeypatch.setattr(waiting, "time", SimpleNamespace(sleep=sleep, monotonic=time.monotonic))
     said = cli("drain branch1 --wait").err.splitlines()
     assert said[-3:] == [
-        "On the branch branch1 are workers of w0, w1, w2, w3, w4 and 2 more.",
-        "On the branch branch1 are workers of w5, w6.",
+        "The branch branch1 still has workers of w0, w1, w2, w3, w4 and 2 more.",
+        "The branch branch1 still has workers of w5, w6.",
         "The branch branch1 is empty: no worker is left on it.",
     ]
     assert len(waits) == 2
     branch.supervisor.left = ["w1"]
     monkeypatch.setattr(waiting, "DRAIN_WAIT_S", 0.0)
-    assert "are workers of w1" in cli("drain branch1 --wait", code=Exit.TIMED_OUT).err
+    assert "workers of w1" in cli("drain branch1 --wait", code=Exit.TIMED_OUT).err
 
 
 def test_a_branch_is_deleted_once_it_is_gone(cli, branch):

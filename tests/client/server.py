@@ -136,7 +136,7 @@ def says(value, status=200, **headers):
     return answer
 
 
-def problem(status, detail="It is so.", **headers):
+def problem(status, detail="Success.", **headers):
     return says({"detail": detail, "status": status, "title": "Problem"}, status, **headers)
 
 

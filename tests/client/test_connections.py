@@ -38,7 +38,7 @@ def test_a_read_moves_on_from_a_branch_that_stands_still(monkeypatch, caplog):
                 client.add("shop")
             with pytest.raises(Timeout):
                 client.calls.ask("GET", "/", timeout_s=0.2)
-        with Client(url, timeout_s=0.2) as client, pytest.raises(Timeout, match="stands still"):
+        with Client(url, timeout_s=0.2) as client, pytest.raises(Timeout, match="it hangs"):
             client.all()
         assert len(server.asked) == 1
 
@@ -144,7 +144,7 @@ def test_what_is_no_answer_of_a_branch_is_told_as_that(said):
 def test_a_body_that_is_cut_short_is_a_broken_connection():
     cut = head(200, {"Content-Type": "application/json", "Content-Length": "100"}) + b'["a"'
     with serving(sends(cut), says(["a"])) as server:
-        with pytest.raises(ConnectionFailed, match="cut short"):
+        with pytest.raises(ConnectionFailed, match="truncated"):
             Client(server.url, retries=0).all()
         assert Client(server.url).all() == ["a"]
 

@@ -107,10 +107,10 @@ def test_no_name_leads_to_something_else(client, way, name):
     app.queues.add("q")
     asked = list(way.asked)
     for do in (client.get, client.delete, app.instances.of(name).write):
-        with pytest.raises(NotFound, match="cannot be asked for"):
+        with pytest.raises(NotFound, match="is not valid in a path"):
             do(name)
     if name:  # without one it is given one
-        with pytest.raises(NotFound, match="cannot be asked for"):
+        with pytest.raises(NotFound, match="is not valid in a path"):
             app.instances.add(name)
     assert way.asked == asked
     if not name:

@@ -267,7 +267,7 @@ def nested(levels):
 def test_a_value_has_room_in_a_message():
     largest = b"x" * (VALUE_BYTES_MAX - 5)
     assert decode(encode(largest), bytes) == largest
-    with pytest.raises(TooLarge, match=f"{VALUE_BYTES_MAX} are the most. Ask for less"):
+    with pytest.raises(TooLarge, match=f"the limit is {VALUE_BYTES_MAX}. Ask for less"):
         encode(largest + b"x")
     with pytest.raises(ProtocolError):
         decode(packed(largest + b"x"), bytes)

@@ -207,7 +207,7 @@ def test_a_branch_that_does_not_tell_its_time_is_asked_for_it(driver, clock, lin
 
 def test_who_moves_an_instance_is_told_why_it_did_not_come(driver):
     deleted = replace(known.instance("w1"), deleted=True)
-    assert driver.take(deleted, timeout_s=5.0) == "it is deleted"
+    assert driver.take(deleted, timeout_s=5.0) == "it was deleted"
 
 
 def test_there_is_room_for_all_that_the_rules_write_at_once():

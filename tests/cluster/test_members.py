@@ -17,7 +17,7 @@ from tests.rules import records
 INSTANCE = records.instance()
 
 
-WHY_NOT = "its branch 'b1' failed, but its worker is alive and is left alone"
+WHY_NOT = "its branch 'b1' failed, but its worker is still alive, so it is not taken over"
 
 
 def members(
@@ -59,7 +59,7 @@ def test_of_what_is_pinned_to_a_failed_branch_it_is_told_that_no_other_runs_it(i
     status, _ = members(BranchState.FAILED).status(replace(INSTANCE, pinned=is_pinned))
     assert status.state is InstanceState.UNKNOWN
     assert "has failed; it was running before that" in status.reason
-    assert ("is pinned to that branch, so no other one runs it" in status.reason) == is_pinned
+    assert ("is pinned to that branch, so no other branch takes it" in status.reason) == is_pinned
 
 
 def test_it_is_unknown_since_its_branch_failed_and_why_nobody_took_it_over():
@@ -77,7 +77,7 @@ def test_what_was_stopped_on_a_branch_that_failed_is_stopped():
 
 def test_of_a_branch_that_nobody_knows_that_is_told():
     status, age_s = members(None).status(INSTANCE)
-    assert status.reason.startswith(f"its branch {INSTANCE.owner!r} is not known here")
+    assert status.reason.startswith(f"its branch {INSTANCE.owner!r} is unknown")
     assert age_s == 0.0, "no longer than this branch runs"
 
 
@@ -86,7 +86,7 @@ def test_of_a_branch_that_was_deleted_it_is_told_what_to_do_with_what_is_pinned_
     status, _ = branches.status(INSTANCE)
     assert status.reason.startswith(f"its branch {INSTANCE.owner!r} was deleted")
     status, _ = branches.status(replace(INSTANCE, pinned=True))
-    assert status.reason.endswith(f"'cyme move {INSTANCE.name} BRANCH' has another one run it")
+    assert status.reason.endswith(f"'cyme move {INSTANCE.name} BRANCH' moves it")
 
 
 def test_what_is_to_be_remembered_of_a_drain_is_written_down():

@@ -95,7 +95,7 @@ def test_a_group_reads_what_root_gives_it(mode, group, is_read, good, monkeypatc
     if is_read:
         assert read_secret(good) == SECRET
     else:
-        with pytest.raises(SettingsError, match="is open to other users"):
+        with pytest.raises(SettingsError, match="Other users can read"):
             read_secret(good)
 
 

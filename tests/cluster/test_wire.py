@@ -132,7 +132,7 @@ def test_versions_must_overlap(lowest, highest, understood):
 
 def test_messages_of_another_cluster_are_refused():
     frames = pack(BEAT, cluster=cluster_tag("other"))
-    with pytest.raises(ProtocolError, match="not of this cluster"):
+    with pytest.raises(ProtocolError, match="from another cluster"):
         unpack(frames, cluster=TAG, published=True)
     assert len(TAG) == 8
     assert frames[0].startswith(b"CY1" + cluster_tag("other"))

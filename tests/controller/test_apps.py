@@ -64,7 +64,7 @@ def test_refuses_what_cannot_be(house):
 
 def test_a_change_must_fit_every_instance(house):
     house.put("w1", max_concurrency=4)
-    with pytest.raises(InvalidRequest, match="'w1' would not fit") as caught:
+    with pytest.raises(InvalidRequest, match="'w1' invalid") as caught:
         _put(house, pool="solo")
     assert caught.value.faults[0].parameter == "max_concurrency"
 

@@ -184,8 +184,9 @@ def test_an_application_that_cannot_be_loaded_is_seldom_tried_again(house, monke
         house.clock.advance(FOLLOW_S)
     assert len(tried) == 4
     assert house.kinds().count("schedule.refused") == 1
-    assert house.last_event().reason == (
-        "changes of its schedules are not seen: No module named 'nonsense'"
+    assert (
+        house.last_event().reason
+        == "changes to its schedules are not detected: No module named 'nonsense'"
     )
 
 

@@ -53,7 +53,7 @@ def test_an_anonymous_instance_is_new_each_time_unless_its_key_is_known(house):
 
 def test_names_are_unique_in_the_cluster(house):
     _put(house)
-    with pytest.raises(Conflict, match="in the app 'shop' already"):
+    with pytest.raises(Conflict, match="The app 'shop' already has an instance"):
         _put(house, app="bar")
     assert house.service.apps.names() == ["shop"]
 

@@ -133,7 +133,7 @@ def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
             kind=AlertKind.QUEUE_DEEP,
             subject=subject,
             app="shop",
-            reason="too many wait",
+            reason="too many are waiting",
             since=since,
         )
 

@@ -94,9 +94,10 @@ def test_how_a_branch_sees_others_is_taken_from_here_alone(town):
     listening = Listening(town)
     for house in town.houses.values():
         house.journal.record("branch.failed", "branch 'b9' has failed", branch="b9")
-        house.journal.record("branch.stalled", "this branch stood still")
+        house.journal.record("branch.stalled", "this branch was unresponsive")
     listening.hears(
-        "b1: branch 'b9' has failed", *(f"{each}: this branch stood still" for each in town.houses)
+        "b1: branch 'b9' has failed",
+        *(f"{each}: this branch was unresponsive" for each in town.houses),
     )
 
 

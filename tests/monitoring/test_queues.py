@@ -95,10 +95,10 @@ def test_each_app_that_knows_a_queue_has_a_row_and_it_is_looked_at_once(house):
 #: What keeps a queue from being looked at, and how that reads.
 UNSEEN = {
     "its broker is away": (lambda house, _: house.probes.down.add(BROKER.url), "cannot be reached"),
-    "there is no time": (lambda house, _: house.probes.late.add("orders"), "did not tell within"),
+    "there is no time": (lambda house, _: house.probes.late.add("orders"), "did not answer within"),
     "it is one too many": (
         lambda _, patch: patch.setattr(queue_poller, "QUEUES_MAX", 1),
-        "watched already",
+        "already watches",
     ),
 }
 
@@ -108,7 +108,7 @@ def test_a_queue_that_cannot_be_looked_at_says_why(house, monkeypatch, name):
     prevent, why = UNSEEN[name]
     house.declare("mails", "orders")
     house.watch.judge()
-    assert "not been looked at" in house.row("orders").error
+    assert "not been checked" in house.row("orders").error
     prevent(house, monkeypatch)
     house.poll()
     row = house.row("orders")

@@ -72,11 +72,11 @@ def test_ways_to_write_the_same(cron, same):
         ("1,,2 * * * *", "minute takes 0 to 59, not ''"),
         ("1-5-7 * * * *", "minute takes 0 to 59, not '1-5-7'"),
         ("٣ * * * *", "minute takes 0 to 59, not '٣'"),
-        ("*/0 * * * *", "write 1 or more behind the slash"),
+        ("*/0 * * * *", "write 1 or more after the slash"),
         ("5/15 * * * *", "write 5-59/15"),
         ("70/15 * * * *", "minute takes 0 to 59, not '70'"),
         ("@dayly", "did you mean @daily?"),
-        ("@reboot", "'@reboot' is none of @hourly, @daily"),
+        ("@reboot", "'@reboot' is not one of @hourly, @daily"),
         ("1," * CRON_CHARS_MAX, "at most 1000 are allowed"),
     ],
 )

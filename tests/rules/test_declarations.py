@@ -55,7 +55,7 @@ def test_takes_the_options_of_kombu_and_keeps_them_in_one_spelling(options):
         ("options", '{"expires": NaN}', "is not JSON"),
         ("options", '{"expires": 1e999}', "is not JSON"),
         ("options", "[1]", "JSON map"),
-        ("options", '{"exchange": "x"}', "parameter of its own"),
+        ("options", '{"exchange": "x"}', "separate parameter"),
         ("options", '{"durabel": true}', "did you mean durable?"),
         ("options", '{"durable": 1}', "true or false"),
         ("options", '{"expires": -1}', "a number"),

@@ -139,9 +139,9 @@ def test_an_instance_goes_only_where_all_its_labels_are():
         (
             None,
             (("gpu", "1"), *ZONE_A),
-            "No living branch that it could go to has the label gpu=1,",
+            "No available branch has the label gpu=1,",
         ),
-        (None, BOTH, "could go to has the labels disk=ssd,zone=a together"),
+        (None, BOTH, "branch has the labels disk=ssd,zone=a together"),
     ],
 )
 def test_says_which_labels_are_missing(wanted, labels, why):
@@ -153,7 +153,7 @@ def test_says_which_labels_are_missing(wanted, labels, why):
 @pytest.mark.parametrize(
     ("wanted", "labels", "why"),
     [
-        ("b1", (), "Branch 'b1' is drained and takes no instances"),
+        ("b1", (), "Branch 'b1' is drained and accepts no instances"),
         (None, ZONE_A, "All branches with the label zone=a are drained"),
         (None, SSD, r"with the label disk=ssd are full \(10 instances\)"),
     ],
@@ -345,8 +345,8 @@ def test_who_suits_few_branches_chooses_first():
     [
         ({}, [], "there is no other living branch"),
         ({"labels": ZONE_A}, [_candidate("b2")], "no other living branch has the label zone=a"),
-        ({}, [_candidate("b2", drained=True)], "all other branches that it suits are drained"),
-        ({}, [_candidate("b2", 10)], "all other branches that it suits are full"),
+        ({}, [_candidate("b2", drained=True)], "all other suitable branches are drained"),
+        ({}, [_candidate("b2", 10)], "all other suitable branches are full"),
         ({"pinned": True}, [_candidate("b2")], "it is pinned to branch 'b1'"),
     ],
 )

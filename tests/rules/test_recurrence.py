@@ -37,8 +37,8 @@ VIENNA, LORD_HOWE = "Europe/Vienna", "Australia/Lord_Howe"
         ]),
         # An hour comes twice, and what is named in it runs the first time.
         ("2026-10-24T23:30Z", "0,30 * * * *", VIENNA, [
-            "25 02:00 +0200 02:00 comes twice; it runs the first time",
-            "25 02:30 +0200 02:30 comes twice; it runs the first time",
+            "25 02:00 +0200 02:00 occurs twice; the schedule runs the first time",
+            "25 02:30 +0200 02:30 occurs twice; the schedule runs the first time",
             "25 03:00 +0100",
             "25 03:30 +0100",
         ]),
@@ -50,7 +50,7 @@ VIENNA, LORD_HOWE = "Europe/Vienna", "Australia/Lord_Howe"
         ]),
         ("2026-04-04T14:00Z", "*/20 1 * * *", LORD_HOWE, [
             "05 01:20 +1100",
-            "05 01:40 +1100 01:40 comes twice; it runs the first time",
+            "05 01:40 +1100 01:40 occurs twice; the schedule runs the first time",
             "06 01:00 +1030",
             "06 01:20 +1030",
         ]),

@@ -123,14 +123,14 @@ def test_a_change_whose_code_does_not_load_stays_in_the_app_until_it_is_taken_ba
     assert not releases.is_overtaken(app, release)
     app, step = releases.stepping(app, release, releases.taken_back(release, "bob", "1"), WRITER)
     assert (app.spec, step.state, releases.is_blocked(step)) == (OLD, FAILED, False)
-    assert step.reason == "it does not load; bob set the app back"
+    assert step.reason == "it does not load; bob rolled the app back"
 
 
 def test_a_caller_takes_back_an_open_release():
     release = deploy(state=RUNNING, first="w1", reached="w2")
     step = releases.taken_back(release, "bob", "50%")
     assert (step.state, step.at_a_time) == (REVERTING, "50%")
-    assert step.reason == "release 43 was taken back by bob"
+    assert step.reason == "release 43 was rolled back by bob"
     assert [releases.can_go_back(each) for each in (release, step)] == [True, False]
 
 
@@ -155,7 +155,7 @@ def test_a_moved_link_keeps_waiting_workers_in_the_old_directory():
     assert releases.moved_links(release) == [("/srv/42", "/srv/43")]
     assert (
         releases.way_back(release)
-        == "Going back runs the code in /srv/42 again; keep that directory."
+        == "A rollback runs the code in /srv/42 again; keep that directory."
     )
 
 
@@ -178,7 +178,7 @@ def rollback(undone, latest, app=APP):
 def test_a_rollback_restores_settings_and_leaves_the_others():
     done, app = deploy(state=DONE), replace(APP, spec=replace(NEW, stop_timeout=9.0))
     assert rollback(done, done, app).after.spec == replace(OLD, stop_timeout=9.0)
-    assert releases.way_back(done) == "Going back restores env, workdir."
+    assert releases.way_back(done) == "A rollback restores env, workdir."
 
 
 def test_a_rollback_undoes_a_moved_link_and_the_next_one_undoes_that():

@@ -74,7 +74,7 @@ def test_ways_to_write_the_same(text):
         ("sunset", "write it like sunset 48.2 16.4"),
         ("sunset Vienna", "write it like sunset 48.2 16.4"),
         ("sunset 48.2 16.4 170", "write it like sunset 48.2 16.4"),
-        ("sundown 48.2 16.4", "'sundown' is none of dawn_astronomical, "),
+        ("sundown 48.2 16.4", "'sundown' is not one of dawn_astronomical, "),
         ("sunsett 48.2 16.4", "did you mean sunset?"),
         ("sunset 91 16.4", "latitude goes from -90 to 90"),
         ("sunset 48.2 181", "and longitude from -180 to 180, not 48.2 181"),

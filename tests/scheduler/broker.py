@@ -59,7 +59,7 @@ class FakeLease:
         if runs and self._broker.unanswered:
             self._broker.unanswered -= 1
             raise BrokerUnavailable("it does not answer")
-        return dict.fromkeys(refused, "no queue takes it")
+        return dict.fromkeys(refused, "no queue is bound to its route")
 
     def renew(self):
         return self._broker.holder is self

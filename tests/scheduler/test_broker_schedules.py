@@ -194,7 +194,7 @@ def test_runs_that_are_not_sent_are_told_with_the_reason(ground):
     ground.clock.advance(1.0)
     eventually(lambda: len(ground.events("schedule.refused")) == 3)
     refused = {event.data["schedule"]: event.reason for event in ground.events("schedule.refused")}
-    assert "no queue takes it" in refused["lost"]
+    assert "no queue is bound to its route" in refused["lost"]
     assert "could not be asked" in refused["unwritten"]
     assert "of_a_later_version" in refused["later"]
     [skipped] = ground.events("schedule.skipped")
@@ -209,7 +209,11 @@ def test_a_schedule_counts_as_not_sent_from_its_first_refused_run_until_one_is_s
     ground.clock.advance(2.0)
     eventually(lambda: len(ground.events("schedule.refused")) == 2)
     [unsent] = ground.unsent.schedules()
-    assert (unsent.schedule, unsent.since, unsent.reason) == ("s", WALL_S + 1, "no queue takes it")
+    assert (unsent.schedule, unsent.since, unsent.reason) == (
+        "s",
+        WALL_S + 1,
+        "no queue is bound to its route",
+    )
     ground.broker.refuses = ()
     ground.clock.advance(1.0)
     eventually(lambda: not ground.unsent.schedules())

@@ -77,7 +77,7 @@ def test_a_run_is_late_until_a_worker_takes_it(watched):
     assert watched.wait(3600) == []
     assert watched.wait(LATE_S) == [("schedule-late", "its last run was not sent")]
     watched.hear("sent")
-    assert watched.wait(5) == [("schedule-late", "no worker has taken its last run")]
+    assert watched.wait(5) == [("schedule-late", "no worker has received its last run")]
     watched.hear("received")
     assert watched.wait(5) == []
     (measures,) = watched.watch.measures()
@@ -106,7 +106,7 @@ def test_a_run_that_a_worker_may_begin_later_is_late_as_much_later():
     for due in range(1, 9):
         watched.hear("sent", due=due, of=later)
     assert watched.wait(120 + LATE_S - 5) == []
-    assert watched.wait(5) == [("schedule-late", "no worker has taken its last run")]
+    assert watched.wait(5) == [("schedule-late", "no worker has received its last run")]
 
 
 def test_a_run_that_was_forgotten_since_it_was_taken_is_not_late(watched):
@@ -179,7 +179,8 @@ def test_runs_that_wait_for_a_worker_that_does_not_tell_are_told_of():
     assert watched.wait(LATE_S) == []
     (told,) = watched.wait(100)
     assert (
-        told[1] == "its runs are left out, since no worker tells whether the one before has ended"
+        told[1]
+        == "its runs are skipped, because no worker reports whether the previous run has ended"
     )
     watched.hear("succeeded", of=short)
     assert watched.wait(5) == []

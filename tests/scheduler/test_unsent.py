@@ -22,7 +22,7 @@ def unsent(clock):
 
 def test_a_refusal_is_reported_for_some_days_after_the_latest_one(unsent, clock):
     for _ in range(2):
-        unsent.refused(Run(schedule=schedule(), due=clock.wall()), "no queue takes it")
+        unsent.refused(Run(schedule=schedule(), due=clock.wall()), "no queue is bound to its route")
         clock.advance(REFUSED_S - 1)
         assert [each.since for each in unsent.schedules()] == [WALL_S]
     clock.advance(2)
@@ -30,7 +30,7 @@ def test_a_refusal_is_reported_for_some_days_after_the_latest_one(unsent, clock)
 
 
 def test_a_run_by_hand_clears_a_refusal(unsent):
-    unsent.refused(Run(schedule=schedule(), due=WALL_S), "no queue takes it")
+    unsent.refused(Run(schedule=schedule(), due=WALL_S), "no queue is bound to its route")
     unsent.forget_refusal(key_of(schedule()))
     assert unsent.schedules() == []
 

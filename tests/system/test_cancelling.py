@@ -97,7 +97,7 @@ def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):
     post = open_post("redis")
     uuid = post.send("stubborn")
     eventually(lambda: len(post.runs("stubborn")) == 2, 30)
-    assert "goes on" in post.cyme(f"cancel {uuid}")
+    assert "keeps running" in post.cyme(f"cancel {uuid}")
     assert all(lives(int(pid)) for pid in post.runs("stubborn"))
     assert post.cyme(f"cancel {uuid} --terminate") == f"The task {uuid} is ended."
     assert not any(lives(int(pid)) for pid in post.runs("stubborn"))
@@ -117,7 +117,7 @@ def test_every_pool_discards_waiting_tasks_and_says_whether_it_ended_one(open_po
         post.send("mail", number)
     if pool == "gevent":
         printed = post.cyme("cancel -a post --terminate --yes")
-        assert printed == "11 tasks are cancelled. 1 of them had begun and was ended."
+        assert printed == "11 tasks are cancelled. 1 of them had started and was ended."
     else:
         printed = post.cyme("cancel -a post --terminate --yes", code=8)
         assert printed.startswith("10 tasks are cancelled.")

@@ -227,7 +227,7 @@ def test_a_directory_is_worked_on_whatever_its_branch_does(start_branch, redis_u
     with open_directory(branch.directory) as client:
         assert client["foo"].max_concurrency == 5
         assert client["foo"].instances.all_names() == ["w1", "w2"]
-        with pytest.raises(NotSupported, match="serves no HTTP"):
+        with pytest.raises(NotSupported, match="without HTTP"):
             client.add("bar")
     branch.stop()
 

@@ -227,7 +227,7 @@ def test_a_worker_that_is_only_cut_off_is_left_alone(known):
 
     def was_examined():
         told = two.log.read_text() + three.log.read_text()
-        return "instance.not-claimed alone" in told and "is left alone" in told
+        return "instance.not-claimed alone" in told and "is not taken over" in told
 
     show("examined", seconds_of(lambda: eventually(was_examined, 40.0)))
     know([one], {"branch1": "alive", "branch2": "failed", "branch3": "failed"}, FAILED_S)

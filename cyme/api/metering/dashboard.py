@@ -38,7 +38,7 @@ PANELS: Final = (
     Panel("Tasks that ended", "ops", {
         "succeeded": "sum(rate(celery_task_succeeded_total[]))",
         "failed": "sum(rate(celery_task_failed_total[]))",
-        "to be tried again": "sum(rate(celery_task_retried_total[]))",
+        "retried": "sum(rate(celery_task_retried_total[]))",
     }),
     # What is told from 0 on has no exception yet.
     Panel("Failures by task", "ops", {
@@ -46,11 +46,11 @@ PANELS: Final = (
             'sum by (name, exception) (rate(celery_task_failed_total{exception!=""}[]))',
     }, stacks=True),
     Panel("Runtime of tasks", "s", {
-        "{{name}} half of them": f"histogram_quantile(0.5, {_RUNTIME})",
+        "{{name}} median": f"histogram_quantile(0.5, {_RUNTIME})",
         "{{name}} 95 %": f"histogram_quantile(0.95, {_RUNTIME})",
     }),
-    Panel("Tasks being worked on", "short", {"busy": "sum(celery_worker_tasks_active)"}),
-    Panel("Tasks that wait", "short",
+    Panel("Running tasks", "short", {"busy": "sum(celery_worker_tasks_active)"}),
+    Panel("Waiting tasks", "short",
           {"{{queue_name}}": "max by (queue_name) (cyme_queue_waiting)"}, stacks=True),
     Panel("The oldest message", "s",
           {"{{queue_name}}": "max by (queue_name) (cyme_queue_oldest_seconds)"}),
@@ -59,18 +59,18 @@ PANELS: Final = (
     Panel("Instances by state", "short",
           {"{{state}}": "sum by (state) (cyme_instances)"}, stacks=True),
     Panel("Alerts", "short", {"{{kind}}": "sum by (kind) (cyme_alerts)"}, stacks=True),
-    Panel("Workers started again", "ops",
+    Panel("Worker restarts", "ops",
           {"{{instance}}": "sum by (instance) (rate(cyme_restarts_total[]))"}),
-    Panel("Processors used by workers", "none",
+    Panel("CPU usage of workers", "none",
           {"{{instance_name}}": "topk(20, sum by (app, instance_name) (cyme_instance_cpu_cores))"}),
     Panel("Memory of workers", "bytes",
           {"{{instance_name}}":
               "topk(20, sum by (app, instance_name) (cyme_instance_memory_bytes))"}),
     Panel("Branches", "short", {"{{state}}": "max by (state) (cyme_cluster_members)"}),
-    Panel("Event loops that were late", "s",
+    Panel("Event loop lag", "s",
           {"{{instance}}": "max by (instance) (cyme_hub_lag_seconds)"}),
-    Panel("Time to answer a request", "s", {
-        "half of them": f"histogram_quantile(0.5, {_ANSWERS})",
+    Panel("Request latency", "s", {
+        "median": f"histogram_quantile(0.5, {_ANSWERS})",
         "99 %": f"histogram_quantile(0.99, {_ANSWERS})",
     }),
     Panel("Requests", "reqps",

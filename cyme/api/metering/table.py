@@ -61,14 +61,19 @@ def _histogram(name: str, text: str, *labels: str) -> Metric:
 _TASK = ("name", "queue_name", "hostname")
 
 _BRANCH: Final = (
-    _gauge("cyme_build_info", "Always 1; the labels tell what runs", "version", "python"),
-    _gauge("cyme_load", "The average number of processes that want a processor, over a minute"),
+    _gauge(
+        "cyme_build_info",
+        "Always 1; the labels identify the branch and its version",
+        "version",
+        "python",
+    ),
+    _gauge("cyme_load", "The load average of the machine over one minute"),
     _gauge("cyme_memory_bytes", "Resident memory of the branch's own process"),
-    _gauge("cyme_hub_lag_seconds", "By how much the branch's event loop was late lately"),
+    _gauge("cyme_hub_lag_seconds", "The recent lag of the branch's event loop"),
     _gauge("cyme_instances", "Instances that the branch owns", "state"),
     _gauge(
         "cyme_instance_cpu_cores",
-        "Processors that an instance's worker uses, all its processes together",
+        "CPU cores that an instance's worker uses, all its processes together",
         *("app", "instance_name"),
     ),
     _gauge(
@@ -77,8 +82,8 @@ _BRANCH: Final = (
         *("app", "instance_name"),
     ),
     _gauge("cyme_alerts", "Alerts that are firing on this branch", "kind"),
-    _counter("cyme_restarts_total", "Workers that were started again"),
-    _histogram("cyme_supervisor_pass_seconds", "How long passes of the supervisor took"),
+    _counter("cyme_restarts_total", "Worker restarts"),
+    _histogram("cyme_supervisor_pass_seconds", "The duration of the supervisor's passes"),
     _gauge("cyme_broker_up", "Whether a broker in use answers", "broker"),
     _counter("cyme_broker_surveys_total", "Polls of a broker's workers", "broker"),
     _counter("cyme_broker_survey_failures_total", "Polls that the broker did not answer", "broker"),
@@ -87,35 +92,40 @@ _BRANCH: Final = (
 _HTTP: Final = (
     _counter("cyme_http_requests_total", "Requests answered", "route", "method", "status"),
     _histogram("cyme_http_request_seconds", "Time until a request was answered", "route"),
-    _counter("cyme_http_token_failures_total", "Requests that showed a token that is not known"),
+    _counter("cyme_http_token_failures_total", "Requests with an unknown token"),
     _gauge("cyme_event_streams", "Clients that follow events"),
 )
 
 _CLUSTER: Final = (
     _gauge("cyme_cluster_members", "Branches as this one sees them", "state"),
-    _gauge("cyme_cluster_fenced", "Whether the branch may not act, as it has not heard of others"),
-    _counter("cyme_cluster_messages_total", "Messages at the cluster's sockets", "outcome"),
-    _counter("cyme_cluster_faults_total", "Messages of others that broke the protocol"),
+    _gauge(
+        "cyme_cluster_fenced",
+        "Whether the branch is fenced: it has not synchronized with the cluster yet",
+    ),
+    _counter("cyme_cluster_messages_total", "Messages on the cluster's sockets", "outcome"),
+    _counter(
+        "cyme_cluster_faults_total", "Messages from other branches that violated the protocol"
+    ),
 )
 
 _DATABASE: Final = (
-    _gauge("cyme_database_up", "Whether the branch's database takes writes"),
-    _gauge("cyme_database_writes_waiting", "Writes that wait"),
-    _counter("cyme_database_writes_total", "Writes that were done"),
-    _counter("cyme_database_commits_total", "Commits that they were done in"),
-    _counter("cyme_database_busy_seconds_total", "How long those took together"),
+    _gauge("cyme_database_up", "Whether the branch's database accepts writes"),
+    _gauge("cyme_database_writes_waiting", "Database writes that are waiting"),
+    _counter("cyme_database_writes_total", "Completed database writes"),
+    _counter("cyme_database_commits_total", "Database commits"),
+    _counter("cyme_database_busy_seconds_total", "The total duration of database commits"),
 )
 
 _QUEUES: Final = (
     _gauge("celery_queue_length", "Messages that wait in a queue", "queue_name", "broker"),
     _gauge(
         "cyme_queue_reserved",
-        "Tasks of a queue that workers have taken and not begun",
+        "Tasks of a queue that workers have reserved and not started",
         *("queue_name", "broker"),
     ),
     _gauge(
         "cyme_queue_waiting",
-        "Tasks that wait, in a queue and at its workers",
+        "Tasks that wait in a queue or are reserved by its workers",
         *("queue_name", "broker"),
     ),
     _gauge(
@@ -130,7 +140,7 @@ _QUEUES: Final = (
     ),
     _gauge(
         "cyme_queue_oldest_seconds",
-        "How long the message has waited that waits longest",
+        "The age of the oldest message in a queue",
         *("queue_name", "broker"),
     ),
 )
@@ -138,11 +148,11 @@ _QUEUES: Final = (
 _SCHEDULE = ("app", "schedule")
 
 _SCHEDULES: Final = (
-    _gauge("cyme_schedule_leases", "Brokers on which this branch sends the runs of schedules"),
+    _gauge("cyme_schedule_leases", "Brokers on which this branch sends scheduled runs"),
     _gauge("cyme_schedule_last_run_timestamp_seconds", "When the last run was due", *_SCHEDULE),
     _gauge(
         "cyme_schedule_last_run_delay_seconds",
-        "How long after it was due a worker took the last run",
+        "The delay from the due time of the last run until a worker received it",
         *_SCHEDULE,
     ),
     _gauge("cyme_schedule_next_run_timestamp_seconds", "When the next run is due", *_SCHEDULE),
@@ -150,21 +160,23 @@ _SCHEDULES: Final = (
 
 _TASKS: Final = (
     _counter("celery_task_sent_total", "Tasks sent", *_TASK),
-    _counter("celery_task_received_total", "Tasks that workers took", *_TASK),
+    _counter("celery_task_received_total", "Tasks that workers received", *_TASK),
     _counter("celery_task_started_total", "Tasks begun", *_TASK),
     _counter("celery_task_succeeded_total", "Tasks that succeeded", *_TASK),
     _counter("celery_task_failed_total", "Tasks that failed", *_TASK, "exception"),
-    _counter("celery_task_retried_total", "Times that tasks were to be tried again", *_TASK),
+    _counter("celery_task_retried_total", "Task retries", *_TASK),
     _counter("celery_task_revoked_total", "Tasks revoked", *_TASK),
     _counter("celery_task_rejected_total", "Tasks rejected", *_TASK),
-    _counter("cyme_tasks_lost_total", "Tasks lost, as their worker ended while they ran", *_TASK),
+    _counter(
+        "cyme_tasks_lost_total", "Tasks lost because their worker ended while they ran", *_TASK
+    ),
     _counter(
         "cyme_tasks_requeued_total",
-        "Tasks that wait again, as their worker ended before they were acknowledged",
+        "Tasks requeued because their worker ended before it acknowledged them",
         *_TASK,
     ),
     _histogram(
-        "celery_task_runtime", "How long tasks ran that succeeded, in seconds", "name", "queue_name"
+        "celery_task_runtime", "The runtime of successful tasks, in seconds", "name", "queue_name"
     ),
     _histogram(
         "celery_task_queue_wait_time",
@@ -172,12 +184,16 @@ _TASKS: Final = (
         "name",
         "queue_name",
     ),
-    _gauge("celery_worker_up", "Whether a worker gave a sign of life lately", "hostname"),
-    _gauge("celery_worker_tasks_active", "Tasks that a worker works on", "hostname"),
-    _counter("cyme_task_events_total", "Events of tasks and workers taken in", "broker"),
-    _counter("cyme_task_events_shed_total", "Events left out as there were too many", "broker"),
-    _counter("cyme_task_events_unreadable_total", "Messages that were no events", "broker"),
-    _counter("cyme_task_event_interruptions_total", "Times that the broker was lost", "broker"),
+    _gauge("celery_worker_up", "Whether a worker was recently seen alive", "hostname"),
+    _gauge("celery_worker_tasks_active", "Tasks that a worker is running", "hostname"),
+    _counter("cyme_task_events_total", "Task and worker events received", "broker"),
+    _counter("cyme_task_events_shed_total", "Events dropped because there were too many", "broker"),
+    _counter("cyme_task_events_unreadable_total", "Messages that were not valid events", "broker"),
+    _counter(
+        "cyme_task_event_interruptions_total",
+        "Times that the connection to the broker was lost",
+        "broker",
+    ),
 )
 
 #: The metrics by what they are about.

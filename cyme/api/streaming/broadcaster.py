@@ -109,7 +109,7 @@ class Broadcaster:
         self._sending = PeriodicTask(
             self._send,
             period_s=lambda: max(0.0, self._heartbeat_at - time.monotonic()),
-            what="sending events to those who follow them",
+            what="sending events to clients",
             gather_s=GATHER_S,
         )
         self._heartbeat_at = 0.0
@@ -138,9 +138,9 @@ class Broadcaster:
         if self._is_stopped:
             why = "The branch is stopping."
         elif self._places[origin] >= of_one_max:
-            why = f"{origin} follows {of_one_max} streams already and gets no more."
+            why = f"{origin} has reached the limit of {of_one_max} streams."
         elif self._places.total() >= total_max:
-            why = f"The branch serves {total_max} streams at a time and no more."
+            why = f"The branch has reached its limit of {total_max} streams."
         if why is not None:
             raise Overloaded(why + " Close some, or try later.", retry_after_s=RETRY_AFTER_S)
         self._places[origin] += 1

@@ -87,8 +87,8 @@ def open_directory(
     path = (directory or settings.instance_dir).absolute().resolve()
     if not (path / ID_FILE).is_file():
         raise DirectoryUnusable(
-            f"No branch lives in {path}. Name a branch's directory with -D, or start the branch "
-            "once, which makes it."
+            f"{path} is not the directory of a branch. Name a branch's directory with -D, or "
+            "start the branch once to create it."
         )
     for branch in running(shared_dir(settings)):
         if branch.url is not None and Path(branch.directory).resolve() == path:
@@ -125,7 +125,7 @@ def _copied(path: Path, settings: Settings, opened: ExitStack) -> InProcess:
     file = path / DATABASE_FILE
     if settings.database is not None or not file.is_file():
         raise DirectoryLocked(
-            f"The branch in {path} runs, serves no HTTP and keeps its records elsewhere. Start it "
+            f"The branch in {path} runs without HTTP and keeps its records elsewhere. Start it "
             "with HTTP, or stop it first."
         )
     copies = Path(tempfile.mkdtemp(prefix="cyme-"))

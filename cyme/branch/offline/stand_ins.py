@@ -22,7 +22,7 @@ _POLL_S = 1.0
 
 _AWAKE = InstanceStatus(
     state=InstanceState.UNKNOWN,
-    reason="its branch runs and serves no HTTP, so it cannot be asked",
+    reason="its branch runs without HTTP, so its state is unknown",
 )
 _GONE = InstanceStatus(
     state=InstanceState.STOPPED, reason="its branch does not run, and neither does its worker"
@@ -34,7 +34,7 @@ class OnlyOnline:
 
     def __getattr__(self, name: str) -> NoReturn:
         raise Unavailable(
-            "This needs the branch, which does not answer: start it with cyme-branch, with HTTP."
+            "This needs a branch that answers. Start it with cyme-branch, with HTTP enabled."
         )
 
 
@@ -67,7 +67,7 @@ class OfflineSupervisor(OnlyOnline):
             return _GONE
         return InstanceStatus(
             state=InstanceState.UNKNOWN,
-            reason="its branch does not run; its worker does, and is left alone until then",
+            reason="its worker runs unsupervised, because its branch does not run",
             pids=pids,
         )
 
@@ -149,7 +149,7 @@ class OfflineMembers(OnlyOnline):
 
     def status(self, instance: Instance) -> tuple[InstanceStatus, float]:
         """Return that nothing is known of an instance of another branch."""
-        reason = f"its branch {instance.owner!r} cannot be asked from here"
+        reason = f"its branch {instance.owner!r} cannot be reached from here"
         return InstanceStatus(state=InstanceState.UNKNOWN, reason=reason), 0.0
 
     def pids(self, *_: object) -> tuple[int, ...]:
@@ -160,6 +160,6 @@ class OfflineMembers(OnlyOnline):
 
     def forward(self, branch: BranchId, call: str, *_: object, **__: object) -> object:
         raise OwnerUnreachable(
-            f"It belongs to branch {branch!r}, which cannot be asked from this directory ({call}). "
-            "Ask a branch that runs."
+            f"It belongs to branch {branch!r}, which cannot be reached from this directory "
+            f"({call}). Ask a running branch."
         )

@@ -67,8 +67,8 @@ class InProcess:
     def _ask(self, request: Request) -> _LocalAnswer:
         if not self._may_write and request.method not in _READS:
             raise NotSupported(
-                f"Nothing can be written to {self.url}: the branch runs, and serves no HTTP over "
-                "which it could be asked. Stop it first, or start it with HTTP.",
+                f"Nothing can be written to {self.url}: the branch is running without HTTP. Stop "
+                "it first, or start it with HTTP.",
                 request=str(request),
                 url=self.url,
             )

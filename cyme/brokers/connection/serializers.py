@@ -71,7 +71,7 @@ def written(body: object, accepts: Collection[str]) -> Serialized:
             return Serialized(write(body), content_type, encoding)
     raise NotSupported(
         f"The application accepts only {', '.join(sorted(accepts))} (accept_content), which Cyme "
-        "cannot write. Add 'json' to it."
+        "cannot serialize. Add 'json' to accept_content."
     )
 
 

@@ -96,7 +96,7 @@ def _reader(
         return _AmqpReader(connection, queues, deadline if may_take else 0.0)
     if kind == "redis":
         return _RedisReader(connection, queues, deadline)
-    raise NotSupported(f"The queues of a broker of the kind {kind} cannot be read.")
+    raise NotSupported(f"Cyme cannot read the queues of a {kind} broker.")
 
 
 class _Pass:

@@ -19,7 +19,7 @@ from cyme.models.records import BrokerOptions
 REQUEST_S: Final = 5
 
 #: Reasons why a run was not sent.
-UNROUTED: Final = "no queue takes it"
+UNROUTED: Final = "no queue is bound to its route"
 UNWRITABLE: Final = "its message cannot be encoded"
 
 #: The names that Celery accepts for ``delivery_mode``, and their numbers in AMQP.

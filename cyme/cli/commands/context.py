@@ -103,9 +103,11 @@ def set_context(
         app=before.app if default_app is None else default_app or None,
     )
     write_config(config.with_context(name, after, use=is_current))
-    session.say(f"The context {name} is kept in {environment.config_path()}.")
+    session.say(f"The context {name} is stored in {environment.config_path()}.")
     if before.token and not after.token:
-        session.warn(f"Its token was for other URLs and is gone; 'cyme login --context {name}'.")
+        session.warn(
+            f"Its token was for other URLs and was removed; run 'cyme login --context {name}'."
+        )
 
 
 @command("delete", "Delete a context and its token.", group=context)
@@ -186,11 +188,11 @@ def login(
             branch = calls.value("GET", "/cluster/")["branch"]
         finally:
             connections.close()
-        session.say(f"The branch {branch} takes the token.")
+        session.say(f"The branch {branch} accepts the token.")
     urls = before.urls if url is None and before.urls else (address.url,)
     after = replace(before, urls=urls, token=token, ca=ca)
     write_config(config.with_context(name, after, use=True))
-    session.say(f"It is kept as the context {name}, which is used from now on.")
+    session.say(f"It is stored in the context {name}, which is now the current context.")
 
 
 def _from_anywhere(path: str | None) -> str | None:

@@ -48,7 +48,7 @@ _ADVICE: Mapping[kinds.ResourceKind, Mapping[str, str]] = {
         "stopped": "'cyme start {0}' starts it",
     },
     kinds.BRANCHES: {
-        "suspect": "wait some seconds, until it answers or counts as failed",
+        "suspect": "wait a few seconds, until it answers or counts as failed",
         "failed": "start it on its machine, and it adopts its workers; 'cyme get instances "
         "--branch {0}' lists its instances. If the machine is gone for good: 'cyme "
         "delete branch {0}'",
@@ -150,8 +150,8 @@ def _advice(kind: kinds.ResourceKind, row: Row) -> str:
         return "; ".join(_OF_QUEUES[each] for each in row.get("alerts", ()) if each in _OF_QUEUES)
     if kind is kinds.SCHEDULES and not row["is_enabled"]:
         if row["source"] == "django":
-            return "it has ended or is disabled in Django's admin, which enables it again"
-        return "it is paused; 'cyme resume schedule {0} -a {1}' has it run again"
+            return "it has ended, or is disabled in Django's admin; enable it there"
+        return "it is paused; 'cyme resume schedule {0} -a {1}' resumes it"
     return _ADVICE.get(kind, {}).get(str(row.get("state")), "")
 
 
@@ -226,7 +226,7 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     rows = rows_of(session, kinds.INSTANCES, wanted)
     rows = [each for each in rows if app in {None, each.get("app")}]
     # Those that name no queue may consume from it, too, where an application says so.
-    nobody = "no instance names it" if kind is kinds.QUEUES else "no instances"
+    nobody = "no instance is set to consume from it" if kind is kinds.QUEUES else "no instances"
     yield "instances" if rows else nobody
     if rows:
         yield from table(session, kinds.INSTANCES.titled(*_OF_INSTANCES), rows, indent="  ")

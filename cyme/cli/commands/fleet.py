@@ -98,7 +98,7 @@ def apply(
 ) -> int:
     plan = _plan(session, file, env_file, prune, to_apply=True)
     if not plan:
-        session.say("Nothing changes: the cluster is as the file says.")
+        session.say("Nothing changes: the cluster matches the file.")
         return Exit.OK
     is_in_turn = rolling or session.given.at_a_time is not None
     if is_in_turn:
@@ -142,7 +142,7 @@ def apply(
     """,
 )
 @click.argument("apps", nargs=-1, metavar="[APP]...")
-@option("-f, --file FILE", "Write it there.", type=click.Path(dir_okay=False))
+@option("-f, --file FILE", "Write to this file.", type=click.Path(dir_okay=False))
 @option("--env-file FILE", "Write the variables to this file.", type=click.Path(dir_okay=False))
 @option("--procfile", "Write the plain 'celery' command of each instance instead, as a Procfile.")
 def export(
@@ -170,8 +170,8 @@ def export(
         )
     else:
         session.warn(
-            f"It refers to the variables {', '.join(exported.variables)}; --env-file FILE writes "
-            "them, and 'cyme diff' and 'cyme apply' read them with it, or from the environment."
+            f"It refers to the variables {', '.join(exported.variables)}. --env-file FILE writes "
+            "them. 'cyme diff' and 'cyme apply' read them from that file, or from the environment."
         )
     untold = [name for name, value in exported.variables.items() if value is None]
     if untold:
@@ -214,16 +214,16 @@ def _plan(
         count = len(faults)
         hint = _UNSET if any("which is not set" in each.detail for each in faults) else ""
         raise CommandFailed(
-            f"The file cannot be accepted for {'this fault' if count == 1 else f'{count} faults'}; "
-            f"nothing was changed.{hint}",
+            f"The file has {'a fault' if count == 1 else f'{count} faults'}; nothing was "
+            f"changed.{hint}",
             Exit.NOT_ALLOWED if all(each.is_forbidden for each in faults) else Exit.USAGE,
         )
     return plan
 
 
 _UNSET = (
-    " --env-file FILE reads the variables that 'cyme export --env-file FILE' wrote; those of the "
-    "environment count too."
+    " --env-file FILE reads the variables that 'cyme export --env-file FILE' wrote; environment "
+    "variables work too."
 )
 
 

@@ -123,8 +123,8 @@ def _refuse(kind: kinds.ResourceKind, given: Set[str]) -> None:
         option, chosen = _CHOICES[name]
         if kind not in chosen:
             raise BadUsage(
-                f"{option} is for {', '.join(each.plural for each in chosen)}; {kind.plural} "
-                "cannot be chosen by it."
+                f"{option} applies to {', '.join(each.plural for each in chosen)}, not to "
+                f"{kind.plural}."
             )
 
 

@@ -192,7 +192,9 @@ def _follow(followed: Followed, *, poll: Callable[[], Sequence[Source]] | None) 
             try:
                 followed.add(poll())
             except CommandFailed as exc:
-                followed.session.warn(f"{exc.detail} Later ones are not followed.")
+                followed.session.warn(
+                    f"{exc.detail} Instances that are created later are not followed."
+                )
                 poll = None
             except AWAY:
                 pass  # the logs tell of it
@@ -260,7 +262,7 @@ class Followed:
             except AWAY as exc:
                 failures += 1
                 if failures == _FAILURES_TOLD:
-                    trouble = f"{source.name}: {exc.detail} It is tried again."
+                    trouble = f"{source.name}: {exc.detail} Trying again."
                     self._put(self.session.warn, trouble)
             except ClientError as exc:
                 if not isinstance(exc, NotFound):

@@ -65,18 +65,18 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
         int(found["instances"]),
     )
     moves = session.post("branches", branch, "drain")
-    session.say(f"The branch {branch} takes no instances any more; those that it has move.")
+    session.say(f"The branch {branch} accepts no more instances, and its instances are moving.")
     code = show_moves(session, moves)
     if session.given.wait and not code:
         wait_until_empty(session, branch)
     return code
 
 
-@command("undrain", "Let a drained branch take instances again.")
+@command("undrain", "Let a drained branch accept instances again.")
 @click.argument("branch", type=BRANCH)
 def undrain(session: Session, branch: str) -> None:
     session.post("branches", branch, "undrain")
-    session.say(f"The branch {branch} takes instances again.")
+    session.say(f"The branch {branch} accepts instances again.")
 
 
 @command(

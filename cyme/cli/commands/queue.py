@@ -126,7 +126,7 @@ def _type_of(body: bytes | None) -> str | None:
 def print_sent(session: Session, task: Task) -> int:
     """Print the id of a task that was sent, or what it returned if that is waited for."""
     if session.given.wait:
-        session.say(f"It is the task {task.uuid}.")
+        session.say(f"The task id is {task.uuid}.")
         return finish(session, task.app, task.uuid)
     print_told(session, plain(task.info), [task.uuid], names=[f"task/{task.uuid}"])
     return Exit.OK
@@ -158,8 +158,8 @@ def finish(session: Session, app: str, task: str) -> int:
         except TaskPending as exc:
             if is_last:
                 raise CommandFailed(
-                    f"The task {task} is not done after {timeout_s:g} s; it is {exc.state}. "
-                    f"'cyme wait task {task} -a {app}' goes on waiting.",
+                    f"The task {task} is not done after {timeout_s:g} s; it is {exc.state}. 'cyme "
+                    f"wait task {task} -a {app}' continues to wait.",
                     Exit.TIMED_OUT,
                 ) from exc
         return bool(results)
@@ -233,9 +233,9 @@ _SWITCHED = _words("[APP] QUEUE | schedule NAME", kinds.SCHEDULES)
 def pause(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     session.post(app, kind.plural, name, "pause")
-    of_type, again = "", "has workers consume again"
+    of_type, again = "", "lets workers consume again"
     if kind is kinds.SCHEDULES:
-        of_type, again = "schedule ", "has it run again"
+        of_type, again = "schedule ", "lets it run again"
     session.say(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
 
 
@@ -296,10 +296,10 @@ def purge(session: Session, words: Sequence[str]) -> int:
         return Exit.OK
     many = "an unknown number of messages" if depth is None else f"{depth} messages"
     session.confirm(
-        f"Throw away {many} of the queue {name} of the app {app}", 2 if depth is None else depth
+        f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
     done = session.post(app, "queues", name, "purge", expect=depth)
-    session.say(f"{done['purged']} messages are gone.")
+    session.say(f"{done['purged']} messages were deleted.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)
@@ -312,6 +312,6 @@ def _warn_of_taken(session: Session, app: str, queue: str) -> None:
         taken = session.client.cancel_tasks(app=app, queue=queue, state="RECEIVED", dry_run=True)
         if taken:
             session.warn(
-                f"Workers have taken {taken} more from the queue, and will run them. "
-                f"'cyme cancel -a {app} --queue {shlex.quote(queue)}' cancels those."
+                f"Workers have reserved {taken} more from the queue, and will run them. 'cyme "
+                f"cancel -a {app} --queue {shlex.quote(queue)}' cancels those."
             )

@@ -31,7 +31,7 @@ from cyme.cli.session import Session
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
-_ANEW = "running anew with its earlier tasks done"
+_ANEW = "restarted with its earlier tasks done"
 _ON_INSTANCES = together(
     click.argument("names", nargs=-1, metavar="[INSTANCE]...", type=INSTANCE),
     option("--all", "Choose all instances of the app, or of the cluster.", name="everything"),
@@ -73,7 +73,7 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
 
 @_on_instances(
     "start",
-    "Start instances. An instance that was given up is tried again.",
+    "Start instances. An instance that was disabled after repeated failures is tried again.",
     """
     cyme start w1 w2 --wait
     cyme start -a shop --all

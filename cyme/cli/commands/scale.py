@@ -155,7 +155,9 @@ def autoscale(session: Session, name: str, most: int | None, least: int | None) 
     if given:
         limits = actions.set_limits(session, name, given)
         if "max" in limits:
-            session.say(f"The instance {name} runs {limits['min']} to {limits['max']} at a time.")
+            session.say(
+                f"The instance {name} runs {limits['min']} to {limits['max']} tasks at a time."
+            )
     else:
         limits = session.get(actions.app_of(session, name), "instances", name, "autoscale")
         if not wants_data:

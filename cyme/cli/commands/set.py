@@ -49,7 +49,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
 
     if rolling or session.given.at_a_time is not None:
         if kind is not kinds.APPS or len(names) != 1:
-            raise BadUsage("One app at a time is changed with --rolling.")
+            raise BadUsage("--rolling changes one app at a time.")
         return _set_rolling(session, names[0], parameters)
 
     def change(name: str) -> None:
@@ -71,7 +71,7 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     others = sorted(set(members) - releases.ROLLED)
     if others:
         rolled = ", ".join(sorted(releases.ROLLED))
-        raise BadUsage(f"--rolling is not for {', '.join(others)}, but for {rolled}.")
+        raise BadUsage(f"--rolling does not apply to {', '.join(others)}, only to {rolled}.")
     releases.roll_out(session, app, members)
     print_written(session, kinds.APPS, row_of(session, kinds.APPS, app))
     _tell_of_own(session, app, members)
@@ -92,6 +92,6 @@ def _tell_of_own(session: Session, app: str, members: Iterable[str]) -> None:
         names = [str(row["name"]) for row in rows if member in row["own"]]
         if names:
             session.warn(
-                f"Not for {', '.join(names)}, with {member} of their own: 'cyme set instance "
-                f"{' '.join(names)} {member}=' takes it back."
+                f"This does not apply to {', '.join(names)}, where {member} is set on the "
+                f"instance; 'cyme set instance {' '.join(names)} {member}=' resets it."
             )

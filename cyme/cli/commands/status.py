@@ -127,7 +127,7 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"branches   {_counted(session, found['branches'])}"
     yield f"instances  {_counted(session, found['instances'])}"
     if found["waiting"]:
-        where = f"{found['depth']} in queues, {found['reserved']} taken by workers"
+        where = f"{found['depth']} in queues, {found['reserved']} reserved by workers"
         yield f"tasks      {found['waiting']} waiting ({where})"
     if found["ok"]:
         yield session.painted("All is well.", Paint.GOOD)

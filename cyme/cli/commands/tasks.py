@@ -45,9 +45,9 @@ _NO_ARGUMENTS = (
     "argument, list them there and name their ids."
 )
 _LEFT_OUT = (
-    ("not_kept", "cannot run again, as nothing was kept of them"),
+    ("not_kept", "cannot run again, because their messages were not kept"),
     ("refused", "have no queue any more"),
-    ("unsure", "may have been sent before the broker went away, and are kept"),
+    ("unsure", "may have been sent before the broker became unavailable, and are kept"),
     ("cancelled", "more were cancelled"),
     ("succeeded", "others have succeeded since they failed"),
 )
@@ -172,7 +172,10 @@ def _chosen(
     if uuids and (chosen or is_all):
         raise BadUsage("Name tasks, or choose them by options, but not both.")
     if uuids and dry_run:
-        raise BadUsage("--dry-run counts tasks that options choose; those are named. Leave it out.")
+        raise BadUsage(
+            "--dry-run applies only to tasks that are chosen by options. Leave it out when you "
+            "name tasks."
+        )
     if not (uuids or chosen or is_all or session.given.app):
         raise BadUsage("Which tasks? Name them, choose them by options, or add --all.")
     if not uuids:
@@ -346,10 +349,10 @@ def _cancelled(result: Info, *, dry_run: bool, terminate: bool) -> str:
     sentences = [f"{_tasks(count)} {verb} cancelled."]
     if ended:
         was = "would be" if dry_run else "was" if ended == 1 else "were"
-        sentences.append(f"{ended} of them had begun and {was} ended.")
+        sentences.append(f"{ended} of them had started and {was} ended.")
     if running and not terminate:
-        goes = "task has begun and goes" if running == 1 else "tasks have begun and go"
-        sentences.append(f"{running} more {goes} on; --terminate ends running tasks.")
+        goes = "task has started and keeps" if running == 1 else "tasks have started and keep"
+        sentences.append(f"{running} more {goes} running; --terminate ends running tasks.")
     if result.get("unread") and not dry_run:
         sentences.append("Workers also discard the tasks of the group that were not counted.")
     return " ".join(sentences)
@@ -362,7 +365,9 @@ def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
     if running and terminate:
         return f"The task {uuid} is not known to have ended."
     if running:
-        return f"The task {uuid} has begun and goes on, without retries; --terminate ends it."
+        return (
+            f"The task {uuid} has started and keeps running, without retries; --terminate ends it."
+        )
     if count:
         return f"The task {uuid} is {'ended' if result.get('terminated') else 'cancelled'}."
     if result.get("missed"):

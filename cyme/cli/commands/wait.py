@@ -26,7 +26,8 @@ _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive
     "wait",
     "Wait until an instance is in a state, all enabled instances of an app run, a task is done or "
     "a queue is empty. The exit code is then 0. It is 1 if that can never happen (the task "
-    "failed, the instance was given up, the release was rolled back), and 7 after the timeout.",
+    "failed, the instance was disabled after failures, the release was rolled back), and 7 after "
+    "the timeout.",
     """
     cyme wait instance w1                       until it runs
     cyme wait instance w1 --for stopped --wait-timeout 30
@@ -96,8 +97,8 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         if full and is_last:
             depth = depths[full[0]]
             raise CommandFailed(
-                f"After {timeout_s:g} s the queue {full[0]} still holds "
-                f"{'what nobody can count' if depth is None else f'{depth} messages'}.",
+                f"After {timeout_s:g} s the queue {full[0]} still has "
+                f"{'an unknown number of messages' if depth is None else f'{depth} messages'}.",
                 Exit.TIMED_OUT,
             )
         return not full

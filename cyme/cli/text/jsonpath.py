@@ -65,7 +65,7 @@ def compiled(template: str) -> Callable[[Any], str]:
             parts.append(piece)
         elif text == "end":
             if not ranges:
-                raise BadTemplate("{end} stands without a {range}")
+                raise BadTemplate("{end} has no {range}")
             find, outer = ranges.pop()
             parts = [*outer, (find, parts)]
         elif text.split(None, 1)[:1] == ["range"]:

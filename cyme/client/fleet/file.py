@@ -96,7 +96,7 @@ class _Reader:
     def fleet(self, document: Mapping[str, Any]) -> Fleet:
         for key in document:
             if key != "apps":
-                self._fault("", key, f"is not known here{_suggestion(key, ['apps'])}")
+                self._fault("", key, f"is not a known key{_suggestion(key, ['apps'])}")
         tables = self._tables("", "apps", document.get("apps", {}))
         apps = {name: self._app(name, table) for name, table in tables.items()}
         self._check_unique(apps)
@@ -134,8 +134,8 @@ class _Reader:
                 self._fault(
                     where,
                     name,
-                    "is no name: it must have 1 to 128 letters, digits, '.', '_' and '-', and "
-                    "begin with a letter, a digit or '_'",
+                    "is not a valid name: it must have 1 to 128 letters, digits, '.', '_' and "
+                    "'-', and begin with a letter, a digit or '_'",
                 )
             elif not isinstance(each, dict):
                 self._fault(where, name, "must be a table")
@@ -154,7 +154,7 @@ class _Reader:
         for key, value in given.items():
             if key not in types:
                 hint = _suggestion(key, known or list(types))
-                self._fault(table, key, f"is not known here{hint}")
+                self._fault(table, key, f"is not a known key{hint}")
                 continue
             read = self._value(table, key, value, types[key])
             # An empty text resets a parameter, as one that is left out does.
@@ -163,7 +163,9 @@ class _Reader:
         if not found.get("queues", True):
             del found["queues"]
         if found.get("branch") and found.get("pinned") is False:
-            self._fault(table, "pinned", "must not be false beside branch, which keeps it there")
+            self._fault(
+                table, "pinned", "must not be false together with branch, which pins the instance"
+            )
         return found
 
     def _value(self, table: str, key: str, value: Any, wanted: type) -> Any:
@@ -279,7 +281,7 @@ class _Reader:
             lambda found: "$" if found[1] else self._environ[found[2] or found[3]], value
         )
         if _UNWRITABLE.search(text):
-            self._fault(table, key, "contains a zero byte, or a variable that is not text in UTF-8")
+            self._fault(table, key, "contains a zero byte, or a variable that is not UTF-8 text")
             return None
         return text
 
@@ -297,8 +299,8 @@ class _Reader:
                     self._fault(
                         f"apps.{_key(app)}.instances",
                         name,
-                        f"is the name of an instance of {seen[name]!r} too; names of instances "
-                        "are unique in a cluster",
+                        f"is also the name of an instance of {seen[name]!r}; instance names are "
+                        "unique in a cluster",
                     )
 
     def _fault(self, table: str, key: str, detail: str) -> None:

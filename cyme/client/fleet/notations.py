@@ -22,7 +22,7 @@ class Notation:
 
 
 _BY_KIND = {
-    Kind.DURATION: Notation(seconds_in, duration_text, "a duration, as 90s, 5m, 1h30m or 2d are"),
+    Kind.DURATION: Notation(seconds_in, duration_text, "a duration such as 90s, 5m, 1h30m or 2d"),
     Kind.SIZE: Notation(bytes_in, size_text, "a size such as 512M or 1.5G (1K is 1024 bytes)"),
 }
 

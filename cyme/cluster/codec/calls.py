@@ -106,12 +106,12 @@ def encode(value: object) -> bytes:
     data = packed(_plain(value, 0), plain)
     if len(data) > VALUE_BYTES_MAX:
         raise TooLarge(
-            f"What is asked of another branch, or its answer, has {len(data)} bytes; "
-            f"{VALUE_BYTES_MAX} are the most. Ask for less."
+            f"The request to another branch, or its answer, has {len(data)} bytes; the limit is "
+            f"{VALUE_BYTES_MAX}. Ask for less."
         )
     if count_elements(msgpack.unpackb(data)) > ELEMENTS_MAX:
         raise TooLarge(
-            "There is too much in what is asked of another branch, or in its answer. Ask for less."
+            "The request to another branch, or its answer, has too many items. Ask for less."
         )
     return data
 
@@ -136,7 +136,7 @@ def decode_arguments(
     given = _untagged(_unpacked(data))
     if not given.keys() <= types.keys():
         # To leave out what somebody asked for would be to do something else.
-        raise ProtocolError("There is an argument that is not known here.")
+        raise ProtocolError("The call has an unknown argument.")
     if not given.keys() >= set(required):
         raise ProtocolError("An argument is missing.")
     return {name: _reader_of(types[name])(value) for name, value in given.items()}
@@ -147,12 +147,14 @@ def decode_arguments(
 
 def _plain(value: object, depth: int) -> object:
     if depth > DEPTH_MAX:
-        raise TooLarge(f"What goes to another branch may be nested {DEPTH_MAX} levels deep.")
+        raise TooLarge(
+            f"A value sent to another branch may be nested at most {DEPTH_MAX} levels deep."
+        )
     match value:
         case Enum():
             return value.value if isinstance(value, str | int) else {_tag(type(value)): value.value}
         case int() if not -(2**63) <= value < 2**64:
-            raise TooLarge("A whole number of more than 64 bits cannot go to another branch.")
+            raise TooLarge("An integer of more than 64 bits cannot be sent to another branch.")
         case None | bool() | int() | float() | str() | bytes():
             return value
         case Mapping():
@@ -182,12 +184,12 @@ def _escaped(key: object) -> str:
 
 def _unpacked(data: bytes) -> object:
     if len(data) > VALUE_BYTES_MAX:
-        raise ProtocolError(f"There are {len(data)} bytes; at most {VALUE_BYTES_MAX} are taken.")
+        raise ProtocolError(f"The value has {len(data)} bytes; the limit is {VALUE_BYTES_MAX}.")
     try:
         return msgpack.unpackb(data)
     except (ValueError, TypeError, msgpack.UnpackException):
         # The cause would tell of the content.
-        raise ProtocolError("The bytes are not MessagePack, or hold invalid text.") from None
+        raise ProtocolError("The bytes are not MessagePack, or contain invalid text.") from None
 
 
 @lru_cache(maxsize=1_024)
@@ -217,7 +219,7 @@ def _untagged(value: object) -> dict[str, object]:
     if type(value) is not dict or any(type(key) is not str for key in value):
         raise ProtocolError("must be a map of texts")
     if any(key.startswith(_TAG) and not key.startswith(_TAG + _TAG) for key in value):
-        raise ProtocolError("must be a map, and is something else")
+        raise ProtocolError("must be a map")
     return {key.removeprefix(_TAG): item for key, item in value.items()}
 
 
@@ -269,7 +271,7 @@ def _first_of(readers: Iterable[_Read]) -> _Read:
         for reader in known:
             with suppress(ProtocolError):
                 return reader(value)
-        raise ProtocolError("must be of one of the types, or values, that are expected")
+        raise ProtocolError("must have one of the expected types or values")
 
     return read
 
@@ -397,7 +399,7 @@ def encode_error(error: Exception) -> bytes:
         incident = secrets.token_hex(_INCIDENT_BYTES)
         logger.error("Error %s in a call of another branch", incident, exc_info=error)
         error = CymeError(
-            "The fault is of the branch that was asked; its log tells more under the id "
+            "This is an internal error of the other branch. Its log has the details under the id "
             f"{incident}."
         )
     classes = [cls.__name__ for cls in type(error).__mro__]

@@ -258,7 +258,7 @@ KEY = shape(
 def _sender(read: Any) -> Sender:
     if read.lowest > PROTOCOL[1] or read.highest < PROTOCOL[0]:
         raise ProtocolError(
-            f"speaks the versions {read.lowest} to {read.highest} of the protocol, and this branch "
+            f"supports protocol versions {read.lowest} to {read.highest}, and this branch "
             f"{PROTOCOL[0]} to {PROTOCOL[1]}; upgrade the older of the two"
         )
     return Sender(read.branch, read.boot, read.incarnation)

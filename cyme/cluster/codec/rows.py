@@ -116,7 +116,7 @@ def _read(read: Callable[[], object]) -> Any:
     except (msgspec.DecodeError, RecursionError) as exc:
         # The cause may tell of the content.
         where = str(exc).partition(" - at ")[2] or "its beginning"
-        raise ProtocolError(f"It is not as it must be at {where}.") from None
+        raise ProtocolError(f"The message is invalid at {where}.") from None
 
 
 def decoded(data: bytes, type_: Any) -> Any:

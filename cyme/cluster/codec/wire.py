@@ -63,8 +63,8 @@ def pack(message: Message, *, cluster: bytes) -> list[bytes]:
     size = sum(map(len, frames))
     if size > MESSAGE_BYTES_MAX:
         raise TooLarge(
-            f"A message of {size} bytes cannot be sent to another branch; {MESSAGE_BYTES_MAX} "
-            "are the most."
+            f"A message of {size} bytes cannot be sent to another branch; the limit is "
+            f"{MESSAGE_BYTES_MAX}."
         )
     return frames
 
@@ -80,13 +80,15 @@ def unpack(frames: Sequence[bytes], *, cluster: bytes, published: bool) -> Messa
         raise ProtocolError(f"There are {len(frames)} frames, not {FRAMES} to {FRAMES_MAX}.")
     size = sum(map(len, frames))
     if size > MESSAGE_BYTES_MAX:
-        raise ProtocolError(f"There are {size} bytes; at most {MESSAGE_BYTES_MAX} are taken.")
+        raise ProtocolError(f"The message has {size} bytes; the limit is {MESSAGE_BYTES_MAX}.")
     head = frames[0]
     if head[:-1] != MAGIC + cluster:
-        raise ProtocolError("It is not of this cluster, or of another version of the protocol.")
+        raise ProtocolError(
+            "The message is from another cluster, or uses another protocol version."
+        )
     row = (_PUBLISHED if published else _DIRECTED).get(head[-1:])
     if row is None:
-        raise ProtocolError("It is of a kind that is not known here, or not said in this way.")
+        raise ProtocolError("The kind of the message is unknown, or not allowed on this channel.")
     decoded(frames[1], SENDER_ALONE)  # another version may have other fields
     message: Message = decoded(frames[1], row.type)
     return message
@@ -124,7 +126,7 @@ def count_elements(value: object, depth: int = 0) -> int:
     if not isinstance(value, list | tuple | dict):
         return 1
     if depth == DEPTH_MAX or len(value) > MEMBERS_MAX:
-        raise TooLarge("There is too much in one list or map, or it is nested too deep.")
+        raise TooLarge("A list or map has too many items, or is nested too deeply.")
     members = value.values() if isinstance(value, dict) else value
     keys = len(value) if isinstance(value, dict) else 0
     return 1 + keys + sum(count_elements(member, depth + 1) for member in members)

@@ -89,7 +89,7 @@ class Abandon:
     """Stop a worker that was prepared; the instance is not going to be ours, and ``why`` not."""
 
     instance: Instance
-    why: str = field(default="nobody asks for it any more", compare=False)
+    why: str = field(default="the move is no longer requested", compare=False)
 
 
 @dataclass(frozen=True, slots=True)

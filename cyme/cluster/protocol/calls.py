@@ -144,7 +144,7 @@ class CallTable:
     def on_life(self, now: float, branch: BranchId, boot: int) -> list[Action]:
         """Take in which life a branch is in: calls that mean another are not answered any more."""
         return [
-            self._in_doubt(asked, f"branch {branch!r} was started again, {_age(now, asked)}")
+            self._in_doubt(asked, f"branch {branch!r} was restarted, {_age(now, asked)}")
             for asked in self._asked_of(branch)
             if asked.message.target_boot != boot
         ]

@@ -200,10 +200,10 @@ class Identity:
         mine = self._me.statement
         self._actions.append(
             Halt(
-                f"Another branch {mine.branch!r} is alive at {_place(rival)}, and this one is "
-                f"at {_place(mine)}. A branch id is unique in its cluster. If the directory of "
-                "this branch is a copy of the other's, start it with a directory and an --id of "
-                "its own; else stop one of the two."
+                f"Another branch {mine.branch!r} is alive at {_place(rival)}, and this one is at "
+                f"{_place(mine)}. A branch id is unique in its cluster. If this branch's "
+                "directory is a copy of the other's, start it with its own directory and --id. "
+                "Otherwise stop one of the two."
             )
         )
 
@@ -215,10 +215,10 @@ class Identity:
         self._actions.append(
             ReportEvent(
                 "branch.readmitted",
-                f"this branch was deleted from the cluster by branch {statement.by!r} while it was "
-                "away, and takes part again as a new one. What it ran belongs to other branches "
-                "now, so its workers of that end; "
-                f"'cyme move INSTANCE {self._me.id}' brings an instance here",
+                f"branch {statement.by!r} deleted this branch from the cluster while it was away, "
+                "so it joins as a new branch. Its instances now belong to other branches, and "
+                f"their workers here stop; 'cyme move INSTANCE {self._me.id}' brings an instance "
+                "back",
                 data={"branch": self._me.id, "by": statement.by},
             )
         )

@@ -140,7 +140,7 @@ class Migrations:
             one = _Migration(record=record, due=now)
         one.record, one.moves, one.ends = record, True, now + self._policy.prepare_s
         if record.deleted:
-            return self._give_up(now, one, "it is deleted")
+            return self._give_up(now, one, "it was deleted")
         if record.owner == self._view.me:
             return self._stay(now, record)
         if record.name not in self._migrations and self._is_full():
@@ -162,7 +162,7 @@ class Migrations:
         if one.stage is not _Stage.PREPARING:
             return []
         if not running:
-            return self._failed(now, one, f"its worker does not come to run here: {why}")
+            return self._failed(now, one, f"its worker does not start here: {why}")
         one.stage, one.due = _Stage.READY, now
         return self._write(now, one) if self._is_settled(now) else []
 
@@ -223,8 +223,8 @@ class Migrations:
             return []  # the copy here stops, and the supervisor reports it
         self._migrations[after.name] = _Migration(record=after, kept=True, due=now)
         reason = (
-            f"branch {after.owner!r} took it while this branch was not heard; this is its home, "
-            "which takes it back, and stops no worker of it that runs here"
+            f"branch {after.owner!r} took it over while this branch was unreachable; this branch "
+            "is its home, so it takes the instance back and keeps any running worker"
         )
         return [_event("instance.kept", reason, after)]
 
@@ -240,7 +240,7 @@ class Migrations:
         if record.home == self._view.me:
             return []
         if not self._is_settled(now):
-            why = "this branch has just come up"
+            why = "this branch has just started"
             return [_event("instance.not-moved", why, record), Abandon(record, why)]
         return [Write(replace(record, home=self._view.me, epoch=record.epoch + 1))]
 
@@ -251,7 +251,7 @@ class Migrations:
             case _Stage.QUEUED:
                 return self._begin(now, one, room)
             case _Stage.PREPARING:
-                waited = f"its worker did not come to run here in {self._policy.prepare_s:g} s"
+                waited = f"its worker did not start here within {self._policy.prepare_s:g} s"
                 return self._failed(now, one, waited)
             case _Stage.READY:
                 return self._prepare(now, one)  # its worker may have ended meanwhile
@@ -260,7 +260,7 @@ class Migrations:
     def _begin(self, now: float, one: _Migration, room: Room) -> list[Action]:
         is_late = one.moves and now >= one.ends
         if is_late or not takes(self._view):
-            why_not = "others were before it for too long" if is_late else _DRAINED
+            why_not = "it waited too long behind other moves" if is_late else _DRAINED
             return self._give_up(now, one, why_not)
         if room.instances <= 0 and not one.kept:
             return self._give_up(now, one, "this branch is full", self._policy.retry_s)
@@ -287,7 +287,7 @@ class Migrations:
     def _unwritten(self, now: float, one: _Migration, pause_s: float) -> list[Action]:
         one.writes += 1
         if one.writes >= self._policy.tries_max:
-            why = "that it runs here could not be written"
+            why = "the change of owner could not be stored"
             return self._give_up(now, one, why, self._policy.retry_s_max)
         one.stage, one.due = _Stage.READY, now + pause_s
         return []
@@ -308,9 +308,13 @@ class Migrations:
             return []
         owner, app = one.record.owner, self._view.app(latest.app)
         is_run = app is None or _is_enabled(latest, app)
-        reason = "this branch runs it now" if is_run else "it is this branch's now, not enabled"
+        reason = (
+            "this branch runs it now"
+            if is_run
+            else "it belongs to this branch now, and is not enabled"
+        )
         if self._view.state(owner) in PRESENT:
-            reason += f", and the copy on branch {owner!r} stops" if is_run else ""
+            reason += f", and its worker on branch {owner!r} stops" if is_run else ""
         else:
             reason += f"; its branch {owner!r} is gone"
         return [_event(_kind(one), reason, latest, **{"from": owner})]
@@ -327,7 +331,7 @@ class Migrations:
         if latest.deleted or latest.generation != one.record.generation:
             return "it was deleted"
         if one.moves and latest.owner != one.record.owner:
-            return f"branch {latest.owner!r} took it meanwhile"
+            return f"branch {latest.owner!r} took it over meanwhile"
         if not one.moves and latest.home != self._view.me:
             return f"its home is branch {latest.home!r} now"
         return None

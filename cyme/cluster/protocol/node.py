@@ -142,7 +142,7 @@ class Node:
             self._actions += self._syncs.on_tick(now)
         merging, others = bool(self._exchange.merges), bool(self.cluster.members.present())
         if self.cluster.fence.comes_down(now, merging=merging, others=others):
-            reason = "this branch knows what it owns, and acts on it"
+            reason = "this branch knows which instances it owns, and supervises them"
             self._actions.append(ReportEvent("branch.acts", reason))
         if now >= self._next_heartbeat and self._me.state is not BranchState.LEFT:
             self._next_heartbeat = now + self._random.uniform(*HEARTBEAT_S)
@@ -178,7 +178,7 @@ class Node:
             return
         self._peers.forgive(now, late_s)
         if late_s >= STALL_S:
-            self._raise_fence(now, f"this branch stood still for {late_s:.1f} s")
+            self._raise_fence(now, f"this branch was unresponsive for {late_s:.1f} s")
 
     def _raise_fence(self, now: float, reason: str) -> None:
         self.cluster.fence.raise_(now)

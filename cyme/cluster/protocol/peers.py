@@ -352,13 +352,13 @@ def _status(statement: Statement) -> tuple[object, ...]:
 def _event(before: Statement | None, after: Statement) -> tuple[str, str]:
     where = after.profile.calls_at
     if after.deletes:
-        return "deleted", f"was deleted by way of {after.by!r}: it is gone for good"
+        return "deleted", f"was deleted permanently through {after.by!r}"
     if after.state is BranchState.ALIVE and (before is None or before.deletes):
         return "joined", f"is in the cluster, at {where}"
     return {
         BranchState.ALIVE: ("returned", f"is back at {where}"),
-        BranchState.SUSPECT: ("suspect", f"is silent, says {after.by!r}"),
-        BranchState.FAILED: ("failed", f"has failed, says {after.by!r}; it was at {where}"),
+        BranchState.SUSPECT: ("suspect", f"is silent, according to {after.by!r}"),
+        BranchState.FAILED: ("failed", f"has failed, according to {after.by!r}; it was at {where}"),
         BranchState.LEAVING: ("leaving", "is about to stop"),
-        BranchState.LEFT: ("left", "stopped as it was asked to"),
+        BranchState.LEFT: ("left", "stopped on request"),
     }[after.state]

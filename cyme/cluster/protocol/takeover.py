@@ -129,10 +129,10 @@ class Takeovers:
             # Each candidate asks in its turn, so that a broker is not asked by all of them.
             case Verdict.ALIVE if owner not in self._view.deleted():
                 pause_s = self._policy.alive_s * (takeover.rank + 1)
-                reason = "its worker is alive and is left alone"
+                reason = "its worker is still alive, so it is not taken over"
             case Verdict.BROKER_AWAY:
                 pause_s = self._policy.retry_s * (takeover.rank + 1)
-                reason = "whether its worker is alive cannot be asked"
+                reason = "this branch cannot check whether its worker is alive"
             case Verdict.UNFIT:
                 pause_s = self._policy.unfit_s
                 reason = "this machine cannot run it"
@@ -153,7 +153,7 @@ class Takeovers:
         if not same or after.owner != self._view.me:
             return []
         owner = takeover.record.owner
-        nobody = "" if owner in self._view.deleted() else " and nobody runs it"
+        nobody = "" if owner in self._view.deleted() else " and no worker answers"
         return [
             ReportEvent(
                 "instance.claimed",
@@ -168,7 +168,7 @@ class Takeovers:
         takeover = self._takeovers.get(instance.name)
         if takeover is None or not takeover.writing or instance.epoch != takeover.record.epoch + 1:
             return []
-        reason = "the takeover could not be written"
+        reason = "the takeover could not be stored"
         return self._put_off(now, takeover, self._policy.retry_s, "unwritten", reason)
 
     # --- looking for orphans --------------------------------------------------------------------
@@ -260,7 +260,7 @@ class Takeovers:
         return is_unknown or home in self._view.deleted()
 
     def _expire(self, now: float) -> list[Action]:
-        reason = "it could not be settled in time whether it is free"
+        reason = "this branch could not find out in time whether it may take it over"
         return [
             action
             for takeover in list(self._takeovers.values())
@@ -294,7 +294,7 @@ class Takeovers:
             case BranchState.FAILED:
                 fate = "failed"
             case _:
-                fate = "was deleted" if owner in self._view.deleted() else "is not there"
+                fate = "was deleted" if owner in self._view.deleted() else "is absent"
         return f"its branch {owner!r} {fate}"
 
 

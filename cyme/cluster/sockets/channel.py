@@ -203,7 +203,7 @@ class SocketChannel:
         except zmq.ZMQError as exc:
             # EAGAIN: no room, or nobody connected. EHOSTUNREACH: the peer is gone.
             if exc.errno not in {zmq.EAGAIN, zmq.EHOSTUNREACH}:
-                self._warn("sending by %s failed: %s", self._name, exc)
+                self._warn("sending on %s failed: %s", self._name, exc)
             return False
         return True
 
@@ -216,7 +216,7 @@ class SocketChannel:
                     self._on_change()
             except Exception:
                 if self._warning.take(time.monotonic()):
-                    logger.exception("reading %s failed; it goes on", self._name)
+                    logger.exception("reading %s failed; the branch continues", self._name)
                 gevent.sleep(SLICE_S)
                 continue
             self._changed.wait()
@@ -253,7 +253,7 @@ class SocketChannel:
         if not frames:
             self._traffic.oversized += 1
             self._warn(
-                "a message of %d frames and %d bytes came by %s and was thrown away",
+                "dropped a message of %d frames and %d bytes that arrived on %s",
                 count,
                 size,
                 self._name,

@@ -134,9 +134,8 @@ class Refusals(SocketChannel):
         self._watched_traffic.denied += 1
         if event in _REFUSALS and self._warning.take(time.monotonic()):
             logger.warning(
-                "a connection at %s did not show the key of this cluster and was refused, as were "
-                "%d in all; where that is a branch, see that its cluster's name and secret are "
-                "the same",
+                "refused a connection at %s without the key of this cluster (%d so far); if it is "
+                "a branch, check that it has the same cluster name and secret",
                 frames[-1].decode(errors="replace"),
                 self._watched_traffic.denied,
             )

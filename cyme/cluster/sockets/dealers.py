@@ -163,7 +163,7 @@ class Dealers:
     def _opened(self, endpoint: str) -> Dealer | None:
         if parsed(endpoint) is None:
             if self._warning.take(time.monotonic()):
-                logger.warning("%r is not an endpoint that can be connected to", endpoint)
+                logger.warning("%r is not a valid endpoint", endpoint)
             return None
         if len(self._dealers) >= DEALERS_MAX:
             self._close(self._least_used(), _LINGER_S)

@@ -146,7 +146,7 @@ class Beacon:
             works = self._multicast.send(self._datagram) > 0
         except Exception:
             if self._warning.take(time.monotonic()):
-                logger.exception("a beacon could not be sent; it goes on")
+                logger.exception("a beacon could not be sent; the branch keeps trying")
             return
         self._tell_whether_it_works(works)
 
@@ -164,11 +164,11 @@ class Beacon:
             return
         if not works:
             logger.warning(
-                "UDP multicast does not work here, so other branches are not found by themselves: "
+                "UDP multicast does not work here, so other branches are not found automatically: "
                 "name one of them with --join"
             )
         elif self._works is False:
-            logger.info("UDP multicast works (again): other branches are found by themselves")
+            logger.info("UDP multicast works: other branches are found automatically")
         self._works = works
 
     def _period_s(self) -> float:
@@ -187,7 +187,7 @@ class Beacon:
                 gevent.sleep(PERIOD_S)
             except Exception:
                 if self._warning.take(time.monotonic()):
-                    logger.exception("a beacon could not be taken in; hearing goes on")
+                    logger.exception("a beacon could not be processed; the branch keeps listening")
             count += 1
             if count % BURST_MAX == 0:
                 gevent.sleep(BREATH_S)
@@ -200,8 +200,8 @@ class Beacon:
             self._traffic.beacons_refused += 1
             if self._warning.take(time.monotonic()):
                 logger.warning(
-                    "a beacon in this cluster's name from %s was not made with its secret: it is "
-                    "another cluster of that name, or its branches shall have the same secret",
+                    "a beacon from %s has this cluster's name but another secret; if that branch "
+                    "belongs to this cluster, give it the same secret",
                     source,
                 )
             return

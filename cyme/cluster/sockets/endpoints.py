@@ -100,7 +100,7 @@ def bindable_address(host: str) -> str:
         answers = socket.getaddrinfo(host, None, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError) as exc:
         raise AddressUnavailable(
-            f"{host!r} is not the name of an address; name one of this machine."
+            f"{host!r} does not resolve to an address; use a name or address of this machine."
         ) from exc
     # A name of both kinds, as localhost often is, means what more can reach.
     return min((str(answer[4][0]) for answer in answers), key=lambda address: ":" in address)

@@ -96,23 +96,23 @@ class ZmqLinks:
             return
         if self._port >= PORT_MAX:
             raise AddressUnavailable(
-                f"The cluster takes two ports in a row, and {self._port} is the last. Choose a "
-                "lower one with --bind."
+                f"The cluster needs two consecutive ports, and {self._port} is the last port. "
+                "Choose a lower one with --bind."
             )
         self._address = bindable_address(self._host)
         if is_loopback(self._address) and not is_loopback(self._host):
             # As Debian has it in /etc/hosts of the machine's own name.
             logger.warning(
-                "%s is %s on this machine, where no other machine reaches it: name the address "
-                "itself with --bind, or 0.0.0.0",
+                "%s resolves to %s on this machine, which other machines cannot reach: give "
+                "--bind the machine's address, or 0.0.0.0",
                 self._host,
                 self._address,
             )
         host = self._advertise or advertised_host(self._address)
         if parsed(endpoint_of(host, PORT_MAX)) is None:
             raise AddressUnavailable(
-                f"{host!r} is not a host that other branches could connect to. Name the address, "
-                "or the name, under which they reach this machine with --advertise."
+                f"Other branches cannot connect to {host!r}. Give --advertise the address or name "
+                "under which they reach this machine."
             )
         self._bound = Bound(self._address, self._port, keys=self._keys, traffic=self.traffic)
         self.calls_at, self.heartbeats_at = (endpoint_of(host, port) for port in self._bound.ports)
@@ -167,7 +167,7 @@ class ZmqLinks:
         self.traffic.dropped += 1
         if self._bound is not None and self._warning.take(time.monotonic()):
             logger.error(
-                "a message of %d frames and %d bytes is too large for others, and was not sent",
+                "a message of %d frames and %d bytes is too large, and was not sent",
                 len(frames),
                 sum(map(len, frames)),
             )
@@ -224,7 +224,9 @@ class Bound:
     def __init__(self, host: str, port: int, *, keys: Keys, traffic: Traffic) -> None:
         self._traffic = traffic
         self._inlet: Inlet  # known when reading begins
-        self._tending = PeriodicTask(self._tend, period_s=TEND_PERIOD_S, what="tending the sockets")
+        self._tending = PeriodicTask(
+            self._tend, period_s=TEND_PERIOD_S, what="maintaining the sockets"
+        )
         self._context = zmq.Context()
         router, published = (_bindable(self._context, kind, keys) for kind in (zmq.ROUTER, zmq.PUB))
         router.router_handover = True
@@ -330,9 +332,8 @@ def _why_not_bound(address: str, error: zmq.ZMQError) -> str:
     match error.errno:
         case errno.EADDRINUSE:
             return (
-                f"{address} is in use by another program, and other branches are to reach this one "
-                "there. Choose another port with --bind (the cluster takes two in a row), or stop "
-                "that program."
+                f"The cluster address {address} is in use by another program. Choose another port "
+                "with --bind (the cluster needs two consecutive ports), or stop that program."
             )
         case errno.EACCES:
             return (
@@ -340,6 +341,6 @@ def _why_not_bound(address: str, error: zmq.ZMQError) -> str:
                 "--bind."
             )
         case errno.EADDRNOTAVAIL | errno.ENODEV:
-            return f"{address} is not of this machine. Name an address of its own with --bind."
+            return f"{address} is not an address of this machine. Give --bind one of its addresses."
         case _:
             return f"{address} cannot be bound for the cluster ({error.strerror or error})."

@@ -93,7 +93,7 @@ class Outbox(PeriodicTask):
         """Have something delivered; it does not wait."""
         if len(self._waiting) >= WAITING_MAX:
             del self._waiting[1]  # the first one is under way
-            self._drop("too many wait")
+            self._drop("too many are waiting")
         self._waiting.append(_Delivery(delivery, body))
         self._emptied.clear()
         self.wake()
@@ -113,7 +113,7 @@ class Outbox(PeriodicTask):
                     self._drop(str(failure))
                 continue
             if pause_s == PAUSE_S_FIRST and delivery.attempts == 1:
-                text = "%s could not be delivered and are tried again: %s"
+                text = "%s could not be delivered and will be retried: %s"
                 logger.warning(text, self._subject, failure)
             if delivery.attempts >= ATTEMPTS_MAX:
                 self._waiting.popleft()

@@ -219,7 +219,7 @@ class AlertTargets(PeriodicTask):
             logger.warning("branch %s is too old to use the alert targets of the cluster", life[0])
             self._sent[life] = ours
         except CymeError as exc:
-            logger.debug("branch %s did not take the alert targets: %s", life[0], exc.detail)
+            logger.debug("cannot send the alert targets to branch %s: %s", life[0], exc.detail)
 
     def _stamp(self) -> float:
         """Return a time after all known changes, also if another branch's clock is ahead."""

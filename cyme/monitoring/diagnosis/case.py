@@ -129,7 +129,7 @@ class Case:
             waiting = f"{counted(self.queue.depth, 'message')} in {self.queue.name}{since}"
             told.append(Evidence(waiting, self.queue.age_s))
         if self.reserved:
-            told.append(Evidence(f"{counted(self.reserved, 'task')} taken by workers, not begun"))
+            told.append(Evidence(f"{counted(self.reserved, 'task')} reserved by workers"))
         return tuple(told)
 
 

@@ -177,7 +177,7 @@ class DatabaseSession:
                 f"The database {self._backend.name} has schema {schema}, written by Cyme "
                 f"{known.get('written_by', 'of a later version')}; this is Cyme "
                 f"{cyme.__version__}, which knows schemas up to {newest}. Nothing was changed. "
-                "Install that version again, or put a backup of the older schema in its place."
+                "Install that version again, or restore a backup of the older schema."
             )
         owner = known.get("branch_id", self._branch_id)
         if owner != self._branch_id:

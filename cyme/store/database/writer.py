@@ -33,7 +33,7 @@ IDLE_PROBE_PERIOD_S = 30.0
 #: Work that takes longer than this makes the database count as ill.
 STUCK_AFTER_S = 10.0
 
-CLOSED = "The database is closed; the branch starts or stops."
+CLOSED = "The database is closed, because the branch is starting or stopping."
 
 
 @dataclass(slots=True, eq=False)
@@ -91,11 +91,11 @@ class Writer:
                 self._thread.apply(self._session.close)
                 self._thread.kill()
         except gevent.Timeout:
-            logger.exception("the database did not finish in time; it is left alone")
+            logger.exception("the database did not finish in time; no longer waiting for it")
             greenlet.kill()
             _give_up(
                 self._take_waiting(),
-                StorageUnavailable("The branch stopped before it was written; nothing was."),
+                StorageUnavailable("The branch stopped before the write; nothing was written."),
             )
 
     @property
@@ -112,7 +112,7 @@ class Writer:
         busy_since = self._busy_since
         busy_s = 0.0 if busy_since is None else time.monotonic() - busy_since
         if busy_s > STUCK_AFTER_S:
-            return f"The database has not answered for {busy_s:.0f} s. Look at its server or disk."
+            return f"The database has not answered for {busy_s:.0f} s. Check its server or disk."
         return self._illness
 
     def healthy(self) -> bool:
@@ -134,7 +134,9 @@ class Writer:
         finally:
             job.abandoned = not job.outcome.ready()
         if job.abandoned:
-            known = "whether it was written is not known" if job.begun else "nothing was written"
+            known = (
+                "the write may or may not have succeeded" if job.begun else "nothing was written"
+            )
             raise DeadlineExceeded(
                 f"The database did not answer within {timeout_s:.1f} s; {known}."
             )
@@ -174,14 +176,14 @@ class Writer:
             _give_up(
                 jobs,
                 DeadlineExceeded(
-                    "The database did not answer before the branch stopped; whether it was "
-                    "written is not known."
+                    "The database did not answer before the branch stopped; the write may or may "
+                    "not have succeeded."
                 ),
             )
             raise
         except Exception as exc:
             # The top of the greenlet, which must outlive any fault.
-            logger.exception("the database's writer met an error that it does not know")
+            logger.exception("unexpected error in the database writer")
             lost = Failed(FaultKind.LOST, StorageUnavailable(f"The database failed: {exc}"))
             outcomes = [lost] * len(jobs)
         finally:
@@ -199,7 +201,7 @@ class Writer:
         ills = [failure for failure in failures if failure.fault is not FaultKind.REFUSED]
         if ills:
             if self._illness is None:
-                logger.error("%s It is tried again every %g s.", ills[0].error, PROBE_PERIOD_S)
+                logger.error("%s The branch retries every %g s.", ills[0].error, PROBE_PERIOD_S)
             self._illness = str(ills[0].error)
         elif self._illness is not None and len(failures) < len(outcomes):
             logger.info("the database works again")

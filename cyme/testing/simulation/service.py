@@ -189,7 +189,7 @@ class Service:
 
     def _move(self, instance: Instance, target: str) -> None:
         if self._life.node.cluster.state(target) is not BranchState.ALIVE:
-            raise Refused(f"{target} is not there")
+            raise Refused(f"{target} is absent")
         if target != self._life.machine.branch:
             self.call(target, "take", {"name": instance.name})
 

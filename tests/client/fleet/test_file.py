@@ -39,7 +39,7 @@ ENVIRON = {"BROKER": "redis://h/1", "SECRET": "p@ss", "HOME": "/root", "MODE": "
 
 
 WRONG = """\
-[apps.x] pol: is not known here; did you mean pool?
+[apps.x] pol: is not a known key; did you mean pool?
 [apps.x] pool: must be a text in quotes, or { env = "NAME" }
 [apps.x] max_concurrency: must be a whole number
 [apps.x] is_enabled: must be true or false
@@ -50,20 +50,20 @@ WRONG = """\
 [apps.x] workdir: must refer to a variable by its name
 [apps.x.queues] q: must be a table
 [apps.x.queues.r] options: must be a table, or a JSON object in quotes
-[apps.x.queues.r] queues: is not known here; \
+[apps.x.queues.r] queues: is not a known key; \
 there are exchange, exchange_type, options, routing_key
 [apps.x.queues.s] options.when: must be a JSON value
 [apps.x.queues.s] options.inf: must be a JSON value
 [apps.x.instances.w] queues: must be a list of names, as ["one", "two"]
 [apps.x.instances.w] broker.host: is not known; did you mean hostname?
 [apps.x.instances.w] broker.hostname: is missing; or give the broker as a URL
-[apps.x.instances.p] pinned: must not be false beside branch, which keeps it there
-[apps.x.schedules.s] every: must be a duration, as 90s, 5m, 1h30m or 2d are
+[apps.x.instances.p] pinned: must not be false together with branch, which pins the instance
+[apps.x.schedules.s] every: must be a duration such as 90s, 5m, 1h30m or 2d
 [apps.x.schedules.s] args: must be a list, or a JSON list in quotes
-[apps.y.instances] -v: is no name: it must have 1 to 128 letters, digits, '.', '_' and '-', \
-and begin with a letter, a digit or '_'
-[apps.y.instances] w: is the name of an instance of 'x' too; \
-names of instances are unique in a cluster
+[apps.y.instances] -v: is not a valid name: it must have 1 to 128 letters, digits, '.', '_' \
+and '-', and begin with a letter, a digit or '_'
+[apps.y.instances] w: is also the name of an instance of 'x'; \
+instance names are unique in a cluster
 """.splitlines()
 
 
@@ -112,7 +112,7 @@ def test_names_file_table_and_key_of_everything_that_is_wrong(tmp_path):
     assert "it is not TOML: " in faults("[apps.x")[0]
     assert "line 2" in faults("[apps.x]\na ==")[0]
     assert faults("appz = 1\napps = 2") == [
-        "appz: is not known here; did you mean apps?",
+        "appz: is not a known key; did you mean apps?",
         "apps: must be a table of tables",
     ]
     assert (
@@ -167,7 +167,7 @@ def test_what_is_exported_reads_back_as_it_was_and_holds_no_secret(fleet):
 
 
 def test_a_variable_in_another_encoding_is_told_where_it_stands():
-    with pytest.raises(InvalidFleet, match=r"\[apps.a\] env.X: contains .* not text in UTF-8"):
+    with pytest.raises(InvalidFleet, match=r"\[apps.a\] env.X: contains .* not UTF-8 text"):
         parse('[apps.a]\nenv = { X = "$Y" }', environ={"Y": "p\udce4ss"})
 
 

@@ -51,7 +51,7 @@ def test_a_peer_without_the_secret_gets_nothing(
     assert not peer.received()
     assert not branch.inlet.messages
     if server == OTHER_SECRET:
-        assert caplog.text.count("secret are the same") == 1
+        assert caplog.text.count("same cluster name and secret") == 1
 
 
 def test_nobody_is_admitted_where_nobody_answers_for_keys(branches, raw_peers, cluster):

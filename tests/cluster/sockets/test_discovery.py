@@ -135,7 +135,7 @@ def test_other_clusters_and_other_secrets_never_meet(branches, caplog):
     assert elsewhere.links.traffic.beacons_refused == 0
     assert not one.inlet.found + stranger.inlet.found + elsewhere.inlet.found
     # Each says it once, however many it hears.
-    assert caplog.text.count("was not made with its secret") == 2
+    assert caplog.text.count("but another secret") == 2
 
 
 def test_a_crowd_speaks_more_seldom():

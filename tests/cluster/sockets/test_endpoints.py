@@ -74,7 +74,7 @@ def test_the_address_to_bind_is_numeric(host, address):
 
 @pytest.mark.parametrize("host", ["no-such-host.invalid", "a..b", "x" * 70 + ".example"])
 def test_a_host_that_has_no_address_cannot_be_bound(host):
-    with pytest.raises(AddressUnavailable, match="not the name of an address"):
+    with pytest.raises(AddressUnavailable, match="not resolve to an address"):
         bindable_address(host)
 
 

@@ -142,9 +142,9 @@ def test_a_taken_port_is_an_error_that_says_what_to_do(taken):
 @pytest.mark.parametrize(
     ("host", "port", "advertise", "why"),
     [
-        ("192.0.2.77", 0, None, "not of this machine"),
-        ("no-such-host.invalid", 0, None, "not the name of an address"),
-        ("127.0.0.1", 65_535, None, "two ports in a row"),
+        ("192.0.2.77", 0, None, "not an address of this machine"),
+        ("no-such-host.invalid", 0, None, "not resolve to an address"),
+        ("127.0.0.1", 65_535, None, "two consecutive ports"),
         ("127.0.0.1", 0, "a host", "--advertise"),
         ("127.0.0.1", 0, "tcp://elsewhere:1", "--advertise"),
     ],

@@ -110,7 +110,7 @@ def test_a_call_is_in_doubt_at_once_when_its_target_begins_another_life():
     _ask(asking, call="3", boot=8)
     assert asking.on_life(2.0, C.branch, 8) == []
     assert asking.on_life(2.0, B.branch, 8) == [
-        _in_doubt("branch 'b' was started again, 2.0 s after it was asked")
+        _in_doubt("branch 'b' was restarted, 2.0 s after it was asked")
     ]
     assert len(asking.on_tick(2.0)) == 1
 

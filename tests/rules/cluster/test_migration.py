@@ -39,7 +39,7 @@ def test_a_move_starts_the_worker_here_and_then_changes_home_and_owner(known):
     assert seat.prepared(THEIRS) == [Write(MOVED)]
     moved = only(ReportEvent, seat.learn(MOVED))
     assert moved.kind == "instance.moved"
-    assert moved.reason == "this branch runs it now, and the copy on branch 'b2' stops"
+    assert moved.reason == "this branch runs it now, and its worker on branch 'b2' stops"
     assert not seat.ownership.keeps("w")
     assert seat.wait(1000) == []
 
@@ -49,7 +49,7 @@ def test_a_move_ends_when_the_worker_does_not_run():
     seat.take(THEIRS)
     ended = seat.prepared(THEIRS, running=False)
     assert only(Abandon, ended).instance == THEIRS
-    assert only(ReportEvent, ended).reason == "its worker does not come to run here: no python"
+    assert only(ReportEvent, ended).reason == "its worker does not start here: no python"
     assert told(ended) == ["instance.not-moved"]
     assert not seat.ownership.keeps("w")
     assert seat.wait(1000) == []
@@ -65,7 +65,7 @@ def test_a_move_ends_at_its_deadline():
 @pytest.mark.parametrize(
     ("meanwhile", "why"),
     [
-        (but(THEIRS, owner="b3", epoch=5), "branch 'b3' took it meanwhile"),
+        (but(THEIRS, owner="b3", epoch=5), "branch 'b3' took it over meanwhile"),
         (edited(THEIRS, deleted=True), "it was deleted"),
         (but(THEIRS, generation=2), "it was deleted"),
     ],
@@ -118,7 +118,9 @@ def test_a_move_waits_for_its_turn():
     assert seat.wait(0.2) == [Prepare(theirs[8])]
     ended = seat.wait(125)
     assert {tell.instance for tell in of(ReportEvent, ended)} == {f"w{n}" for n in range(1, 10)}
-    assert "others were before it for too long" in {tell.reason for tell in of(ReportEvent, ended)}
+    assert "it waited too long behind other moves" in {
+        tell.reason for tell in of(ReportEvent, ended)
+    }
 
 
 def test_a_move_to_a_branch_that_has_just_come_up_waits():
@@ -181,8 +183,8 @@ def test_a_move_that_cannot_be_written_ends():
     ("record", "state", "reason"),
     [
         (THEIRS, FAILED, "this branch runs it now; its branch 'b2' is gone"),
-        (OFF, ALIVE, "it is this branch's now, not enabled"),
-        (OFF, FAILED, "it is this branch's now, not enabled; its branch 'b2' is gone"),
+        (OFF, ALIVE, "it belongs to this branch now, and is not enabled"),
+        (OFF, FAILED, "it belongs to this branch now, and is not enabled; its branch 'b2' is gone"),
     ],
 )
 def test_what_was_moved_is_told_as_it_is(record, state, reason):

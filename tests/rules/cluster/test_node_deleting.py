@@ -80,7 +80,7 @@ def test_one_that_comes_back_joins_anew_and_is_told_what_became_of_it():
     assert all(branch.state(back) is ALIVE for branch in others)
     assert others[1].told()[-1] == "branch.joined"
     (reason,) = readmissions(back)
-    assert "deleted from the cluster by branch 'b0'" in reason
+    assert "branch 'b0' deleted this branch from the cluster" in reason
     assert "cyme move INSTANCE b3" in reason
 
 

@@ -115,7 +115,9 @@ def test_the_reason_says_for_how_long_it_stood_still():
     network.pause(one)
     network.run(60.0)
     network.wake(one)
-    assert [tell.reason for tell in one.did(ReportEvent)] == ["this branch stood still for 59.8 s"]
+    assert [tell.reason for tell in one.did(ReportEvent)] == [
+        "this branch was unresponsive for 59.8 s"
+    ]
     assert one.said(Heartbeat)[-1].lag_ms == 59750
 
 

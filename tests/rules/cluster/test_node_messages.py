@@ -158,11 +158,11 @@ def test_what_becomes_of_a_branch_is_told_once_in_words():
         me.hear(told_items("b", said))
     assert [(tell.kind, tell.reason) for tell in me.did(ReportEvent)] == [
         ("branch.joined", "branch 'a' is in the cluster, at tcp://a:1"),
-        ("branch.suspect", "branch 'a' is silent, says 'b'"),
+        ("branch.suspect", "branch 'a' is silent, according to 'b'"),
         ("branch.returned", "branch 'a' is back at tcp://a:1"),
-        ("branch.failed", "branch 'a' has failed, says 'b'; it was at tcp://a:1"),
+        ("branch.failed", "branch 'a' has failed, according to 'b'; it was at tcp://a:1"),
         ("branch.returned", "branch 'a' is back at tcp://h2:1"),
         ("branch.leaving", "branch 'a' is about to stop"),
-        ("branch.left", "branch 'a' stopped as it was asked to"),
+        ("branch.left", "branch 'a' stopped on request"),
     ]
     assert all(tell.data == {"branch": "a"} for tell in me.did(ReportEvent))

@@ -98,7 +98,7 @@ def test_a_worker_has_two_minutes_to_come_to_run():
     assert seat.wait(119) == []
     ended = seat.wait(2)
     assert only(Abandon, ended).instance == AWAY
-    assert only(ReportEvent, ended).reason == "its worker did not come to run here in 120 s"
+    assert only(ReportEvent, ended).reason == "its worker did not start here within 120 s"
     assert seat.prepared(AWAY) == [Abandon(AWAY)], "nobody asked for it any more"
     assert seat.prepared(AWAY, running=False) == []
 

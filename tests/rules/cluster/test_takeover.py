@@ -42,7 +42,7 @@ def test_takes_over_what_nobody_runs_when_the_grace_is_over():
     assert written.home == "b1"
     taken_over = only(ReportEvent, seat.learn(written))
     assert taken_over.kind == "instance.claimed"
-    assert taken_over.reason == "its branch 'b1' failed and nobody runs it: it runs here now"
+    assert taken_over.reason == "its branch 'b1' failed and no worker answers: it runs here now"
     assert taken_over.data == {"from": "b1", "home": "b1", "epoch": 2}
     assert (taken_over.instance, taken_over.app) == ("w", "shop")
     assert seat.wait(300) == []
@@ -71,7 +71,7 @@ def test_the_grace_for_a_branch_that_nobody_knows_begins_with_this_branch():
     record = only(Examine, seat.wait(2)).instance
     seat.examined(record, Verdict.FREE)
     taken_over = only(ReportEvent, seat.learn(but(record, owner="b2", epoch=2)))
-    assert taken_over.reason.startswith("its branch 'b1' is not there")
+    assert taken_over.reason.startswith("its branch 'b1' is absent")
 
 
 def test_waits_six_times_as_long_while_most_are_failed():
@@ -179,7 +179,8 @@ def test_a_worker_that_is_alive_is_left_alone_and_asked_again_later():
     left = only(ReportEvent, seat.examined(record, Verdict.ALIVE, "w@b1 answered"))
     assert left.kind == "instance.not-claimed"
     assert left.reason == (
-        "its branch 'b1' failed, but its worker is alive and is left alone: w@b1 answered"
+        "its branch 'b1' failed, but its worker is still alive, so it is not taken over: w@b1 "
+        "answered"
     )
     assert seat.wait(59) == []
     again = only(Examine, seat.wait(2)).instance
