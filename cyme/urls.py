@@ -95,7 +95,10 @@ def masked(text: str) -> str:
 
 def masked_in(text: str) -> str:
     """Return a text in which URLs may stand anywhere, with the secrets in them masked."""
-    return _SECRET_IN_TEXT.sub(rf"\1={MASK}", _PASSWORD_IN_TEXT.sub(rf"\1:{MASK}@", text))
+    # Every line of the log comes through here, and most contain neither.
+    if "://" in text:
+        text = _PASSWORD_IN_TEXT.sub(rf"\1:{MASK}@", text)
+    return _SECRET_IN_TEXT.sub(rf"\1={MASK}", text) if "=" in text else text
 
 
 def secrets_in(text: str) -> set[str]:

@@ -13,6 +13,7 @@ import stat
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime
+from functools import lru_cache
 from logging.handlers import WatchedFileHandler
 from pathlib import Path
 from types import TracebackType
@@ -50,8 +51,7 @@ class LineFormatter(logging.Formatter):
         datefmt: str | None = None,  # noqa: ARG002 - the base class's signature
     ) -> str:
         """Return when the record was made, in ISO 8601 and UTC as in the API's replies."""
-        made = datetime.fromtimestamp(record.created, UTC)
-        return f"{made:%Y-%m-%dT%H:%M:%S}.{int(record.msecs):03d}Z"
+        return f"{_second(int(record.created))}.{int(record.msecs):03d}Z"
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as text, without anything that looks like a secret."""
@@ -63,6 +63,11 @@ class LineFormatter(logging.Formatter):
         if record.stack_info:
             lines += self.formatStack(record.stack_info).splitlines()
         return without_secrets("\n    ".join(map(_printable, lines)))
+
+
+@lru_cache(maxsize=1)
+def _second(since_epoch: int) -> str:
+    return f"{datetime.fromtimestamp(since_epoch, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 class StandardError(logging.StreamHandler[TextIO]):
@@ -150,7 +155,8 @@ def _printable(text: str) -> str:
 
 def without_secrets(text: str) -> str:
     """Return ``text`` with the passwords of URLs and Cyme's tokens replaced by asterisks."""
-    return _TOKEN.sub(rf"\g<1>{MASK}", masked_in(text))
+    text = masked_in(text)
+    return _TOKEN.sub(rf"\g<1>{MASK}", text) if "cyme_" in text else text
 
 
 def log_to_stderr(level: str) -> None:
@@ -159,6 +165,9 @@ def log_to_stderr(level: str) -> None:
     logging.getLogger().setLevel(level)
     for name in _CHATTY:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLogger().level))
+    # No line shows where it was made, so logging need not find out ("Optimization" in its HOWTO).
+    logging._srcfile = None  # noqa: SLF001 - the documented switch
+    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging.captureWarnings(capture=True)
 
 

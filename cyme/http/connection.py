@@ -123,8 +123,12 @@ class Connection:
             self._fill(deadline)
 
     def send(self, data: bytes | bytearray) -> None:
+        deadline = time.monotonic() + self._timeouts.send_s
         self._socket.settimeout(self._timeouts.send_s)
-        self._socket.sendall(data)
+        sent = self._socket.send(data)  # it nearly always takes all, and is cheaper than sendall
+        if sent < len(data):
+            self._socket.settimeout(max(deadline - time.monotonic(), _MOMENT_S))
+            self._socket.sendall(memoryview(data)[sent:])
 
     def is_left(self) -> bool:
         """Tell whether the client has closed its end: it waits for nothing more.

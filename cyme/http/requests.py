@@ -5,6 +5,8 @@ from __future__ import annotations
 import contextlib
 import logging
 import time
+from collections.abc import Callable
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote, unquote_to_bytes
@@ -24,6 +26,8 @@ MUST_END = "cyme.must_end"
 
 logger = logging.getLogger(__name__)
 
+_WITHOUT_BODY = frozenset({204, 304})
+
 _QUEUE_SEGMENT = "/queue/"
 _SEGMENTS_BEFORE_URL = 4
 
@@ -31,12 +35,13 @@ _SEGMENTS_BEFORE_URL = 4
 class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
     """Serves the requests of one connection, one after the other.
 
-    pywsgi's class brings the application's side of WSGI. The client's side is replaced: a
-    request is read as one block with deadlines, and a reply leaves in one piece.
+    pywsgi's class calls the application and handles its errors. This class reads a request as one
+    block with deadlines, and sends the head and the body of a reply in one piece.
     """
 
     wsgi_input: Body
-    response_headers: list[tuple[bytes, bytes]]
+    headers_sent: bool
+    response_use_chunked: bool
 
     def __init__(self, sock: Any, address: Any, server: Any) -> None:
         # The base class would open a file on the socket, which knows no deadline.
@@ -61,24 +66,23 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
             if not self._is_handed_off:
                 self.socket.close()
 
-    def finalize_headers(self) -> None:
-        """Say ``Connection: close`` where the connection cannot go on, then as pywsgi does."""
-        if not self.wsgi_input.is_finished:
-            self._must_linger = True
-            self.close_connection = True
-        if self.server.is_stopping:
-            self.close_connection = True
-        if self.close_connection:
-            self.response_headers = [
-                header for header in self.response_headers if header[0].lower() != b"connection"
-            ]
-            self.response_headers.append((b"Connection", b"close"))
-        super().finalize_headers()
-        if self.command == "HEAD":
-            # It is what falcon says of a body that nobody made; a GET would have one.
-            self.response_headers = [
-                header for header in self.response_headers if header != (b"content-length", b"0")
-            ]
+    def start_response(
+        self, status: str, headers: list[tuple[str, str]], exc_info: Any = None
+    ) -> Callable[[bytes], None]:
+        """Take the status and the header fields from the application (PEP 3333)."""
+        if exc_info and self.headers_sent:
+            raise exc_info[1]
+        self.code = int(status[:3])
+        self._status, self._headers = status, headers
+        return self.write
+
+    def write(self, data: bytes) -> None:
+        """Send a piece of the body. The first piece leaves together with the head."""
+        head = b"" if self.headers_sent else self._head()
+        self.headers_sent = True
+        if data and self.response_use_chunked:
+            data = b"%x\r\n%b\r\n" % (len(data), data)
+        self._sendall(head + data)
 
     def log_request(self) -> None:
         """Log the request at debug: no query and no queued URL, which may hold secrets."""
@@ -188,20 +192,43 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         environ[MUST_END] = lambda: self.server.is_stopping or self._connection.is_left()
         self.environ = environ
 
-    def _write_with_headers(self, data: bytes) -> None:
-        self.headers_sent = True
-        self.finalize_headers()
-        fields = [name + b": " + value for name, value in self.response_headers]
-        head = b"\r\n".join([b"HTTP/1.1 " + self.status, *fields, b"\r\n"])
-        if self.response_use_chunked:
-            self._sendall(head)
-            self._write(data)
-        else:
-            self._sendall(head + data)
+    def _head(self) -> bytes:
+        """Return the head of the response, with the fields that frame its body."""
+        headers = self._headers
+        given = {name.lower(): value for name, value in headers}
+        self._must_linger |= not self.wsgi_input.is_finished
+        if self._must_linger or self.server.is_stopping or given.get("connection") == "close":
+            self.close_connection = True
+        if self.command == "HEAD" and given.get("content-length") == "0":
+            # falcon measures the body that nobody made; a GET would have one.
+            headers = [each for each in headers if each[0].lower() != "content-length"]
+        if "connection" in given:
+            headers = [each for each in headers if each[0].lower() != "connection"]
+        lines = [f"HTTP/1.1 {self._status}", *map(": ".join, headers)]
+        if self.close_connection:
+            lines.append("Connection: close")
+        elif self.request_version == "HTTP/1.0":
+            lines.append("Connection: keep-alive")
+        lines.append(_date_field(int(time.time())))
+        if "content-length" not in given and self.code not in _WITHOUT_BODY:
+            if isinstance(self.result, list | tuple):
+                lines.append(f"Content-Length: {sum(map(len, self.result))}")
+            elif self.request_version != "HTTP/1.0":
+                self.response_use_chunked = True
+                lines.append("Transfer-Encoding: chunked")
+        text = "".join(lines)
+        if "\r" in text or "\n" in text:
+            raise ValueError("a header field of the response contains a line break")
+        return ("\r\n".join(lines) + "\r\n\r\n").encode("latin-1")
 
     def _sendall(self, data: bytes | bytearray) -> None:
         self._connection.send(data)
         self.response_length += len(data)
+
+
+@lru_cache(maxsize=1)
+def _date_field(second: int) -> str:
+    return f"Date: {format_date_time(second).decode('ascii')}"
 
 
 def _without_url(path: str) -> str:
@@ -223,7 +250,7 @@ def _reply_bytes(problem: Problem, headers: dict[str, str]) -> bytes:
     body = msgspec.json.encode(problem)
     lines = [
         f"HTTP/1.1 {problem.status} {HTTPStatus(problem.status).phrase}",
-        f"Date: {format_date_time(time.time()).decode('ascii')}",
+        _date_field(int(time.time())),
         f"Content-Type: {MEDIA_TYPE}",
         f"Content-Length: {len(body)}",
         "Cache-Control: no-store",

@@ -1,8 +1,7 @@
 """The HTTP server: gevent's ``pywsgi`` with a stricter reader and limits on everything.
 
-pywsgi calls the application and writes its answer; reading is ours, because pywsgi waits for
-ever for a slow client, answers bad requests in HTML or not at all, and guesses where two
-servers could read a request differently.
+pywsgi only calls the application. Its own reader waits for ever for a slow client, answers bad
+requests in HTML or not at all, and guesses where two servers could read a request differently.
 """
 
 from __future__ import annotations

@@ -6,10 +6,10 @@ commits; writers of one record do, so that none of their changes is lost.
 
 from __future__ import annotations
 
-import threading
-from collections import Counter
 from collections.abc import Iterator
 from contextlib import contextmanager
+
+from gevent.event import Event
 
 from cyme.errors import DeadlineExceeded, Overloaded
 from cyme.models.clock import Clock
@@ -20,46 +20,74 @@ KEYS_MAX = 10_000
 Key = tuple[str, ...]
 
 
+class Changes:
+    """Lets greenlets wait for a change. It costs next to nothing while nobody waits.
+
+    Unlike a condition it needs no lock, because a greenlet runs until it waits.
+    """
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._next: Event | None = None
+
+    def wait(self, deadline: float) -> bool:
+        """Wait for the next change; return whether it came before a monotonic deadline."""
+        left_s = deadline - self._clock.monotonic()
+        if self._next is None:
+            self._next = Event()
+        return left_s > 0 and bool(self._next.wait(left_s))
+
+    def announce(self) -> None:
+        if self._next is not None:
+            self._next.set()
+            self._next = None
+
+
 class Locks:
     """A table of locks, each held by one alone or by many together."""
 
     def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._changed = threading.Condition()
-        self._holders: Counter[Key] = Counter()
+        self._changes = Changes(clock)
+        self._holders: dict[Key, int] = {}
         self._alone: set[Key] = set()
-        self._wanted: Counter[Key] = Counter()  # by who waits to be alone, before new sharers
+        self._wanted: dict[Key, int] = {}  # by who waits to be alone, before new sharers
 
     @contextmanager
     def hold(self, key: Key, *, alone: bool, deadline: float) -> Iterator[None]:
         """Hold the key's lock, alone or together with others, or raise at a monotonic deadline."""
-        with self._changed:
-            if key not in self._holders and len(self._holders) >= KEYS_MAX:
-                raise Overloaded("Too many writes are under way. Try again.", retry_after_s=1.0)
-            self._wanted[key] += alone
-            try:
-                while key in self._alone or (self._holders if alone else self._wanted)[key]:
-                    left_s = deadline - self._clock.monotonic()
-                    if left_s <= 0 or not self._changed.wait(left_s):
-                        raise DeadlineExceeded(
-                            f"Another write of {key[0]} {key[-1]!r} did not end in time. Try again."
-                        )
-            finally:
-                _take_off(self._wanted, key, alone)
-                self._changed.notify_all()
-            self._holders[key] += 1
-            if alone:
-                self._alone.add(key)
+        if key not in self._holders and len(self._holders) >= KEYS_MAX:
+            raise Overloaded("Too many writes are under way. Try again.", retry_after_s=1.0)
+        if self._is_taken(key, alone):
+            self._wait_for(key, alone, deadline)
+        self._holders[key] = self._holders.get(key, 0) + 1
+        if alone:
+            self._alone.add(key)
         try:
             yield
         finally:
-            with self._changed:
-                self._alone.discard(key)
-                _take_off(self._holders, key, 1)
-                self._changed.notify_all()
+            self._alone.discard(key)
+            _count_down(self._holders, key)
+            self._changes.announce()
+
+    def _is_taken(self, key: Key, alone: bool) -> bool:
+        return key in self._alone or key in (self._holders if alone else self._wanted)
+
+    def _wait_for(self, key: Key, alone: bool, deadline: float) -> None:
+        if alone:
+            self._wanted[key] = self._wanted.get(key, 0) + 1
+        try:
+            while self._is_taken(key, alone):
+                if not self._changes.wait(deadline):
+                    raise DeadlineExceeded(
+                        f"Another write of {key[0]} {key[-1]!r} did not end in time. Try again."
+                    )
+        finally:
+            if alone:
+                _count_down(self._wanted, key)
+                self._changes.announce()
 
 
-def _take_off(counts: Counter[Key], key: Key, number: int) -> None:
-    counts[key] -= number
+def _count_down(counts: dict[Key, int], key: Key) -> None:
+    counts[key] -= 1
     if not counts[key]:
         del counts[key]

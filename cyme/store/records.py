@@ -16,7 +16,6 @@ from __future__ import annotations
 
 import logging
 import math
-import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
@@ -40,6 +39,7 @@ from cyme.models.records import (
 from cyme.models.sync_items import Key, key_of
 from cyme.store.index import RecordIndex
 from cyme.store.interfaces import Store
+from cyme.store.locks import Changes
 
 logger = logging.getLogger(__name__)
 
@@ -87,7 +87,7 @@ class RecordStore(RecordIndex):
         self._last_stamp = EPOCH_STAMP
         self._listeners: list[Listener] = []
         self._forgotten_listeners: list[ForgottenListener] = []
-        self._written = threading.Condition()
+        self._written = Changes(clock)
         self._being_written: set[Key] = set()
         self._learned: dict[Key, Record] = {}  # of other branches, not written here yet
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_TOLD_PERIOD_S)
@@ -243,21 +243,17 @@ class RecordStore(RecordIndex):
     def _writing(self, records: Iterable[Record], deadline: float) -> Iterator[None]:
         """Hold the records of these keys, so that nobody else writes them."""
         keys = {key_of(record) for record in records}
-        with self._written:
-            while not keys.isdisjoint(self._being_written):
-                left_s = deadline - self._clock.monotonic()
-                if left_s <= 0 or not self._written.wait(left_s):
-                    raise DeadlineExceeded(
-                        "Another write to the same record did not end in time; nothing changed. "
-                        "Try again."
-                    )
-            self._being_written |= keys
+        while not keys.isdisjoint(self._being_written):
+            if not self._written.wait(deadline):
+                raise DeadlineExceeded(
+                    "Another write of the same did not end in time; nothing changed. Try again."
+                )
+        self._being_written |= keys
         try:
             yield
         finally:
-            with self._written:
-                self._being_written -= keys
-                self._written.notify_all()
+            self._being_written -= keys
+            self._written.announce()
 
     def _take_over(self, records: Iterable[Record]) -> None:
         for record in records:

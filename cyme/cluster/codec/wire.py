@@ -100,6 +100,8 @@ def size_of(item: Item) -> int:
     return max(len(data), ELEMENT_BYTES * count_elements(msgpack.unpackb(data)))
 
 
+_CONTAINERS = (list, tuple, dict)
+
 _KINDS = {row.cls: kind for kind, row in MESSAGES.items()}
 _PUBLISHED = {kind: row for kind, row in MESSAGES.items() if row.cls in get_args(Published)}
 _DIRECTED = {kind: row for kind, row in MESSAGES.items() if row.cls in get_args(Directed)}
@@ -123,10 +125,14 @@ def count_elements(value: object, depth: int = 0) -> int:
     Raises:
         TooLarge: No branch would take it.
     """
-    if not isinstance(value, list | tuple | dict):
+    if not isinstance(value, _CONTAINERS):
         return 1
     if depth == DEPTH_MAX or len(value) > MEMBERS_MAX:
         raise TooLarge("A list or map has too many items, or is nested too deeply.")
     members = value.values() if isinstance(value, dict) else value
     keys = len(value) if isinstance(value, dict) else 0
-    return 1 + keys + sum(count_elements(member, depth + 1) for member in members)
+    count = 1 + keys + len(members)
+    for member in members:
+        if isinstance(member, _CONTAINERS):
+            count += count_elements(member, depth + 1) - 1
+    return count
