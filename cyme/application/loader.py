@@ -155,8 +155,8 @@ class ApplicationLoader:
             reason = masked_text(str(said["error"]), secrets_of(env))[:REASON_CHARS_MAX]
             where = f" ({said['where']})" if said.get("where") else ""
             raise WorkerStartFailed(
-                f"{reason}{where}, when {source.python} loaded the application "
-                f"{source.celery_app!r} in {workdir}; the full output is in "
+                f"{reason.removesuffix('.')}{where}. Cyme loaded {source.celery_app!r} with "
+                f"{source.python} in {workdir}. The full output is in "
                 f"{self._file(source, '.out')}"
             )
         environment = str(Path(source.python).parent.parent)

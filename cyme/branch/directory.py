@@ -93,9 +93,9 @@ class BranchDirectory:
             return chosen
         if wanted not in (None, remembered):
             raise DirectoryUnusable(
-                f"The directory {self.path} belongs to branch {remembered!r}, and this is to be "
-                f"branch {wanted!r}. Start with --id {remembered} or without --id, or choose "
-                "another directory with --instance-dir."
+                f"The directory {self.path} belongs to branch {remembered!r}, not to branch "
+                f"{wanted!r}. Start with --id {remembered} or without --id, or choose another "
+                "directory with --instance-dir."
             )
         return remembered
 
@@ -108,15 +108,14 @@ class BranchDirectory:
         status = self.path.stat()
         if status.st_uid != os.geteuid():
             raise self._unusable(
-                f"it belongs to the user with the number {status.st_uid}, and the branch runs as "
-                f"{os.geteuid()}"
+                f"it belongs to uid {status.st_uid}, and the branch runs as {os.geteuid()}"
             )
         if stat.S_IMODE(status.st_mode) & 0o077:
             entries = {entry.name for entry in self.path.iterdir()}
             if entries and LOCK_FILE not in entries:
                 raise DirectoryUnusable(
-                    f"The directory {self.path} holds files of others than a branch and is open "
-                    f"to other users. Choose another with --instance-dir, or make it private: "
+                    f"The directory {self.path} contains files that are not a branch's, and is "
+                    "open to other users. Choose another with --instance-dir, or make it private: "
                     f"chmod 700 {self.path}"
                 )
             self.path.chmod(0o700)
@@ -146,14 +145,14 @@ class BranchDirectory:
             return None
         except (OSError, ValueError, InvalidRequest) as exc:
             raise DirectoryUnusable(
-                f"{file} should hold the id of this directory's branch, and does not. Write the "
-                "id into it; where no worker runs here any more, removing the file will do."
+                f"{file} does not contain a valid branch id. Write the id of this directory's "
+                "branch into it, or remove the file if no worker runs here."
             ) from exc
 
     def _unusable(self, why: str) -> DirectoryUnusable:
         return DirectoryUnusable(
-            f"The directory {self.path} cannot be used: {why}. Give the branch a directory of its "
-            "own that it may write to, on a disk that has room, with --instance-dir."
+            f"The directory {self.path} cannot be used: {why}. Use --instance-dir to give the "
+            "branch its own writable directory, on a disk with free space."
         )
 
 

@@ -49,19 +49,20 @@ class Exit(IntEnum):
 _CLOSE = 0.5
 #: The command's words for each remedy.
 _REMEDIES = {
-    "list": "'cyme get {name}' lists those that are there",
-    "list-running": "'cyme get tasks --state STARTED' lists those that run",
-    "list-task-names": "'cyme describe app {app}' lists those that it has",
+    "list": "'cyme get {name}' lists the existing ones",
+    "list-running": "'cyme get tasks --state STARTED' lists the running tasks",
+    "list-task-names": "'cyme describe app {app}' lists the registered tasks",
     "create-app": "'cyme create app {app}' creates it",
     "declare-queue": "'cyme create queue {name} -a {app}' declares it",
     "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
     "force": "add --force",
-    "send-token": "'cyme login' keeps one, CYME_TOKEN has one for this once",
+    "send-token": "'cyme login' stores one, or set CYME_TOKEN",
     "list-tokens": (
-        "'cyme context show' shows where it is from, 'cyme-branch token list' which are known"
+        "'cyme context show' shows where it is from, 'cyme-branch token list' lists the known "
+        "tokens"
     ),
     "create-token": (
-        "'cyme-branch token create' on the branch's machine makes one, 'cyme login' keeps it"
+        "'cyme-branch token create' on the branch's machine creates one, 'cyme login' stores it"
     ),
     "name-authority": "with CYME_CA, or --ca of 'cyme context set'",
     "queue-url": "http://host/path?query",

@@ -381,5 +381,5 @@ def _connections(
     tokens = {url: each.strip() for url, each in tokens.items()}
     for each in tokens.values():
         if not each.isascii() or not each.isprintable():
-            raise ValueError("The token has characters that no token has.")
+            raise ValueError("The token contains invalid characters.")
     return Connections(addresses, tokens, ca=ca)

@@ -62,7 +62,7 @@ GATES_MAX = 3
 HUNG_STOP_S = 2.0
 
 ERROR_CHARS_MAX = 1000
-_UNFORESEEN = "the branch met an error of its own; see its log"
+_UNFORESEEN = "internal error in the branch; see its log"
 
 
 @dataclass(slots=True, kw_only=True)
@@ -133,7 +133,7 @@ class ReleaseChecks(UseCases):
         """
         self._owners.merge([app, release])
         if self._records.release(app.name) != release:
-            raise Conflict(f"Release {release.number} has gone on, or was replaced.")
+            raise Conflict(f"Release {release.number} has advanced or was replaced.")
         work = self._works.get(app.name)
         if work is None or work.release != (release.number, release.created_at):
             work = self._works[app.name] = _Work(release=(release.number, release.created_at))

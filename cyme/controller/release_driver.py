@@ -134,7 +134,7 @@ class ReleaseDriver(UseCases):
             if self._can_drive() and self.driver_of(name) == self._records.branch_id:
                 pause_s = self.drive(name)
         except CymeError as exc:
-            logger.warning("the release of %s cannot go on now: %s", name, exc.detail)
+            logger.warning("the release of %s cannot continue now: %s", name, exc.detail)
         except Exception:  # the top of a greenlet; there is a next look
             logger.exception("driving the release of %s failed", name)
         attention.due_at = self._clock.monotonic() + pause_s
@@ -256,7 +256,7 @@ class ReleaseDriver(UseCases):
             except Conflict:
                 ahead.add(branch)
             except CymeError as exc:
-                logger.debug("branch %s reports nothing of a release: %s", branch, exc.detail)
+                logger.debug("cannot get a release report from branch %s: %s", branch, exc.detail)
 
         for_all(sorted(present), ask, at_once_max=AT_A_TIME, timeout_s=2 * ASK_S)
         if ahead:

@@ -27,6 +27,7 @@ from cyme.errors import Conflict, CymeError, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import TaskState
+from cyme.monitoring.diagnosis.words import counted
 from cyme.monitoring.task_filter import TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting
 
@@ -278,7 +279,7 @@ class TaskRetries(UseCases):
             self._retries[retry.id] = ended
             del self._running[retry.id]
             if ended.sent:
-                action = f"{ended.sent} failed tasks run again"
+                action = f"{counted(ended.sent, 'failed task')} run again"
                 self._writes.record("tasks.retried", caller, action)
 
     def _as_it_is(self, retry_id: str) -> TaskRetry:

@@ -18,6 +18,7 @@ from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
 from cyme.monitoring.alerts.rules import NEWER_KINDS, Alert, gravest_first
+from cyme.monitoring.diagnosis.words import counted
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import (
     BranchFigures,
@@ -166,7 +167,7 @@ class Vitals(UseCases):
         require(caller, Role.OPERATOR, "purge queues")
         broker = self._reached(broker, app, queue, timeout_s)
         count = self._parts.watching.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
-        action = f"{count} messages of queue {queue!r} removed"
+        action = f"{counted(count, 'message')} of queue {queue!r} removed"
         self._writes.record("queue.purged", caller, action, app=app, queue=queue, count=count)
         return count
 

@@ -136,7 +136,7 @@ class Instance:
         Parameter(
             Kind.NAMES,
             "Queues",
-            "Names, separated by commas. Each worker also has a queue of its own.",
+            "Names, separated by commas. Each worker also has its own direct queue.",
             group=WORK,
         ),
     )
@@ -189,11 +189,11 @@ class Schedule:
         Parameter(
             Kind.TEXT,
             "Sun",
-            form="an event of the sun, a latitude and a longitude, as sunset 48.2 16.4",
+            form="a solar event, a latitude and a longitude, such as sunset 48.2 16.4",
         ),
     )
     at: str | None = declared(
-        None, Parameter(Kind.TEXT, "At", form="a time, for one run, as 2026-12-24 18:00")
+        None, Parameter(Kind.TEXT, "At", form="the time of a single run, such as 2026-12-24 18:00")
     )
     timezone: str = declared(
         "UTC", Parameter(Kind.TEXT, "Time zone", form="a time zone such as Europe/Vienna")

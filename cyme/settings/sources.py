@@ -109,7 +109,7 @@ def _texts_of(row: Setting, value: object, source: str) -> Sequence[str]:
     """Return what a settings file says, as text, if it has a type that the setting takes."""
     if row.is_list:
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
-            raise SettingsError(f'{source}: it takes a list of texts, as in ["one", "two"].')
+            raise SettingsError(f'{source}: it takes a list of strings, as in ["one", "two"].')
         return value
     types = row.kind.file_types
     # To Python a bool is an int, to the person who wrote it in a file it is not.
@@ -136,7 +136,7 @@ def _find_file(file: str | None, environ: Mapping[str, str], here: Path) -> Path
     # A file that nobody named is taken only from somebody who could change the branch anyway.
     if path.stat().st_uid not in {0, os.getuid()}:
         raise SettingsError(
-            f"{path} belongs to another user. If it is meant, name it: --config {DEFAULT_FILE}."
+            f"{path} belongs to another user. To use it anyway, pass --config {DEFAULT_FILE}."
         )
     return path.absolute()
 
@@ -185,17 +185,17 @@ def _warnings(
             continue
         if source == row.flag:
             yield (
-                f"{row.flag} holds a password, which every user of this machine can read in the "
-                f"list of processes. Set {row.env} instead, or write it into {DEFAULT_FILE}."
+                f"{row.flag} contains a password, which every user of this machine can read in "
+                f"the process list. Set {row.env} instead, or write it into {DEFAULT_FILE}."
             )
         elif source != row.env and path is not None and _readable_by_others(path):
-            yield f"{path} holds a password and others can read it: chmod 600 {path}"
+            yield f"{path} contains a password, and other users can read it: chmod 600 {path}"
     known = [*(row.env for row in TABLE), *_FOREIGN]
     for name in sorted(environ):
         if name.startswith(ENV_PREFIX) and name not in known:
             alike = difflib.get_close_matches(name, known, n=1, cutoff=_LIKENESS_MIN)
             if alike:
-                yield f"{name} is no setting and does nothing. Did you mean {alike[0]}?"
+                yield f"{name} is not a setting and has no effect. Did you mean {alike[0]}?"
 
 
 def _readable_by_others(path: Path) -> bool:

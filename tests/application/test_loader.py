@@ -299,7 +299,7 @@ def test_what_keeps_it_from_loading_is_the_reason(project, code, reason):
     with pytest.raises(WorkerStartFailed, match=reason) as failure:
         applications(project).load(source(project))
     assert "hidden" not in failure.value.detail
-    assert f"when {sys.executable} loaded" in failure.value.detail
+    assert f"with {sys.executable} in" in failure.value.detail
     (output,) = (project / "kept").glob("*.out")
     assert "hello" in output.read_text()
 

@@ -44,7 +44,7 @@ def test_runs_failed_tasks_again(cli, failed, monkeypatch):
     assert "Not done: 1." in cli("retry task/nope task/a", code=8).err
     assert failed.resent == ["a"]
     ran = cli("retry --all --rate 1000 --yes -o json")
-    assert "1 failed tasks match, 1 were sent again." in ran.err
+    assert "1 failed task matches, 1 was sent again." in ran.err
     assert json.loads(ran.out)[0]["sent"] == 1
     assert failed.resent == ["a", "b"]
     cli("retry --stop")

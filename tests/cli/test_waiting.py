@@ -204,7 +204,7 @@ def test_purges_after_showing_how_many(cli, branch):
     ran = cli("purge orders -a shop", code=Exit.REFUSED)
     assert "Delete 3 messages of the queue orders of the app shop?" in ran.err
     ran = cli("purge queue/orders -a shop --yes")
-    assert ran.err == "3 messages were deleted.\n"
+    assert ran.err == "Deleted 3 messages.\n"
     branch.watching.depths["orders"] = 0
     assert "is empty" in cli("purge orders -a shop").err
     cli("wait queue orders -a shop")

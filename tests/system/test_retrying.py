@@ -56,7 +56,7 @@ def test_failures_run_again_by_cause_by_group_and_without_events(post):
     done = post.cyme(f"retry --failure {scales['id']} --rate 1.5 --yes")
     assert " of 6 sent; about " in done
     assert "6 were sent again" in done
-    assert "1 were sent again" in post.cyme("retry -a post --name post.weigh --yes")
+    assert "1 was sent again" in post.cyme("retry -a post --name post.weigh --yes")
     eventually(lambda: len(post.runs("weigh")) == 9, 30)
     assert post.branch.get(f"/cluster/tasks/{unheard}/")["name"] == "post.weigh"
     post.send("stamp", "last")

@@ -93,7 +93,7 @@ def rollback(
     if not releases.is_taken_back(started):
         return _finish(session, started, "done", dry_run=dry_run)
     will_be = "would be" if dry_run else "is"
-    session.say(f"Release {started['number']} {will_be} taken back. {started['way_back']}")
+    session.say(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
     goal = "failed" if started["ended_at"] else "reverted"
     return _finish(session, started, goal, dry_run=dry_run)
 

@@ -171,7 +171,8 @@ def finish(session: Session, app: str, task: str) -> int:
     data |= {name: text for name, text in more.items() if text}
     print_told(session, data, _lines(session, result.value), names=[f"task/{task}"])
     if result.note:
-        session.say(f"There is no result: {result.note}.")
+        ending = "The task succeeded, but there" if result.has_succeeded else "There"
+        session.say(f"{ending} is no result: {result.note}.")
     if not result.has_succeeded:
         session.warn(f"The task {task} ended with {result.state}.")
         return Exit.FAILED
@@ -294,12 +295,12 @@ def purge(session: Session, words: Sequence[str]) -> int:
         session.say(f"The queue {name} of the app {app} is empty.")
         _warn_of_taken(session, app, name)
         return Exit.OK
-    many = "an unknown number of messages" if depth is None else f"{depth} messages"
+    many = "an unknown number of messages" if depth is None else figures.counted(depth, "message")
     session.confirm(
         f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
     done = session.post(app, "queues", name, "purge", expect=depth)
-    session.say(f"{done['purged']} messages were deleted.")
+    session.say(f"Deleted {figures.counted(done['purged'], 'message')}.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)

@@ -45,17 +45,17 @@ _NO_ARGUMENTS = (
     "argument, list them there and name their ids."
 )
 _LEFT_OUT = (
-    ("not_kept", "cannot run again, because their messages were not kept"),
-    ("refused", "have no queue any more"),
-    ("unsure", "may have been sent before the broker became unavailable, and are kept"),
-    ("cancelled", "more were cancelled"),
-    ("succeeded", "others have succeeded since they failed"),
+    ("not_kept", "cannot run again (no message was kept)"),
+    ("refused", "cannot run again (the queue no longer exists)"),
+    ("unsure", "may have been sent before the broker became unavailable (still kept)"),
+    ("cancelled", "more cancelled"),
+    ("succeeded", "more succeeded in the meantime"),
 )
 
 _TAKEN = kinds.ResourceKind("schedules", "schedule", (), "name", (
     kinds.column("entry", flexible=True),
     kinds.column("name", "SCHEDULE", flexible=True),
-    kinds.column("done"),
+    kinds.column("done", "RESULT"),
     kinds.column("missed", "MISSED RUN"),
     kinds.column("why", flexible=True, folds=True),
 ))  # fmt: skip
@@ -140,7 +140,9 @@ def take_over(session: Session, app_name: str, dry_run: bool) -> int:
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
     refused = sum(each["done"] == "refused" for each in taken)
     if refused:
-        session.say(f"{refused} cannot be sent by Cyme.")
+        session.say(f"Cyme cannot send {figures.counted(refused, 'periodic task')}.")
+    if dry_run and taken:
+        session.say("This was a dry run: nothing was changed.")
     return 1 if refused else 0
 
 
@@ -236,7 +238,9 @@ def retry(
     count = _sum(counted, "kept")
     chords = f" ({_sum(counted, 'in_chord')} without their chord's callback)"
     session.confirm(
-        f"Run {count} failed tasks again{chords if _sum(counted, 'in_chord') else ''}", count
+        f"Run {figures.counted(count, 'failed task')} "
+        f"again{chords if _sum(counted, 'in_chord') else ''}",
+        count,
     )
     begun = session.client.retry_tasks(rate=rate, **chosen) if count else counted
     return _tell(session, begun if session.given.nowait else _ended(session, begun))
@@ -278,8 +282,10 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
     if session.given.output is not None:
         print_data(session, [plain(each) for each in retries])
     for each in retries:
-        sent = f"{each['kept']} would be" if each["dry_run"] else f"{each['sent']} were"
-        parts = [f"{each['matched']} failed tasks match", f"{sent} sent again"]
+        were = "was" if each["sent"] == 1 else "were"
+        sent = f"{each['kept']} would be" if each["dry_run"] else f"{each['sent']} {were}"
+        match = "task matches" if each["matched"] == 1 else "tasks match"
+        parts = [f"{each['matched']} failed {match}", f"{sent} sent again"]
         parts += [f"{each[name]} {words}" for name, words in _LEFT_OUT if each.get(name)]
         so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each["state"], "")
         session.say(f"{each['broker']}: {', '.join(parts)}{so_far}.")

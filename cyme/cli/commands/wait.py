@@ -15,7 +15,7 @@ from cyme.cli.options import OUTPUT, WAIT_TIMEOUT, command, option
 from cyme.cli.reading import Wanted, rows_of
 from cyme.cli.releases import SEEN_S, check_outcome, open_release
 from cyme.cli.session import Session
-from cyme.cli.text.figures import parsed
+from cyme.cli.text.figures import counted, parsed
 from cyme.cli.text.tables import Row
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
@@ -96,10 +96,9 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         full = [name for name, depth in depths.items() if depth != 0]
         if full and is_last:
             depth = depths[full[0]]
+            left = "an unknown number of messages" if depth is None else counted(depth, "message")
             raise CommandFailed(
-                f"After {timeout_s:g} s the queue {full[0]} still has "
-                f"{'an unknown number of messages' if depth is None else f'{depth} messages'}.",
-                Exit.TIMED_OUT,
+                f"After {timeout_s:g} s the queue {full[0]} still has {left}.", Exit.TIMED_OUT
             )
         return not full
 

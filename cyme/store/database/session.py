@@ -190,6 +190,9 @@ class DatabaseSession:
             self._backend.back_up(self.db, schema)
         for version in range(schema + 1, newest + 1):
             self._take_step(version)
+        if 0 < schema < newest:
+            name = self._backend.name
+            logger.info("migrated the database %s from schema %d to %d", name, schema, newest)
 
     def _take_step(self, version: int) -> None:
         """Bring the database to a schema from the one before."""
@@ -209,7 +212,6 @@ class DatabaseSession:
         }
         self.insert(AboutTable, [{"name": name, "value": value} for name, value in marks.items()])
         self.db.commit()
-        logger.info("the database %s is at schema %d now", self._backend.name, version)
 
 
 def _insert_statement(db: peewee.Database, table: type[BaseTable], *, replace: bool) -> str:
