@@ -151,7 +151,7 @@ def test_a_task_that_is_not_known_is_refused_with_the_nearest_ones(town):
 def test_an_app_without_an_application_names_the_queue(town):
     here = town["b1"]
     here.declare("orders", app="plain")
-    with pytest.raises(InvalidRequest, match="queue: must be named"):
+    with pytest.raises(InvalidRequest, match="queue: is required"):
         here.operator.task_sending.send("plain", "x")
     here.operator.task_sending.send("plain", "x", queue="orders")
     assert [each.name for each in here.tasks.requests] == ["x"]
