@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from benchmarks.questions import api, branch, cluster, memory, releases, workers
+from benchmarks.questions import api, branch, cluster, memory, releases, scaling, workers
 from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
@@ -48,6 +48,12 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "workers restarted": "max <= 1",
     },
     memory.leak: {"the largest worker, % of its limit": "max <= 110", "tasks lost": "max <= 0"},
+    scaling.flood: {
+        "until a pool has grown, s": "max <= 15",
+        "until a new worker runs, s": "max <= 30",
+        "until new tasks wait under 30 s, s": "max <= 60",
+        "tasks lost or cut": "max <= 0",
+    },
     workers.overload: {
         "paused until its successor answers, s": "max <= 100",
         "killed until its successor answers, s": "max <= 10",

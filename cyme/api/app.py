@@ -34,6 +34,7 @@ from cyme.api.page_files import ROOT, PageResource, is_page, is_visit
 from cyme.api.queued_urls import QueuedUrlsResource
 from cyme.api.queues import QueuesResource
 from cyme.api.releases import ReleasesResource
+from cyme.api.scaling import ScalingResource
 from cyme.api.schedules import SchedulesResource
 from cyme.api.sessions import Authenticate, Sessions
 from cyme.api.streaming.broadcaster import Broadcaster
@@ -76,6 +77,7 @@ _RESOURCES = (
     QueuesResource,
     QueuedUrlsResource,
     ReleasesResource,
+    ScalingResource,
     SchedulesResource,
     TaskChartsResource,
     TaskFailuresResource,

@@ -14,6 +14,8 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, defstruct
 
+from cyme.durations import seconds_in
+from cyme.errors import InvalidRequest
 from cyme.models.fields import (
     DURATION_S_MAX,
     PATH_CHARS_MAX,
@@ -79,6 +81,13 @@ Since = Annotated[
 Expiry = Annotated[
     _DelayOrMoment,
     Meta(description="a number of seconds from 0 to a year, or a time with its time zone"),
+]
+Until = Annotated[
+    _DelayOrMoment,
+    Meta(
+        description="a duration up to a year, in seconds or as 1h, or a moment with its time zone",
+        extra={"read": lambda text: seconds_in(text) or text},
+    ),
 ]
 Port = Annotated[int, Meta(ge=1, le=65535, description="a port number from 1 to 65535")]
 Hostname = Annotated[
@@ -221,3 +230,13 @@ def moment_meant(since: float | datetime | None, now: float) -> float | None:
     if isinstance(since, datetime):
         return since.timestamp()
     return None if since is None else now - since
+
+
+def moment_ahead(until: float | datetime | None, now: float) -> float | None:
+    """Return the moment that an ``Until`` means, in seconds since 1970, UTC."""
+    if until is None:
+        return None
+    moment = until.timestamp() if isinstance(until, datetime) else now + until
+    if not now < moment <= now + DURATION_S_MAX:
+        raise InvalidRequest.of("until", "must be in the future, and at most a year from now")
+    return moment

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import uuid
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -17,12 +17,14 @@ from cyme.api.inputs import (
     InstanceParameters,
     ListParameters,
     Name,
+    Until,
+    moment_ahead,
 )
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, operation
 from cyme.api.replies import Ok, created, in_turns, ok_with, path_of, reply
 from cyme.api.streaming.frames import EventReply
 from cyme.api.workers import InstanceReply, instance_changes, instance_reply
-from cyme.controller.results import FreshStatus
+from cyme.controller.results import FreshStatus, Written
 from cyme.errors import InvalidRequest
 from cyme.masking import harmless_options
 from cyme.models.access import Clearance
@@ -48,7 +50,13 @@ _BROKER_STATS_SECRET = frozenset({"alternates", "login_method", "uri_prefix"})
 _ONE = "/{app}/instances/{name}"
 
 
-class NewInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[misc, call-arg]
+class TimedInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[misc, call-arg]
+    """The parameters of an instance. After ``until``, it finishes its tasks and is deleted."""
+
+    until: Until | None = None
+
+
+class NewInstanceParameters(TimedInstanceParameters, kw_only=True):  # type: ignore[call-arg]
     """The same, and the name; without one the instance is named by a UUID."""
 
     name: Name | None = None
@@ -58,6 +66,12 @@ class StopParameters(msgspec.Struct, kw_only=True):
     """How long the tasks of a worker have that is told to stop; the limit that is set, if None."""
 
     stop_timeout: Delay | None = None
+
+
+class TimedStopParameters(StopParameters, kw_only=True):
+    """The same, and when the instance starts again; never, if None."""
+
+    until: Until | None = None
 
 
 class AutoscaleParameters(msgspec.Struct, kw_only=True):
@@ -121,7 +135,7 @@ class InstancesResource(Resource):
         "Create or change an instance",
         "PUT /{app}/instances[/!]/{name}",
         "PUT /instances[/!]/{name}",
-        takes=InstanceParameters,
+        takes=TimedInstanceParameters,
         statuses=(200, 201),
         headers=CONDITIONS | _PREFER,
     )
@@ -187,7 +201,10 @@ class InstancesResource(Resource):
         return ok_with(tasks)
 
     @operation(
-        "Stop an instance", f"PUT {_ONE}/stop", "PUT /instances/{name}/stop", takes=StopParameters
+        "Stop an instance",
+        f"PUT {_ONE}/stop",
+        "PUT /instances/{name}/stop",
+        takes=TimedStopParameters,
     )
     def stop(self, req: ApiRequest, name: str, app: str | None = None) -> Ok:
         """Stop an instance until it is enabled again; its worker finishes its tasks first.
@@ -198,9 +215,11 @@ class InstancesResource(Resource):
             self._limit_stop(req, name, app, default_s=0.0)
             return Ok()
         tasks = self._service.workers.running_tasks(name, app)
-        self._service.instances.put(
+        until = moment_ahead(req.given.get("until"), self._service.parts.clock.wall())
+        written = self._service.instances.put(
             self._service.find.instance(name, app).app, name, {"is_enabled": False}, **req.call
         )
+        self._service.scaling.stop_until(written.record, until, **req.call)
         self._limit_stop(req, name, app)
         return ok_with(tasks)
 
@@ -238,7 +257,12 @@ class InstancesResource(Resource):
         branch = changes.pop("branch", None)
         pinned = bool(changes.pop("pinned")) if "pinned" in changes else None
         wait_s = preferred_wait_s(req)
-        put = partial(service.instances.put, app, branch=branch, pinned=pinned)
+        put: Callable[..., Written[Instance]] = partial(
+            service.instances.put, app, branch=branch, pinned=pinned
+        )
+        if "until" in changes:
+            until = moment_ahead(changes.pop("until"), service.parts.clock.wall())
+            put = partial(service.scaling.put_until, until, put)
         key = _idempotency_key(req) if name is None else None
         if key is not None:
             # Only the service knows the name that goes with a key, so it is written at once.
@@ -280,7 +304,8 @@ class InstancesResource(Resource):
 
     def _shown(self, req: ApiRequest, instance: Instance, status: FreshStatus) -> InstanceReply:
         spec = self._service.find.effective(instance)
-        return instance_reply(instance, spec, status, req.caller.clearance)
+        mark = self._service.scaling.mark(instance)
+        return instance_reply(instance, spec, status, mark, req.caller.clearance)
 
 
 def _idempotency_key(req: ApiRequest) -> str | None:

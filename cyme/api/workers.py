@@ -24,6 +24,7 @@ from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
 from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
+from cyme.models.scaling import Mark
 from cyme.models.status import InstanceState
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
@@ -85,6 +86,20 @@ class AppReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, ca
     updated_at: datetime
 
 
+class MarkReply(msgspec.Struct, frozen=True, kw_only=True):
+    """What the scaler does with an instance.
+
+    It deletes an instance that it has added, and a temporary one after ``until``. ``concurrency``
+    is the limit to which it has raised the pool.
+    """
+
+    is_added: bool
+    is_retiring: bool
+    concurrency: int | None
+    until: datetime | None
+    stopped_until: datetime | None
+
+
 class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
     """An instance: how it is run, its app's and the usual defaults included, and how it fares.
 
@@ -96,6 +111,7 @@ class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[mis
     queues: Sequence[str]
     own: Sequence[str]
     pinned: bool
+    scaling: MarkReply | None
     state: InstanceState
     reason: str
     since: datetime
@@ -116,7 +132,7 @@ def app_reply(
 
 
 def instance_reply(
-    instance: Instance, spec: WorkerSpec, fresh: FreshStatus, clearance: Clearance
+    instance: Instance, spec: WorkerSpec, fresh: FreshStatus, mark: Mark, clearance: Clearance
 ) -> InstanceReply:
     """Return an instance; ``spec`` has the defaults."""
     status = fresh.status
@@ -125,6 +141,7 @@ def instance_reply(
         instance,
         branch=instance.owner,
         own=_named_in(instance.spec),
+        scaling=None if mark.is_blank else mark,
         state=status.state,
         reason=status.reason,
         since=status.since or instance.created_at,

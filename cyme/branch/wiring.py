@@ -37,6 +37,7 @@ from cyme.branch.supervision import start_applications, start_supervisor
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
+from cyme.brokers.control.load import CeleryLoadProbe
 from cyme.brokers.control.surveys import CelerySurveys
 from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
@@ -212,6 +213,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             thresholds=thresholds_of(settings),
             schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
             is_schedule_known=lambda *about: runs.is_known(*about),  # noqa: PLW0108 - as above
+            scaling=lambda: controller.scaler.conditions(),  # noqa: PLW0108 - as above
             clock_fault=cluster.driver.clock_fault,
             load_failures=known.failures,
             diagnosed=lambda: diagnoses.conditions(),  # noqa: PLW0108 - as above
@@ -252,6 +254,9 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         learning=known,
         task_history=history,
         inspections=inspections,
+        load_probe_of=partial(
+            CeleryLoadProbe, branch_id, serialize, partial(KombuProbe, branch_id=branch_id)
+        ),
         surveys=CelerySurveys(branch_id, serialize),
         foreign_workers=LocalForeignWorkers(),
         adoptions=adoptions,
@@ -326,6 +331,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
     run(controller.adoptions.watch)
     run(controller.release_driver)
+    run(controller.scaler)
     run(parts.queues)
     run(parts.diagnoses)
     run(parts.runs)

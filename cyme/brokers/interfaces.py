@@ -8,9 +8,13 @@ from typing import Protocol
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import Inspection, StrayQueue, StraySearch, WorkerAnswer
 from cyme.models.records import Broker, Queue
+from cyme.models.scaling import WorkerLoad
 from cyme.models.stacks import StackFrame
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import Report, RunningTasks
+
+#: What is said of a queue that does not exist.
+MISSING = "it does not exist on the broker yet; the first worker that consumes from it creates it"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -29,6 +33,10 @@ class QueueStatus:
     consumers: int | None = None
     oldest_at: float | None = None
     error: str = ""
+
+    @property
+    def is_missing(self) -> bool:
+        return self.error == MISSING
 
 
 class Control(Protocol):
@@ -119,6 +127,24 @@ class Inspections(Protocol):
 
     def backend_fault(self, url: str, *, timeout_s: float) -> str:
         """Return why a result backend cannot be used; empty if no fault is seen."""
+
+
+class LoadProbe(Protocol):
+    """Measures the queues and the workers on one broker for the scaler.
+
+    Both measurements raise ``BrokerUnavailable`` if the broker cannot be reached, or hangs.
+    """
+
+    def depths(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, int]:
+        """Return the messages in each queue that could be read; a missing queue has none."""
+
+    def loads(
+        self, nodes: Sequence[str], *, with_scheduled: bool, timeout_s: float
+    ) -> Mapping[str, WorkerLoad]:
+        """Return the load of each worker that answers in time."""
+
+    def close(self) -> None:
+        """Close the connections."""
 
 
 class QueueProbe(Protocol):

@@ -11,6 +11,7 @@ from cyme.cli.exits import CommandFailed, Exit, exit_of, told
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.reading import instance, row_of
 from cyme.client.calls import value_of
+from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
 from cyme.client.messages import ASYNC, path_of, written_path
 
@@ -149,7 +150,7 @@ def stop(session: Session, row: Row) -> None:
     try:
         _stop_worker(session, row, "stop", "will stop")
     except NotFound:  # an older branch knows no such verb, and no limit
-        if session.given.stop_timeout_s is not None:
+        if session.given.stop_timeout_s is not None or session.given.for_s is not None:
             raise
         app, name = str(row["app"]), str(row["name"])
         change(session, kinds.INSTANCES, app, name, {"is_enabled": False}, what="will stop")
@@ -161,7 +162,9 @@ def restart(session: Session, row: Row) -> None:
 
 def _stop_worker(session: Session, row: Row, verb: str, what: str) -> None:
     path = (str(row["app"]), "instances", str(row["name"]), verb)
-    answer = session.post(*path, stop_timeout=session.given.stop_timeout_s)
+    for_s = session.given.for_s
+    answer = session.post(*path, stop_timeout=session.given.stop_timeout_s, until=for_s)
+    what += f" for {duration_text(for_s)}" if for_s else ""
     session.say(f"The instance {row['name']} {what}.{_finishing(answer, verb)}")
 
 

@@ -61,6 +61,7 @@ class Given:
     yes: bool = False
     at_a_time: int | None = None
     stop_timeout_s: float | None = None
+    for_s: float | None = None
     wait: bool = False
     wait_timeout_s: float = WAIT_S
 

@@ -12,6 +12,7 @@ from cyme.client.messages import path_of
 from cyme.client.models import RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
 from cyme.client.releases import Releases
+from cyme.client.scaling import Scaling
 from cyme.client.schedules import Schedules
 from cyme.client.sections import Section
 from cyme.client.tasks import AppTasks, Task, queue_url
@@ -48,6 +49,11 @@ class App(RunsWorkers):
     def releases(self) -> Releases:
         """The app's releases; ``add`` deploys and ``rollback`` rolls back."""
         return Releases(self._calls, self.name)
+
+    @property
+    def scaling(self) -> Scaling:
+        """The app's scaling by waiting time."""
+        return Scaling(self._calls, self.name)
 
     @property
     def tasks(self) -> AppTasks:

@@ -1,36 +1,5 @@
-"""Durations as people write them: ``90``, ``5m``, ``1h30m``, ``2d``."""
+"""Durations as people write them; the API reads them with the same functions."""
 
-from __future__ import annotations
+from cyme.durations import duration_text, seconds_in
 
-import re
-
-_UNITS_S = {"w": 7 * 86400, "d": 86400, "h": 3600, "m": 60, "s": 1}
-_COUNT = r"[0-9]+(?:\.[0-9]+)?"
-_DURATION = re.compile("".join(rf"(?:({_COUNT}){unit})?" for unit in _UNITS_S) + r"\Z")
-_SECONDS = re.compile(rf"{_COUNT}\Z")
-
-
-def seconds_in(text: str) -> float | None:
-    """Return the seconds in a duration, None if the text is none; a bare number is seconds."""
-    text = text.strip()
-    if _SECONDS.match(text):
-        return float(text)
-    found = _DURATION.match(text)
-    if found is None or not text:
-        return None
-    return sum(
-        float(count) * unit_s
-        for count, unit_s in zip(found.groups(), _UNITS_S.values(), strict=True)
-        if count
-    )
-
-
-def duration_text(seconds: float) -> str:
-    """Return a duration so that ``seconds_in`` reads exactly that."""
-    if seconds != int(seconds):
-        return f"{seconds}s"
-    parts, rest = [], int(seconds)
-    for unit in ("d", "h", "m", "s"):
-        count, rest = divmod(rest, _UNITS_S[unit])
-        parts += [f"{count}{unit}"] if count else []
-    return "".join(parts) or "0s"
+__all__ = ["duration_text", "seconds_in"]

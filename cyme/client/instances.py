@@ -43,6 +43,7 @@ MOVE_TIMEOUT_S = 70.0
 class Placement(TypedDict, total=False):
     branch: str | None
     pinned: bool | None
+    until: float | str | datetime | None
 
 
 class InstanceOptions(WorkerOptions, Placement, total=False):
@@ -76,6 +77,7 @@ class Instance(RunsWorkers):
     pids: Field[tuple[int, ...]] = Field("Its processes, the main one first.", tuple)
     restarts: Field[int] = Field("How often its worker was restarted.")
     pinned: Field[bool] = Field("Whether it stays on its branch.", bool)
+    scaling: Field[Info | None] = Field("``is_added``, ``until``, ...; None if it is not scaled.")
     as_of: Field[datetime | None] = Field("When that state was observed.", moment)
 
     @property
@@ -134,9 +136,12 @@ class Instance(RunsWorkers):
         """Start the worker, and return the instance."""
         return self.update(is_enabled=True)
 
-    def stop(self) -> Instance:
-        """Stop the worker, and return the instance."""
-        return self.update(is_enabled=False)
+    def stop(self, until: float | str | datetime | None = None) -> Instance:
+        """Stop the worker, and return the instance. It starts again at ``until``, if given."""
+        if until is None:
+            return self.update(is_enabled=False)
+        self._calls.ask("POST", self._verb("stop"), query={"until": until})
+        return self.refresh()
 
     def restart(self, stop_timeout: float | None = None) -> None:
         """Restart the worker, even if it was given up after too many failures.

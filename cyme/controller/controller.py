@@ -31,6 +31,8 @@ from cyme.controller.release_checks import ReleaseChecks
 from cyme.controller.release_driver import ReleaseDriver
 from cyme.controller.releases import Releases
 from cyme.controller.running_tasks import RunningTasks
+from cyme.controller.scaler import Scaler
+from cyme.controller.scaling import Scalings
 from cyme.controller.schedule_runs import ScheduleRuns
 from cyme.controller.schedules import Schedules
 from cyme.controller.task_cancelling import TaskCancelling
@@ -126,6 +128,8 @@ class Controller:
         self.release_driver = ReleaseDriver(self)
         self.releases = Releases(self)
         self.running_tasks = RunningTasks(self)
+        self.scaler = Scaler(self)
+        self.scaling = Scalings(self)
         self.schedule_runs = ScheduleRuns(self)
         self.schedules = Schedules(self)
         self.statuses = InstanceStatuses(self)

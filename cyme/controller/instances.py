@@ -163,7 +163,7 @@ class Instances(UseCases):
             check_match("instance", before, if_match)
             created = before is None
             belongs_to = known if known is not None else self._not_outdated(home)
-            start = self._pinned(before or self._new_instance(app, name), pinned)
+            start = self._pinned(before or self.new_instance(app, name), pinned)
             proposal = self._controller.judge.instance(start, belongs_to, changes)
             if proposal.record == before:
                 return Written(proposal.record, created=False, changed=False)
@@ -188,7 +188,7 @@ class Instances(UseCases):
             instance = replace(instance, home=instance.owner, epoch=instance.epoch + 1)
         return instance if pinned is None else replace(instance, pinned=pinned)
 
-    def _new_instance(self, app: str, name: str) -> Instance:
+    def new_instance(self, app: str, name: str) -> Instance:
         deleted = self._records.instance_or_tombstone(name)
         return Instance(
             name=InstanceName(name),

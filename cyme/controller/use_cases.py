@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
 
 from cyme.application.known import KnownApplications
-from cyme.brokers.interfaces import Inspections
+from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.surveys import QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
@@ -83,6 +83,7 @@ class ControllerParts:
     #: Writes down what became of tasks; None where that is not to be.
     task_history: HistoryWriter | None = None
     inspections: Inspections | None = None  # asks workers what they do; None where nobody is asked
+    load_probe_of: Callable[[Broker], LoadProbe] | None = None  # None where no app is scaled
     surveys: WorkerSurveys | None = None  # None where no worker is asked
     foreign_workers: ForeignWorkers | None = None  # None where no worker can be adopted
     adoptions: AdoptionFile | None = None  # None where they are remembered in memory alone

@@ -19,9 +19,12 @@ from cyme.application.launch import (
 )
 from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
 from cyme.errors import InvalidRequest
-from cyme.models.records import App, Broker, Instance, Queue, Record, Release
+from cyme.models.policies import value_of
+from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release
 from cyme.models.restart_order import RestartOrder, restart_strategy
+from cyme.models.scaling import MARK, Mark
 from cyme.store.records import RecordStore
+from cyme.store.scaling import mark_of
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.rules.state import DesiredState
 
@@ -66,7 +69,9 @@ def follow_record(
     if record.deleted:
         why_not = "it was deleted"
     pool, strategy = pool_of(spec), restart_strategy(told, application)
-    limits = spec.min_concurrency or 1, spec.max_concurrency or 1
+    # The scaler's changes stay out of the launch, so that they never restart a worker.
+    mark = mark_of(records, record)
+    limits = spec.min_concurrency or 1, max(spec.max_concurrency or 1, mark.concurrency or 1)
     digest_before = managed.desired.digest
     managed.desired = DesiredState(
         runs=not why_not,
@@ -75,7 +80,7 @@ def follow_record(
         why_not=why_not,
         digest=launch.digest if launch is not None else "",
         source=source if launch is None or fallback is not None else None,
-        queues=declared,
+        queues={direct.name: ""} if mark.is_retiring else declared,
         limits=limits if pool.can_autoscale else None,
         answers_when_busy=pool.answers_when_busy,
         runs_greenlets=pool.runs_greenlets,
@@ -112,6 +117,12 @@ def concerned(changed: Iterable[Record], records: RecordStore) -> set[str]:
             names.update(each.name for each in records.instances_of(record.name))
         elif isinstance(record, Release):
             names.update(each.name for each in records.instances_of(record.app))
+        elif isinstance(record, Policy) and record.kind == MARK:
+            # The tombstone of a mark does not name its instance.
+            mark = None if record.deleted else value_of(record, Mark)
+            names.update(
+                [mark.instance] if mark else (i.name for i in records.instances_of(record.app))
+            )
         elif isinstance(record, Queue):
             its = records.instances_of(record.app)
             names.update(each.name for each in its if record.name in each.queues)

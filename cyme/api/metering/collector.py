@@ -102,6 +102,7 @@ class MetricsCollector:
             _of_cluster(figures, measures),
             _of_database(measures),
             _of_queues(figures.queues, self._service.parts.records.place_of),
+            _of_scaling(self._service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self._service.events.now(), self._service),
         ):
@@ -190,6 +191,23 @@ def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) ->
     yield _family("cyme_queue_figures_age_seconds", looks.items())
     yield _family("celery_active_consumer_count", consumers.items())
     yield _family("cyme_queue_oldest_seconds", ages.items())
+
+
+def _of_scaling(service: Controller) -> Iterator[Family]:
+    apps = {(app,): each.groups for app, each in service.scaler.statuses_here() if each.groups}
+    for metric, figure in (
+        ("cyme_scaling_workers", "workers"),
+        ("cyme_scaling_workers_wanted", "wanted"),
+        ("cyme_scaling_workers_needed", "needed"),
+    ):
+        sums = [(app, sum(getattr(each, figure) for each in its)) for app, its in apps.items()]
+        yield _family(metric, sums)
+    waits = {
+        app: [each.wait_s for each in its if each.wait_s is not None] for app, its in apps.items()
+    }
+    yield _family(
+        "cyme_scaling_wait_seconds", [(app, max(its)) for app, its in waits.items() if its]
+    )
 
 
 def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:

@@ -145,6 +145,13 @@ _QUEUES: Final = (
     ),
 )
 
+_SCALING: Final = (
+    _gauge("cyme_scaling_workers", "Workers of an app that the scaler counts", "app"),
+    _gauge("cyme_scaling_workers_wanted", "Workers that an app should have", "app"),
+    _gauge("cyme_scaling_workers_needed", "Workers that it needs now, without its bounds", "app"),
+    _gauge("cyme_scaling_wait_seconds", "How long a task that is sent now will wait", "app"),
+)
+
 _SCHEDULE = ("app", "schedule")
 
 _SCHEDULES: Final = (
@@ -203,6 +210,7 @@ GROUPS: Final[Mapping[str, tuple[Metric, ...]]] = {
     "The cluster": _CLUSTER,
     "The database": _DATABASE,
     "Queues": _QUEUES,
+    "Scaling": _SCALING,
     "Schedules": _SCHEDULES,
     "Tasks": _TASKS,
 }

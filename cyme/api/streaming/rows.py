@@ -138,11 +138,17 @@ class RowCaster:
         apps = {app.name: app for app in service.apps.all()}
         for instance in instances:
             fresh = service.statuses.of(instance)
-            made_of = (instance, apps.get(instance.app), fresh.status)
+            made_of = (
+                instance,
+                apps.get(instance.app),
+                fresh.status,
+                service.scaling.mark(instance),
+            )
             yield "", instance.name, made_of, partial(self._instance, instance, fresh)
 
     def _instance(self, instance: Instance, fresh: FreshStatus, clearance: Clearance) -> object:
-        return instance_reply(instance, self._service.find.effective(instance), fresh, clearance)
+        spec, mark = self._service.find.effective(instance), self._service.scaling.mark(instance)
+        return instance_reply(instance, spec, fresh, mark, clearance)
 
     def _apps(self, instances: Collection[Instance]) -> Iterator[_Row]:
         names: dict[str, list[str]] = {}

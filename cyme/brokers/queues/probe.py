@@ -19,7 +19,7 @@ from kombu import Connection
 from cyme.brokers.connection.calls import BrokerCalls
 from cyme.brokers.connection.connections import LEAVE_S, connection_to, leave, open_channel
 from cyme.brokers.interfaces import QueueStatus
-from cyme.brokers.queues.readers import MISSING, statuses, waiting_tasks
+from cyme.brokers.queues.readers import statuses, waiting_tasks
 from cyme.errors import Conflict
 from cyme.models.records import Broker
 from cyme.models.tasks import WaitingTask
@@ -42,7 +42,7 @@ class KombuProbe:
         def purge(deadline: float) -> int:
             channel, kind = self._open()
             observed = statuses(channel, kind, [queue], deadline)[queue]
-            if observed.error == MISSING:
+            if observed.is_missing:
                 return 0
             if observed.depth is None:
                 raise Conflict(f"Nothing was removed from the queue {queue!r}: {observed.error}.")

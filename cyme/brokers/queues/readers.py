@@ -18,7 +18,7 @@ import redis
 from amqp.exceptions import ChannelError, NotFound
 
 from cyme.brokers.connection.moments import moment_of
-from cyme.brokers.interfaces import QueueStatus
+from cyme.brokers.interfaces import MISSING, QueueStatus
 from cyme.errors import NotSupported
 from cyme.models.inspection import UNREACHABLE
 from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
@@ -30,9 +30,6 @@ MESSAGE_BYTES_MAX = 256 * 1024
 
 #: So many queues of Redis are asked after at once.
 AT_ONCE = 100
-
-#: What is said of a queue that does not exist.
-MISSING = "it does not exist on the broker yet; the first worker that consumes from it creates it"
 
 #: The last elements of a list; those that are too large are left empty.
 READ_SCRIPT: Final = """

@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from cyme.cli import application, earlier_workers, kinds
+from cyme.cli import application, earlier_workers, kinds, scaling
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -122,6 +122,8 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
         row = {"when": kinds.when(row), **row, **_arguments(row)}
         del row["at"]  # which is told by then
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
+    if kind is kinds.INSTANCES and row.get("scaling"):
+        row = {**row, "scaling": scaling.mark_text(row["scaling"])}
     first = {name: row[name] for name in _FIRST if row.get(name)}
     advice = _advice(kind, row)
     if advice:
@@ -137,6 +139,7 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     elif kind in _WITH_INSTANCES:
         if kind is kinds.APPS:
             yield from application.lines_of(session, str(row["name"]))
+            yield from scaling.lines_of(session, str(row["name"]))
         yield from _instances(session, kind, row)
     elif children := row.get("children"):
         yield "children"

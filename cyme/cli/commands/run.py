@@ -91,10 +91,12 @@ def start(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     """
     cyme stop w1 --wait
     cyme stop w1 --stop-timeout 0               drop its running tasks
+    cyme stop w1 --for 1h                       it starts again in an hour
     cyme stop -l zone=a --yes
     """,
 )
 @STOP_TIMEOUT
+@kept("--for SECONDS", "Start them again after this long.")
 @YES
 def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     session.confirm(f"Stop {_count(rows)}", 0 if are_named else len(rows))

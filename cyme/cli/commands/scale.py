@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 import click
 
 from cyme.cli import actions, kinds, waiting
+from cyme.cli.exits import BadUsage
 from cyme.cli.options import (
     APP_NAME,
     INSTANCE,
@@ -26,7 +27,10 @@ from cyme.cli.options import (
 )
 from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, instance
+from cyme.cli.scaling import clock_time, policy_text, wanted_lines
 from cyme.cli.session import Session, present
+from cyme.client.errors import NotFound
+from cyme.client.messages import path_of
 from cyme.models.worker_options import without_beat
 
 if TYPE_CHECKING:
@@ -40,21 +44,37 @@ _IDLE_FIRST = ("disabled", "stopped", "backoff", "unknown", "unresponsive", "pen
 
 @command(
     "scale",
-    """Set the number of instances of an app, or of a group of its instances.
+    """Set the number of instances of an app, or let Cyme scale it by waiting time.
 
-By default the group is all instances of the app. --prefix chooses those named PREFIX-N, and
---selector those with the given labels. New instances are named PREFIX-N with the lowest free
-numbers. They copy the parameters and queues of the oldest instance of the group, or of --like. To
-scale down, the command first deletes instances that do not run, then the youngest.""",
+With --max, Cyme adds and removes workers so that tasks wait for less than --wait-under. It never
+deletes an instance that you created. Without N and without options, the command shows the policy
+and the load.
+
+With N, the command changes a group of instances once. By default the group is all instances of the
+app. --prefix chooses those named PREFIX-N, and --selector those with the given labels. New
+instances are named PREFIX-N with the lowest free numbers. They copy the parameters and queues of
+the oldest instance of the group, or of --like. To scale down, the command first deletes instances
+that do not run, then temporary ones, then the youngest.""",
     """
     cyme scale shop 4                           shop-1, shop-2, shop-3, shop-4
     cyme scale shop 2 --prefix shop-fast        those named shop-fast-N
     cyme scale shop 6 -l zone=a --wait          those with a label, which new ones get too
     cyme scale shop 3 --like w1                 new ones are copies of w1
+    cyme scale shop 6 --for 1h                  the new ones are deleted after an hour
+    cyme scale shop --wait-under 30s --min 1 --max 12
+    cyme scale shop --min 8 --for 2h            then the earlier bounds apply again
+    cyme scale shop --off                       the workers stay as they are
     """,
 )
 @click.argument("app_name", metavar="APP", type=APP_NAME)
-@click.argument("count", metavar="N", type=click.IntRange(0, COUNT_MAX))
+@click.argument("count", metavar="[N]", required=False, type=click.IntRange(0, COUNT_MAX))
+@option("--wait-under SECONDS", "The longest time that a task should wait.  [default: 30s]")
+@option("--min N", "The fewest workers.  [default: 1]", type=click.IntRange(0, COUNT_MAX))
+@option("--max N", "The most workers.", type=click.IntRange(1, COUNT_MAX))
+@option("--max-concurrency N", "Raise each pool up to this size first.", type=click.IntRange(1))
+@option("--calm SECONDS", "Remove workers after this long without need.  [default: 10m]")
+@option("--for SECONDS", "Undo the change after this long.", name="for_s")
+@option("--off", "End the scaling by waiting time.")
 @option("--prefix PREFIX", "Change the group with this prefix.  [default: APP, for names]")
 @selector("Change the group with this label.")
 @option("--like INSTANCE", "Copy new instances from this one.", type=INSTANCE)
@@ -66,18 +86,107 @@ scale down, the command first deletes instances that do not run, then the younge
 def scale(
     session: Session,
     app_name: str,
+    count: int | None,
+    prefix: str | None,
+    labels: Mapping[str, str],
+    like: str | None,
+    queues: str | None,
+    for_s: float | None,
+    off: bool,
+    **bounds: float | None,
+) -> int:
+    changes = present(bounds)
+    if for_s == 0:
+        raise BadUsage("--for needs a duration over 0, such as 1h.")
+    if count is not None:
+        if changes or off:
+            raise BadUsage("Give either a number of instances or the options of a policy.")
+        return _scale_to(session, app_name, count, prefix, labels, like, queues, for_s)
+    if prefix or labels or like or queues or session.given.wait:
+        raise BadUsage("--prefix, --selector, --like, --queues and --wait need a number N.")
+    if off and (changes or for_s):
+        raise BadUsage("--off takes no other option of a policy.")
+    if for_s and not changes:
+        raise BadUsage("--for needs a number of instances, or --min, --max or --wait-under.")
+    session.get(app_name)  # raises if there is no such app
+    if off:
+        _turn_off(session, app_name)
+    elif changes:
+        _set_policy(session, app_name, changes | present({"until": for_s}))
+    else:
+        _show(session, app_name)
+    return 0
+
+
+def _policy_of(session: Session, app: str) -> Row | None:
+    try:
+        policy: Row = session.get(app, "scaling")
+    except NotFound:
+        return None
+    return policy
+
+
+def _set_policy(session: Session, app: str, changes: Mapping[str, float]) -> None:
+    if "max" not in changes and _policy_of(session, app) is None:
+        raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
+    policy = session.calls.value("PUT", path_of(app, "scaling"), members=changes)
+    session.say(f"The app {app} has {policy_text(policy)}.")
+    rows = session.get(app, "instances", details=True)
+    own = [row["name"] for row in rows if row["is_enabled"] and not _is_transient(row)]
+    if len(own) > policy["min"]:
+        session.warn(
+            f"Cyme removes only the workers that it adds, so these stay: {', '.join(own)}. Stop "
+            "them with 'cyme stop' to let the app shrink further; Cyme still copies their settings."
+        )
+    if session.given.output is not None:
+        print_data(session, policy)
+
+
+def _turn_off(session: Session, app: str) -> None:
+    if _policy_of(session, app) is None:
+        session.say(f"The app {app} has no scaling policy.")
+        return
+    session.delete(app, "scaling")
+    session.say(f"The app {app} keeps its present workers. 'cyme scale {app} N' sets their number.")
+
+
+def _show(session: Session, app: str) -> None:
+    policy, wanted = _policy_of(session, app), session.get(app, "wanted")
+    if session.given.output is not None:
+        print_data(session, {**wanted, "policy": policy})
+        return
+    hint = f"no scaling policy; 'cyme scale {app} --wait-under 30s --max 12' sets one"
+    session.out(f"The app {app} has {policy_text(policy) if policy else hint}.")
+    session.out_lines(wanted_lines(wanted))
+
+
+def _is_added(row: Row) -> bool:
+    return bool((row.get("scaling") or {}).get("is_added"))
+
+
+def _is_transient(row: Row) -> bool:
+    return _is_added(row) or bool((row.get("scaling") or {}).get("until"))
+
+
+def _scale_to(
+    session: Session,
+    app_name: str,
     count: int,
     prefix: str | None,
     labels: Mapping[str, str],
     like: str | None,
     queues: str | None,
+    for_s: float | None,
 ) -> int:
     session.get(app_name)  # or it is told that there is none
     everything = session.get("instances", details=True)
+    if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
+        session.say(f"The {len(added)} workers that the scaling policy added do not count here.")
     group = [
         row
         for row in everything
         if row["app"] == app_name
+        and not _is_added(row)
         and (prefix is None or re.fullmatch(rf"{re.escape(prefix)}-\d+", row["name"]))
         and Wanted(labels=labels).fits(row)
     ]
@@ -91,10 +200,16 @@ def scale(
         members: dict[str, Any] = _own(model) | ({"queues": queues} if queues else {})
         if labels:
             members["labels"] = {**(members.get("labels") or {}), **labels}
+        members |= present({"until": for_s})
         create = partial(actions.create, session, kinds.INSTANCES, may_exist=False, app=app_name)
         act = partial(create, members=members)
         goal: waiting.Goal = waiting.is_running
         what = "running"
+    elif for_s:
+        raise BadUsage(
+            f"The group has {len(group)} instances, and a deletion cannot be undone. 'cyme stop "
+            "INSTANCE --for 1h' stops one for a time."
+        )
     else:
         names = [str(row["name"]) for row in _surplus(group, len(group) - count)]
         session.confirm(f"Delete {', '.join(names)}", len(names))
@@ -103,6 +218,9 @@ def scale(
     code = actions.each_of(session, names, act)
     if not names:
         session.say(f"The app {app_name} has {count} instances already.")
+    elif for_s and not code:
+        until = instance(session, names[0])["scaling"]["until"]
+        session.say(f"At {clock_time(until)} the new instances finish their tasks and are deleted.")
     if session.given.wait and names and not code:
         waiting.wait_for(session, names, goal, what)
     if session.given.output is not None:
@@ -116,7 +234,10 @@ def _surplus(group: Sequence[Row], count: int) -> Sequence[Row]:
     """Return those that go: first what does not run, then the youngest."""
     ranks = {state: rank for rank, state in enumerate(_IDLE_FIRST)}
     youngest_first = sorted(group, key=_birth, reverse=True)
-    return sorted(youngest_first, key=lambda row: ranks.get(row["state"], len(ranks)))[:count]
+    return sorted(
+        youngest_first,
+        key=lambda row: (ranks.get(row["state"], len(ranks)), not _is_transient(row)),
+    )[:count]
 
 
 def _birth(row: Row) -> str:

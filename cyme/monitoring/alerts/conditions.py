@@ -86,6 +86,7 @@ class AlertSources:
     schedules: Callable[[], Iterable[Condition]] = tuple
     is_schedule_known: Callable[[AlertKind, Schedule], bool] = lambda _kind, _schedule: True
     memory_growth_of: Callable[[str], str] = lambda _instance: ""
+    scaling: Callable[[], Iterable[Condition]] = tuple
     clock_fault: Callable[[], str] = str
     load_failures: Callable[[], Iterable[LoadFailure]] = tuple
     diagnosed: Callable[[], Iterable[Condition] | None] = tuple
@@ -125,6 +126,7 @@ class Observed:
         yield from self._of_brokers()
         yield from self._of_database()
         yield from self._sources.schedules()
+        yield from self._sources.scaling()
         yield from self._of_clock()
 
     def unseen(self, key: AlertKey) -> Unseen:

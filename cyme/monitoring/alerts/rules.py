@@ -57,6 +57,7 @@ class AlertKind(StrEnum):
     UNMANAGED_WORKER = "unmanaged-worker"
     TASKS_NOT_RUN = "tasks-not-run"
     TASKS_FAILING = "tasks-failing"
+    SCALING_LIMITED = "scaling-limited"
     QUEUE_DEEP = "queue-deep"
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     SCHEDULE_LATE = "schedule-late"
@@ -81,6 +82,7 @@ NEWER_KINDS: Final = frozenset(
         AlertKind.SCHEDULE_NOT_SENT,
         AlertKind.SCHEDULE_DOUBLED,
         AlertKind.MEMORY_GROWING,
+        AlertKind.SCALING_LIMITED,
         AlertKind.ALERT_UNDELIVERED,
     }
 )
@@ -109,6 +111,7 @@ DELAYS: Final = {
     AlertKind.INSTANCE_DISABLED: (0.0, 10.0),
     AlertKind.INSTANCE_UNRESPONSIVE: (60.0, 30.0),
     AlertKind.BRANCH_FAILED: (0.0, 10.0),
+    AlertKind.SCALING_LIMITED: (60.0, 30.0),
     AlertKind.QUEUE_DEEP: (30.0, 60.0),
     AlertKind.QUEUE_UNCONSUMED: (60.0, 30.0),
     AlertKind.SCHEDULE_LATE: (0.0, 10.0),

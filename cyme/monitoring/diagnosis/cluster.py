@@ -98,6 +98,10 @@ _MEANINGS: Final = {
     AlertKind.INSTANCE_DISABLED: _Meaning(
         Cause.INSTANCE_NOT_RUNNING, "{} does not work as it should: {}.", Action.LOGS
     ),
+    AlertKind.SCALING_LIMITED: _Meaning(
+        Cause.SCALING_LIMITED, "The scaler cannot keep the waiting time of {}: {}.",
+        Action.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
+    ),
     AlertKind.QUEUE_DEEP: _Meaning(
         Cause.QUEUE_DEEP, "{} is too deep: {}.", Action.DESCRIBE_QUEUE,
         "Add workers, or raise --alert-queue-depth for this queue.",

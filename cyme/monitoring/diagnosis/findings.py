@@ -50,6 +50,7 @@ class Cause(StrEnum):
     SCHEDULE_NOT_SENT = "schedule-not-sent"
     BEAT_DOUBLED = "beat-doubled"
     MEMORY_GROWING = "memory-growing"
+    SCALING_LIMITED = "scaling-limited"
     BRANCH_FENCED = "branch-fenced"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"

@@ -1,0 +1,80 @@
+"""Measures queues and workers for the scaler: the port ``LoadProbe``.
+
+It has connections of its own, so a worker that is slow to answer it delays no poll of the
+supervisor. It sends only Celery's own commands, which every worker understands.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+
+from cyme.brokers.connection.serializers import Serialize
+from cyme.brokers.control.answers import QUESTIONS, answer_of
+from cyme.brokers.control.control import CeleryControl
+from cyme.brokers.control.mailbox import PendingCommand
+from cyme.brokers.interfaces import ProbeOf
+from cyme.models.records import Broker
+from cyme.models.scaling import WorkerLoad
+
+#: The answers to this many earlier rounds may still arrive.
+ROUNDS_MAX = 5
+
+
+class CeleryLoadProbe(CeleryControl):
+    def __init__(
+        self, branch_id: str, serialize: Serialize, probe_of: ProbeOf, broker: Broker
+    ) -> None:
+        super().__init__(broker, f"{branch_id}-scaler", serialize=serialize)
+        self._queues = probe_of(broker)
+        self._earlier: deque[PendingCommand] = deque(maxlen=ROUNDS_MAX)
+
+    def depths(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, int]:
+        found = self._queues.poll(queues, timeout_s=timeout_s) if queues else {}
+        return {
+            name: status.depth or 0
+            for name, status in found.items()
+            if status.depth is not None or status.is_missing
+        }
+
+    def loads(
+        self, nodes: Sequence[str], *, with_scheduled: bool, timeout_s: float
+    ) -> Mapping[str, WorkerLoad]:
+        if not nodes:
+            return {}
+        names = ["stats", "active_queues", "reserved", "active"]
+        names += ["scheduled"] if with_scheduled else []
+        asked = [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
+        self._ask(asked, timeout_s)
+        loads: dict[str, WorkerLoad] = {}
+        # A solo worker answers between two tasks, mostly too late and only one command.
+        for stats in (*self._earlier, asked[0]):
+            for node in stats.answers.keys() & nodes:
+                load = _load_of({"stats": stats.answers[node]})
+                loads[node] = replace(load, active=load.slots or 1)
+        for node in nodes:
+            if all(node in each.answers for each in asked):
+                loads[node] = _load_of({each.command: each.answers[node] for each in asked})
+        self._earlier.append(asked[0])
+        for stats in self._earlier:
+            stats.answers = {}
+        return loads
+
+    def close(self) -> None:
+        self._queues.close()
+        super().close()
+
+
+def _load_of(answers: Mapping[str, object]) -> WorkerLoad:
+    answer, stats, active = answer_of(answers), answers["stats"], answers.get("active")
+    totals = stats.get("total") if isinstance(stats, Mapping) else None
+    counts = totals.values() if isinstance(totals, Mapping) else ()
+    return WorkerLoad(
+        queues=answer.queues,
+        slots=answer.slots,
+        active=len(active) if isinstance(active, list) else 0,
+        reserved=answer.reserved,
+        begun=sum(each for each in counts if isinstance(each, int)),
+        scheduled=answer.scheduled if "scheduled" in answers else None,
+    )

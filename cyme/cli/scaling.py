@@ -1,0 +1,76 @@
+"""Words for an app's scaling policy and for the scaler's figures."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import TYPE_CHECKING, Any
+
+from cyme.cli.text.clean import one_line
+from cyme.client.durations import duration_text
+from cyme.client.errors import NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from cyme.cli.session import Session
+
+
+def policy_text(policy: Mapping[str, Any]) -> str:
+    """Return a policy as in ``1 to 12 workers, for a wait under 30s``."""
+    text = f"{policy['min']} to {policy['max']} workers"
+    if policy["max_concurrency"]:
+        text += f" of up to {policy['max_concurrency']} slots"
+    text += f", for a wait under {duration_text(policy['wait_under'])}"
+    if policy.get("until"):
+        standing = policy["standing"]
+        then = policy_text(standing) if standing else "no scaling"
+        text += f", until {clock_time(policy['until'])}; then {then}"
+    return text
+
+
+def clock_time(moment: str) -> str:
+    """Return a moment by the local clock, with its date unless that is today."""
+    at, now = datetime.fromisoformat(moment).astimezone(), datetime.now().astimezone()
+    return at.strftime("%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
+
+
+def wanted_lines(wanted: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a line for each group of workers, and one for each obstacle."""
+    for group in wanted["groups"]:
+        parts = [
+            f"workers {group['workers']}, wanted {group['wanted']}",
+            f"waiting {group['waiting']}",
+            f"{group['arrival_rate']:.3g} tasks a second",
+        ]
+        if group["runtime_s"]:
+            parts.append(f"run time {group['runtime_s']:.3g}s")
+        if group["waiting"] and group["wait_s"] is not None:
+            parts.append(f"wait {duration_text(round(group['wait_s']))}")
+        yield one_line(f"{', '.join(group['queues'])}: {', '.join(parts)}")
+    for obstacle in wanted["obstacles"]:
+        yield one_line(f"Limited: {obstacle.removesuffix('.')}.")
+
+
+def lines_of(session: Session, app: str) -> Iterator[str]:
+    """Yield the section of ``cyme describe app``; nothing for an app without a policy."""
+    try:
+        policy = session.get(app, "scaling")
+    except NotFound:
+        return
+    yield "scaling"
+    yield f"  {policy_text(policy)}"
+    try:
+        yield from (f"  {line}" for line in wanted_lines(session.get(app, "wanted")))
+    except Unavailable as exc:
+        yield f"  {one_line(exc.detail)}"
+
+
+def mark_text(mark: Mapping[str, Any]) -> str:
+    """Return what the scaler does with an instance."""
+    parts = (
+        mark["is_added"] and "added by the scaler",
+        mark["is_retiring"] and "finishes its tasks and is then deleted",
+        mark["concurrency"] and f"pool raised to {mark['concurrency']}",
+        mark["until"] and f"kept until {clock_time(mark['until'])}",
+        mark["stopped_until"] and f"stopped until {clock_time(mark['stopped_until'])}",
+    )
+    return "; ".join(part for part in parts if part)

@@ -1,0 +1,121 @@
+"""What the scaler sees of an app at one moment, and what it decides: plain values."""
+
+from __future__ import annotations
+
+from enum import Enum, auto
+
+from cyme.lazy_dataclasses import dataclass
+from cyme.models.scaling import WorkerLoad
+
+
+class Phase(Enum):
+    """The state of an instance, as far as it matters to the scaler."""
+
+    STARTING = auto()
+    RUNNING = auto()
+    FAILING = auto()
+    STOPPED = auto()  # by a person
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Worker:
+    """An instance, and the answers of its worker."""
+
+    name: str
+    phase: Phase = Phase.RUNNING
+    slots_min: int = 1  # its own concurrency
+    slots_max: int = 1  # the concurrency to which the scaler may raise it
+    is_raised: bool = False
+    is_added: bool = False  # whether the scaler created it
+    has_expired: bool = False
+    is_retiring: bool = False
+    retiring_s: float = 0.0  # for how long it has been retiring
+    load: WorkerLoad | None = None  # None if it did not answer
+    direct_depth: int = 0  # the messages in its direct queue
+
+    @property
+    def slots(self) -> int:
+        """How many tasks it can run at a time now."""
+        usual = self.slots_max if self.is_raised else self.slots_min
+        return (self.load.slots if self.load else None) or usual
+
+    @property
+    def active(self) -> int:
+        """How many tasks it runs. A silent worker counts as busy, as a solo worker is."""
+        if self.load is not None:
+            return self.load.active
+        return self.slots if self.phase is Phase.RUNNING else 0
+
+    @property
+    def reserved(self) -> int:
+        return self.load.reserved if self.load else 0
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether it counts as a worker. A failing one does only if the scaler can remove it."""
+        if self.is_retiring or self.has_expired or self.phase is Phase.STOPPED:
+            return False
+        return self.is_added or self.phase is not Phase.FAILING
+
+
+@dataclass(frozen=True, slots=True)
+class Outcome:
+    """A task that has ended."""
+
+    began_at: float  # on the clock of ``now``
+    has_failed: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Group:
+    """The instances of an app that consume from the same queues."""
+
+    queues: tuple[str, ...]
+    workers: tuple[Worker, ...] = ()  # the oldest first
+    depth: int = 0  # the messages at the broker that this group is responsible for
+    new_slots: int = 1  # the ``slots_max`` of a worker that the scaler would add
+    #: Whether it needs a worker even without messages: for broadcasts, or for a run that is due.
+    stays_awake: bool = False
+    outcomes: tuple[Outcome, ...] = ()  # of its latest tasks
+
+    @property
+    def counted(self) -> tuple[Worker, ...]:
+        return tuple(each for each in self.workers if each.is_counted)
+
+
+class Action(Enum):
+    """A change of one instance."""
+
+    RAISE_POOL = auto()
+    LOWER_POOL = auto()
+    ADD = auto()
+    RETIRE = auto()  # it leaves its queues
+    RECALL = auto()  # a retiring worker returns to its queues
+    DELETE = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class Step:
+    """An action, with its reason in words. ``instance`` is empty for ``ADD``."""
+
+    action: Action
+    queues: tuple[str, ...]
+    instance: str
+    reason: str
+    is_raised: bool = False  # whether an added worker begins with a raised pool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupReport:
+    """The figures of a group. None is a figure that is not known."""
+
+    queues: tuple[str, ...]
+    workers: int
+    wanted: int  # the workers that it should have within the bounds
+    needed: int  # the workers that it would need without ``max``
+    slots: int
+    waiting: int
+    arrival_rate: float
+    runtime_s: float | None
+    wait_s: float | None  # how long a task that is sent now will wait
+    obstacle: str = ""  # why it cannot keep the waiting time under the bound; empty if it can
