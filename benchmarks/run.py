@@ -133,14 +133,21 @@ class Run:
 
     def restart(self, id_: str) -> Branch:
         """Start a branch again that was killed, and return it when it knows all others."""
-        process, state = self._start_branch(id_), self.directory / "state"
-        self.wait_until(lambda: process.pid in {each.pid for each in running(state)}, "it runs")
-        found = next(each for each in running(state) if each.pid == process.pid)
-        client = Client(str(found.url), token=found.token)
+        return self.restart_all(id_)[id_]
+
+    def restart_all(self, *ids: str) -> dict[str, Branch]:
+        """Start branches again that were killed, and return them when they know all others."""
+        processes, state = {id_: self._start_branch(id_) for id_ in ids}, self.directory / "state"
+        pids = {process.pid for process in processes.values()}
+        self.wait_until(lambda: pids <= {each.pid for each in running(state)}, "they run")
+        clients = {each.pid: Client(str(each.url), token=each.token) for each in running(state)}
         self.wait_until(
-            lambda: {each.state for each in client.all_branches()} == {"alive"}, "all meet"
+            lambda: all(
+                each.state == "alive" for pid in pids for each in clients[pid].all_branches()
+            ),
+            "all meet",
         )
-        return Branch(client, process)
+        return {id_: Branch(clients[process.pid], process) for id_, process in processes.items()}
 
     def _start_branch(self, id_: str) -> psutil.Popen:
         place = ("-D", self.directory / id_, "--state-dir", self.directory / "state")

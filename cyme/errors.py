@@ -30,6 +30,7 @@ _REMEDIES = {
     "create-app": "PUT /{app}/ creates it",
     "declare-queue": "PUT /{app}/queues/{name}/ declares it",
     "create-schedule": "PUT /{app}/schedules/{name}/ creates it",
+    "create-limit": "PUT /{app}/limits/{name}/ creates it",
     "force": "give force=true",
     "send-token": "send 'Authorization: Bearer TOKEN', or the token as the password of Basic",
     "list-tokens": "'cyme-branch token list' lists the known tokens",

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 
-from benchmarks.questions import api, branch, cluster, memory, releases, scaling, workers
+from benchmarks.questions import api, branch, cluster, limits, memory, releases, scaling, workers
 from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
@@ -46,6 +46,12 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "until it has ended, s": "max <= 60",
         "releases that stayed": "max <= 0",
         "workers restarted": "max <= 1",
+    },
+    limits.limit: {
+        "most at once, over the limit": "max <= 0",
+        "longest time without a start, s": "max <= 2",
+        "longest time below the limit, s": "max <= 2",
+        "tasks lost": "max <= 0",
     },
     memory.leak: {"the largest worker, % of its limit": "max <= 110", "tasks lost": "max <= 0"},
     scaling.flood: {

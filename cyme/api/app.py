@@ -24,6 +24,7 @@ from cyme.api.earlier_workers import EarlierWorkersResource
 from cyme.api.events import EventsResource
 from cyme.api.health import HealthResource
 from cyme.api.instances import InstancesResource
+from cyme.api.limits import LimitsResource
 from cyme.api.login import LoginResource
 from cyme.api.logs import LogsResource
 from cyme.api.metering.collector import MetricsCollector
@@ -79,6 +80,7 @@ _RESOURCES = (
     ReleasesResource,
     ScalingResource,
     SchedulesResource,
+    LimitsResource,
     TaskChartsResource,
     TaskFailuresResource,
     TasksResource,

@@ -113,6 +113,7 @@ class WorkerDefaults:
     task_events: bool = True  # whether workers tell of their tasks
     failed_tasks: bool = True  # whether they keep what it takes to run failed tasks again
     cancelled_tasks: str | None = None  # absolute path of the file that names cancelled tasks
+    limits: str | None = None  # absolute path of the directory with the limits of each app
 
 
 def told_spec(instance: Instance | None, app: App | None) -> WorkerSpec:
@@ -298,7 +299,7 @@ def launch_of(
     node = node_name(instance.name, defaults.branch)
     consumed = [direct_queue_of(instance), *queues]
     named = [queue.name for queue in consumed if _is_named(queue, application)]
-    cancelled = defaults.cancelled_tasks
+    cancelled, limits = defaults.cancelled_tasks, defaults.limits
     covered = {
         "node": node,
         "app": spec.celery_app,
@@ -333,6 +334,7 @@ def launch_of(
             **_declarations([queue for queue in consumed if queue.name not in named]),
             **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
             **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
+            **({} if limits is None else {"CYME_LIMITS": f"{limits}/{instance.app}.json"}),
         },
         workdir=spec.workdir,
         digest=sha256(json.dumps(covered, sort_keys=True).encode()).hexdigest(),

@@ -32,6 +32,7 @@ WORKERS_DIR = "workers"  # apart from the branch's own files, whose names an ins
 DETACHED_LOG_FILE = "cyme-branch.log"
 APPLICATIONS_DIR = "applications"  # what applications said of themselves, and printed
 CANCELLED_TASKS_FILE = "cancelled-tasks"  # read by workers
+LIMITS_DIR = "limits"  # a file for each app with limits, read by its workers
 
 _ID_CHANCE_BYTES = 2
 _ID_FILE_BYTES_MAX = 1024

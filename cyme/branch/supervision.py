@@ -17,7 +17,7 @@ from cyme.application.loader import ApplicationLoader
 from cyme.branch import logs
 from cyme.branch.base import Base
 from cyme.branch.cluster_setup import ClusterSetup
-from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, WORKERS_DIR
+from cyme.branch.directory import APPLICATIONS_DIR, CANCELLED_TASKS_FILE, LIMITS_DIR, WORKERS_DIR
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
@@ -76,6 +76,7 @@ def start_supervisor(
         task_events=not settings.without_task_events,
         failed_tasks=not settings.forget_failed_tasks,
         cancelled_tasks=str(base.directory / CANCELLED_TASKS_FILE),
+        limits=str(base.directory / LIMITS_DIR),
     )
 
     def tend_logs() -> None:

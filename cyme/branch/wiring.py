@@ -29,6 +29,7 @@ from cyme.branch.directory import (
     ADOPTIONS_FILE,
     ALERT_TARGETS_FILE,
     CANCELLED_TASKS_FILE,
+    LIMITS_DIR,
     TASKS_FILE,
     WORKERS_DIR,
 )
@@ -43,6 +44,7 @@ from cyme.brokers.events.listeners import CeleryEventListener
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.browser import KombuBrowser
+from cyme.brokers.queues.limits import KombuLimitReader
 from cyme.brokers.queues.places import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
@@ -69,6 +71,7 @@ from cyme.scheduler.scheduler import Scheduler
 from cyme.settings import Loaded, worker_environment
 from cyme.store.adoptions import AdoptionFile
 from cyme.store.cancelled_tasks import CancelledTasks
+from cyme.store.limit_files import LimitFiles
 from cyme.supervisor.celery_multi.foreign_workers import LocalForeignWorkers
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
@@ -172,6 +175,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     base.lifetimes.step("", cancelled_tasks.load)
     adoptions = AdoptionFile(base.directory / ADOPTIONS_FILE)
     base.lifetimes.step("", adoptions.load)
+    base.lifetimes.run(LimitFiles(base.directory / LIMITS_DIR, records))
     known = start_applications(base)
     supervisor = start_supervisor(base, cluster, brokers, known)
 
@@ -261,6 +265,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         foreign_workers=LocalForeignWorkers(),
         adoptions=adoptions,
         browser=KombuBrowser(branch_id),
+        limit_reader=KombuLimitReader(branch_id),
         read_stacks=read_stacks,
         on_run_by_hand=lambda *its: scheduler.note_run_by_hand(*its),  # noqa: PLW0108 - as above
     )

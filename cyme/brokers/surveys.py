@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
+from cyme.models.limits import Limit, LimitUsage
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
@@ -67,4 +68,21 @@ class QueueBrowser(Protocol):
 
         Raises:
             BrokerUnavailable: The broker cannot be reached.
+        """
+
+
+class LimitReader(Protocol):
+    """Reads the state of limits. Raises ``BrokerUnavailable`` if the broker cannot be reached."""
+
+    def usage(
+        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+    ) -> Sequence[LimitUsage]:
+        """Return the figures of each of an app's limits."""
+
+    def lines(
+        self, broker: Broker, limits: Sequence[tuple[str, Limit]], *, timeout_s: float
+    ) -> AbstractContextManager[Mapping[str, str]]:
+        """Name the queues in which tasks wait for some limits, each with the tasks' own queue.
+
+        ``limits`` are pairs of an app and a limit. The queues exist until the end of the block.
         """

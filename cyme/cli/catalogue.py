@@ -33,6 +33,7 @@ SECTIONS: Mapping[str, Mapping[str, Entry]] = {
         "delete": Entry("Delete apps, instances, queues, schedules or consumers."),
         "scale": Entry("Set the number of instances of an app."),
         "autoscale": Entry("Show or set the limits of an instance's concurrency.", "scale"),
+        "limit": Entry("Limit a task over all workers: at a time, in a period, per tenant."),
     },
     "Run": {
         "start": Entry("Start instances.", "run"),

@@ -76,6 +76,7 @@ def _all(session: Session, kind: str) -> Iterable[Any]:
         "consumer": (*of_app, "instances"),
         "queue": (*of_app, "queues"),
         "schedule": (*(of_app or ("cluster",)), "schedules"),
+        "limit": (*of_app, "limits") if of_app else ("cluster", "limits"),
         "task": ("cluster", "tasks"),
     }
     if kind == "token":

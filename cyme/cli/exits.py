@@ -54,6 +54,7 @@ _REMEDIES = {
     "list-task-names": "'cyme describe app {app}' lists the registered tasks",
     "create-app": "'cyme create app {app}' creates it",
     "declare-queue": "'cyme create queue {name} -a {app}' declares it",
+    "create-limit": "'cyme limit {name} -a {app} --at-once N' creates it",
     "create-schedule": "'cyme create schedule {name} -a {app}' creates it",
     "force": "add --force",
     "send-token": "'cyme login' stores one, or set CYME_TOKEN",

@@ -372,10 +372,25 @@ EARLIER_WORKERS = ResourceKind("earlier-workers", "earlier-worker", ("earlier",)
     column("tasks", "OLDEST", lambda tasks: tasks[0]["name"] if tasks else "", flexible=True),
 ))  # fmt: skip
 
+LIMITS = ResourceKind("limits", "limit", (), "name", (
+    column("name", flexible=True),
+    column("app", flexible=True),
+    number("at_once"),
+    column("rate"),
+    column("per", flexible=True),
+    number("total"),
+    number("in_use"),
+    number("waiting"),
+    number("ready", wide=True),
+    number("waiting_values", wide=True),
+    column("trouble", flexible=True, folds=True),
+))  # fmt: skip
+
 KINDS = (
     *(APPS, INSTANCES, QUEUES, SCHEDULES, CONSUMERS, BRANCHES, TASKS, EVENTS, ALERTS, TOKENS),
     EARLIER_WORKERS,
     FAILURES,
+    LIMITS,
     RELEASES,
     UNMANAGED_WORKERS,
     ADOPTIONS,

@@ -29,7 +29,11 @@ _FRESH_S = 2.0
 
 _UNWATCHED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
 #: Where those of all apps are listed.
-_EVERYWHERE = {kinds.QUEUES: ("queues",), kinds.SCHEDULES: ("cluster", "schedules")}
+_EVERYWHERE = {
+    kinds.QUEUES: ("queues",),
+    kinds.SCHEDULES: ("cluster", "schedules"),
+    kinds.LIMITS: ("cluster", "limits"),
+}
 #: A branch lists so many tasks at most, and says where the next ones are.
 _TASKS_MAX = 500
 
@@ -166,6 +170,12 @@ def _trouble_of(schedule: Row) -> str:
     if run["state"] == "PENDING" and (datetime.now(UTC) - due).total_seconds() > LATE_S:
         return f"no worker has received its run of {clock_time(run['due'])}"
     return ""
+
+
+def _limits(session: Session, wanted: Wanted) -> list[Row]:
+    deleted = "it is deleted; its waiting tasks run as workers become free"
+    rows = _in_apps(session, kinds.LIMITS, wanted.names)
+    return [{**row, "trouble": deleted if row["is_deleted"] else row["warning"]} for row in rows]
 
 
 def _consumers(session: Session, wanted: Wanted) -> list[Row]:
@@ -338,6 +348,7 @@ _READERS: Mapping[ResourceKind, Callable[[Session, Wanted], list[Row]]] = {
     kinds.INSTANCES: _instances,
     kinds.QUEUES: _queues,
     kinds.SCHEDULES: _schedules,
+    kinds.LIMITS: _limits,
     kinds.CONSUMERS: _consumers,
     kinds.BRANCHES: _branches,
     kinds.TASKS: _tasks,

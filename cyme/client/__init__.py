@@ -39,6 +39,7 @@ if TYPE_CHECKING:
     from cyme.client.events import Event, Row
     from cyme.client.info import Info, plain
     from cyme.client.instances import Instance, Instances
+    from cyme.client.limits import Limit, Limits
     from cyme.client.logs import LogStream
     from cyme.client.messages import Reply, Request, Transport
     from cyme.client.queues import Consumers, Queue, Queues
@@ -53,6 +54,7 @@ __all__ = [
     "App", "Apps", "Instance", "Instances", "Queue", "Queues", "Consumers",
     "Schedule", "Schedules", "NextRun", "PastRun", "Release", "Releases", "SettingChange",
     "Branch", "Move", "Token", "Tokens", "Task", "TaskResult", "Scaling",
+    "Limit", "Limits",
     "Event", "EventStream", "Row", "LogStream", "Info", "plain",
     "Reply", "Request", "Transport",
     "ClientError", "BadReply", "BrokerRefused", "Conflict", "ConnectionFailed", "Fault",
@@ -69,6 +71,7 @@ _MODULES = {
     "events": ("Event", "Row"),
     "info": ("Info", "plain"),
     "instances": ("Instance", "Instances"),
+    "limits": ("Limit", "Limits"),
     "logs": ("LogStream",),
     "messages": ("Reply", "Request", "Transport"),
     "queues": ("Consumers", "Queue", "Queues"),

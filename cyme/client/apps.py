@@ -8,6 +8,7 @@ from typing import Any, Self, Unpack
 from cyme.client.arguments import UrlOptions
 from cyme.client.info import Info
 from cyme.client.instances import Instances
+from cyme.client.limits import Limits
 from cyme.client.messages import path_of
 from cyme.client.models import RunsWorkers, WorkerChanges, WorkerOptions, names
 from cyme.client.queues import Queues
@@ -44,6 +45,11 @@ class App(RunsWorkers):
     def schedules(self) -> Schedules:
         """Its periodic tasks."""
         return Schedules(self._calls, (self.name, "schedules"))
+
+    @property
+    def limits(self) -> Limits:
+        """The limits on its tasks over all workers."""
+        return Limits(self._calls, (self.name, "limits"))
 
     @property
     def releases(self) -> Releases:

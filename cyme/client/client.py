@@ -17,6 +17,7 @@ from cyme.client.calls import RETRIES, TIMEOUT_S, Calls, list_of, object_of
 from cyme.client.events import Event, Row
 from cyme.client.info import Info
 from cyme.client.instances import Instances
+from cyme.client.limits import Limit
 from cyme.client.messages import Reply, Transport, path_of
 from cyme.client.queues import Queue, Queues
 from cyme.client.schedules import Schedule
@@ -111,6 +112,11 @@ class Client(Apps):
         """
         found = self._calls.infos("GET", "/cluster/schedules/", query={"runs": runs})
         return [Schedule(self._calls, (each.app, "schedules", each.name), each) for each in found]
+
+    def all_limits(self, *, usage: bool = True) -> list[Limit]:
+        """Return the limits of all apps; without ``usage`` no broker is asked for their figures."""
+        found = self._calls.infos("GET", "/cluster/limits/", query={"usage": usage})
+        return [Limit(self._calls, (each.app, "limits", each.name), each) for each in found]
 
     # --- branches -------------------------------------------------------------------------------
 

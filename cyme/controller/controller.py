@@ -20,6 +20,7 @@ from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.events import Events
 from cyme.controller.instances import Instances, InstanceStatuses
 from cyme.controller.leftovers import Leftovers
+from cyme.controller.limits import Limits
 from cyme.controller.logs import Logs
 from cyme.controller.lookup import Lookup
 from cyme.controller.moves import Moves
@@ -120,6 +121,7 @@ class Controller:
         self.facts = DiagnosisFacts(self)
         self.instances = Instances(self)
         self.leftovers = Leftovers(self)
+        self.limits = Limits(self)
         self.logs = Logs(self)
         self.moves = Moves(self)
         self.own_serializers = OwnSerializers(self)

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
 from cyme.application.known import KnownApplications
 from cyme.brokers.interfaces import Inspections, LoadProbe
 from cyme.brokers.monitor import Brokers
-from cyme.brokers.surveys import QueueBrowser, WorkerSurveys
+from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
@@ -88,6 +88,7 @@ class ControllerParts:
     foreign_workers: ForeignWorkers | None = None  # None where no worker can be adopted
     adoptions: AdoptionFile | None = None  # None where they are remembered in memory alone
     browser: QueueBrowser | None = None  # None where no queue is read
+    limit_reader: LimitReader | None = None  # None where no broker is asked about limits
     #: Reads the stacks of the workers of this branch; None where it runs none.
     read_stacks: ReadStacks | None = None
     #: Is called on every branch when the task of a schedule was sent by request.

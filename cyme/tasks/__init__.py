@@ -33,6 +33,7 @@ from cyme.tasks.events import tell_at_once, tell_groups
 from cyme.tasks.failed_tasks import keep_failed_tasks
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
 from cyme.tasks.handover import make_room
+from cyme.tasks.limits.limiter import apply_limits
 from cyme.tasks.queues import consume_declared, try_later_queues
 from cyme.tasks.rabbitmq import avoid_global_qos
 from cyme.tasks.reach import Reach
@@ -74,6 +75,7 @@ ADDED = (
     tell_release,
     take_runs_once,
     tell_stacks,
+    apply_limits,
 )
 
 RETRY_S_FIRST = 1.0

@@ -53,7 +53,7 @@ def _extended(cls: Any, mixin: type) -> type:
     return type(base.__name__, (mixin, base), {})
 
 
-def _in_pool(pool: Any) -> set[Any]:
+def in_pool(pool: Any) -> set[Any]:
     """Return the tasks that a pool has got and will report the end of."""
     jobs = getattr(getattr(pool, "_pool", None), "_cache", None)
     if jobs is None:  # it is no pool of processes
@@ -105,7 +105,7 @@ class FullPrefetch:
     def on_close(self) -> None:
         running = set(state.active_requests)
         super().on_close()  # type: ignore[misc]
-        forgotten = running - _in_pool(self.pool)
+        forgotten = running - in_pool(self.pool)
         if forgotten and hasattr(getattr(self.pool, "_pool", None), "_worker_active"):
             _spare(self.pool, {each.worker_pid for each in forgotten})
 
@@ -117,7 +117,7 @@ class FullPrefetch:
         self.adjust_prefetch()
 
     def adjust_prefetch(self) -> None:
-        self.carried_over &= _in_pool(self.pool)
+        self.carried_over &= in_pool(self.pool)
         change = self._wanted_count() - self.initial_prefetch_count
         if not change:
             return
@@ -208,7 +208,7 @@ class ProcessScaling:
             self._hub.call_soon(self._release)  # the task that has just ended still counts now
 
     def _release(self) -> None:
-        free = self.max_concurrency - len(_in_pool(self.pool))
+        free = self.max_concurrency - len(in_pool(self.pool))
         while self._held_back and free > 0:
             request = self._held_back.popleft()
             # After a reconnect or a handover the broker has the message again.

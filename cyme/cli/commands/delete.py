@@ -1,4 +1,4 @@
-"""``cyme delete``: apps, instances, queues, schedules, consumers, branches."""
+"""``cyme delete``: apps, instances, queues, schedules, limits, consumers, branches."""
 
 from __future__ import annotations
 
@@ -17,6 +17,7 @@ _DELETED = (
     kinds.INSTANCES,
     kinds.QUEUES,
     kinds.SCHEDULES,
+    kinds.LIMITS,
     kinds.CONSUMERS,
     kinds.BRANCHES,
     kinds.EARLIER_WORKERS,
@@ -34,6 +35,7 @@ _DELETED = (
     cyme delete instances -l zone=a
     cyme delete queue orders -a shop
     cyme delete schedule nightly -a shop
+    cyme delete limit shop.call_api -a shop     its waiting tasks then run
     cyme delete consumer w1 orders
     cyme delete earlier-workers w1              drop the tasks that its restarts left running
     cyme delete app shop --force                with all that belongs to it
@@ -70,7 +72,7 @@ def delete(
         return earlier_workers.end(session, names)
     if session.given.stop_timeout_s is not None and kind is not kinds.INSTANCES:
         raise BadUsage("--stop-timeout is for instances.")
-    if kind in {kinds.QUEUES, kinds.SCHEDULES}:
+    if kind in {kinds.QUEUES, kinds.SCHEDULES, kinds.LIMITS}:
         session.need_app()
     if not names or everything or labels:
         names = _chosen(session, kind, names, labels, everything=everything)
@@ -107,10 +109,13 @@ def _chosen(
         raise BadUsage("Name what to delete, or choose it with --all or --selector.")
     if not everything and not labels:
         raise BadUsage(f"Which {kind.plural}? Name them, or add --all.")
+    if labels and kind not in {kinds.APPS, kinds.INSTANCES}:
+        raise BadUsage(f"--selector is for apps and instances; {kind.plural} have no labels.")
     session.check_app()
     if kind is kinds.APPS and session.given.app:
         raise BadUsage(f"Use 'cyme delete app {session.given.app}', or leave out -a to delete all.")
-    return [str(row[kind.key]) for row in rows_of(session, kind, Wanted(labels=labels))]
+    rows = rows_of(session, kind, Wanted(labels=labels))
+    return [str(row[kind.key]) for row in rows if not row.get("is_deleted")]
 
 
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:

@@ -57,9 +57,9 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
 
 @command(
     "get",
-    "List the objects of a type: apps, instances, queues, schedules, consumers, branches, tasks, "
-    "failures, events, alerts, tokens, earlier-workers or unmanaged-workers. Give the type as its "
-    "singular, plural or short name (a, i, q, s, c, b, t, e).",
+    "List the objects of a type: apps, instances, queues, schedules, limits, consumers, branches, "
+    "tasks, failures, events, alerts, tokens, earlier-workers or unmanaged-workers. Give the type "
+    "as its singular, plural or short name (a, i, q, s, c, b, t, e).",
     """
     cyme get instances                          all of the cluster
     cyme get i -a shop -l zone=a -o wide        of one app, with a label, in full width
@@ -67,6 +67,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get instances -o 'jsonpath={.items[?(@.state=="running")].name}'
     cyme get queues -o wide                     with rates and declarations too
     cyme get schedules                          periodic tasks: the next run, how the last one went
+    cyme get limits                             limits on tasks: how many run, how many wait
     cyme get releases -a shop                   what changed, who did it, and how it went
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart

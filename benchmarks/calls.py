@@ -1,0 +1,24 @@
+"""An application whose task writes down when it starts and ends, by the machine's clock."""
+
+import os
+import time
+from pathlib import Path
+
+from celery import Celery
+
+app = Celery("calls")
+app.conf.task_default_queue = "calls"
+# Redis delivers a killed worker's prefetched messages again only after this time.
+app.conf.broker_transport_options = {"visibility_timeout": 60}
+
+
+def _note(kind: str, number: int) -> None:
+    with Path(os.environ["BENCHMARK"], "calls").open("a") as file:
+        file.write(f"{kind} {number} {time.monotonic():.6f} {os.getsid(0)}\n")
+
+
+@app.task(name="call", ignore_result=True)  # type: ignore[untyped-decorator]
+def call(number: int, seconds: float) -> None:
+    _note("start", number)
+    time.sleep(seconds)
+    _note("end", number)

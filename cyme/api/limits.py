@@ -1,0 +1,147 @@
+"""Limits over all workers of an app: so many tasks at a time, and so many in a period."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from functools import partial
+from typing import Annotated, Final
+
+from msgspec import Meta, Struct
+
+from cyme.api.conditions import CONDITIONS, tag_of
+from cyme.api.inputs import Flag, ListParameters
+from cyme.api.operations import ApiRequest, Resource, operation
+from cyme.api.replies import Ok, reply
+from cyme.errors import CymeError
+from cyme.greenlets.gather import for_all
+from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
+
+#: The broker has this long for the figures of an app, in seconds.
+USAGE_S: Final = 5.0
+APPS_AT_A_TIME: Final = 8
+
+_Count = Annotated[int, Meta(ge=1, le=AT_ONCE_MAX, description=f"a number from 1 to {AT_ONCE_MAX}")]
+_Rate = Annotated[str, Meta(max_length=64, description="starts in a period, like 100/m or 5/10s")]
+_Argument = Annotated[str, Meta(max_length=TASK_CHARS_MAX, description="the name of an argument")]
+
+
+class SharedLimitParameters(Struct, kw_only=True):
+    """A limit. With ``per``, ``at_once`` and ``rate`` apply to each value, and ``total`` to all.
+
+    A parameter that is left out stays as it is, and null removes it.
+    """
+
+    at_once: _Count | None = None
+    rate: _Rate | None = None
+    per: _Argument | None = None
+    total: _Count | None = None
+
+
+class LimitListParameters(Struct, kw_only=True):
+    """Whether the brokers are asked for the figures."""
+
+    usage: Flag = True
+
+
+class LimitReply(Struct, frozen=True, kw_only=True):
+    """A limit, named after its task. The figures are null if the broker was not asked or failed.
+
+    Of the ``waiting`` tasks, ``ready`` ones lack only a free worker. They have ``waiting_values``
+    different values of ``per``. A limit with ``is_deleted`` is listed until its tasks have run.
+    """
+
+    app: str
+    name: str
+    at_once: int | None
+    rate: str | None
+    per: str | None
+    total: int | None
+    is_deleted: bool
+    in_use: int | None
+    waiting: int | None
+    ready: int | None
+    waiting_values: int | None
+    warning: str
+
+
+class LimitsResource(Resource):
+    @operation("List the limits of an app", "GET /{app}/limits", takes=ListParameters)
+    def list_limits(self, req: ApiRequest, app: str) -> Sequence[str | LimitReply]:
+        """List them by task or, with ``details``, with their running and waiting tasks."""
+        self._service.find.app(app)
+        if not req.given["details"]:
+            return [each.task for each in self._service.limits.all(app)]
+        return self._with_usage(app)
+
+    @operation("List the limits of all apps", "GET /cluster/limits", takes=LimitListParameters)
+    def list_all_limits(self, req: ApiRequest) -> Sequence[LimitReply]:
+        limits, apps = self._service.limits, [str(each.name) for each in self._service.apps.all()]
+        found = {app: [self._reply(app, each) for each in limits.all(app)] for app in apps}
+
+        def read(app: str) -> None:
+            found[app] = self._with_usage(app)
+
+        if req.given["usage"]:
+            limited = [app for app in apps if limits.all(app, removed=True)]
+            for_all(limited, read, at_once_max=APPS_AT_A_TIME, timeout_s=2 * USAGE_S)
+        return [each for app in apps for each in found[app]]
+
+    @operation("Show a limit", "GET /{app}/limits/{name}")
+    def show_limit(self, req: ApiRequest, app: str, name: str) -> LimitReply:
+        policy = self._service.limits.get(app, name)
+        req.resp.set_header("ETag", tag_of(policy))  # the figures change without it, so no 304
+        return self._with_usage(app, limits_in([policy]))[0]
+
+    @operation(
+        "Create or change a limit",
+        "PUT /{app}/limits/{name}",
+        takes=SharedLimitParameters,
+        statuses=(200, 201),
+        headers=CONDITIONS,
+    )
+    def put_limit(self, req: ApiRequest, app: str, name: str) -> LimitReply:
+        """Limit the task of that name over all workers of the app."""
+        limits = self._service.limits
+        put, find = partial(limits.put, app, name, req.given), partial(limits.get, app, name)
+        policy = self._write(req, put, app, "limits", name, find=find).record
+        req.resp.set_header("ETag", tag_of(policy))
+        return self._reply(app, limits_in([policy])[0])
+
+    @operation("Delete a limit", "DELETE /{app}/limits[/!]/{name}", headers=CONDITIONS)
+    def delete_limit(self, req: ApiRequest, app: str, name: str) -> Ok:
+        """Remove the limit. The tasks that wait for it run as workers become free."""
+        limits = self._service.limits
+        delete, find = partial(limits.delete, app, name), partial(limits.get, app, name)
+        self._write(req, delete, app, "limits", name, find=find)
+        return Ok()
+
+    def _with_usage(self, app: str, limits: Sequence[Limit] = ()) -> list[LimitReply]:
+        limits = limits or self._service.limits.all(app, removed=True)
+        usages, fault = {}, ""
+        try:
+            usages = {
+                each.task: each for each in self._service.limits.usage(app, timeout_s=USAGE_S)
+            }
+        except CymeError as exc:
+            fault = f"The figures are not known. {exc.detail}"
+        return [
+            self._reply(app, each, usages.get(each.task), fault)
+            for each in limits
+            if each.task in usages or not each.is_removed
+        ]
+
+    def _reply(
+        self, app: str, limit: Limit, usage: LimitUsage | None = None, fault: str = ""
+    ) -> LimitReply:
+        return reply(
+            LimitReply,
+            limit,
+            app=app,
+            name=limit.task,
+            is_deleted=limit.is_removed,
+            in_use=usage and usage.in_use,
+            waiting=usage and usage.waiting_count,
+            ready=usage and usage.ready,
+            waiting_values=usage and usage.values,
+            warning=fault or self._service.limits.warning(app, limit.task),
+        )

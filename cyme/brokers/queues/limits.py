@@ -1,0 +1,99 @@
+"""The port ``LimitReader``. It reads the broker with the same session as workers use."""
+
+from __future__ import annotations
+
+import random
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from itertools import islice
+from typing import TYPE_CHECKING, Any, Final
+
+import gevent
+
+from cyme.brokers.connection.calls import answering
+from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.errors import NotSupported
+from cyme.models.limits import Limit, LimitUsage
+from cyme.models.records import Broker
+
+if TYPE_CHECKING:
+    from cyme.worker_protocol.limits import definitions
+    from cyme.worker_protocol.limits.session import Session
+
+#: The broker is asked for this many lines whether their tasks could start.
+LINES_ASKED_MAX: Final = 100
+#: While a worker reads the list of lines, the branch waits up to this long, in seconds.
+PAUSE_S: Final = 0.05
+
+
+class KombuLimitReader:
+    """The ``LimitReader`` port."""
+
+    def __init__(self, branch_id: str) -> None:
+        self._name = f"cyme-{branch_id}-limits"
+
+    def usage(
+        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+    ) -> list[LimitUsage]:
+        connection = connection_to(broker, self._name)
+        try:
+            with answering(broker, timeout_s):
+                session = _session(connection)
+                return [_usage(session, _at_broker(app, limit)) for limit in limits]
+        finally:
+            leave(connection, LEAVE_S)
+
+    @contextmanager
+    def lines(
+        self, broker: Broker, limits: Sequence[tuple[str, Limit]], *, timeout_s: float
+    ) -> Iterator[Mapping[str, str]]:
+        connection = connection_to(broker, self._name)
+        try:
+            with answering(broker, timeout_s):
+                session = _session(connection)
+                lines = [line for each in limits for line in _lines(session, _at_broker(*each))]
+                kept = {line.name: line.queue for line in lines if session.keep(line)}
+            yield kept
+        finally:
+            leave(connection, LEAVE_S)
+
+
+def _session(connection: Any) -> Session:
+    from cyme.worker_protocol.limits.session import BROKER_KINDS, session_on  # noqa: PLC0415 - rarely needed
+
+    if (kind := connection.transport.driver_type) not in BROKER_KINDS:
+        raise NotSupported(f"Limits do not work on a broker of the kind {kind}.")
+    connect(connection)
+    session = session_on(connection)
+    session.keep_alive()  # which frees the permits of dead workers, if no other worker does
+    return session
+
+
+def _at_broker(app: str, limit: Limit) -> definitions.Limit:
+    from cyme.worker_protocol.limits import definitions  # noqa: PLC0415 - as above
+
+    return definitions.Limit(**limit.for_workers(app))
+
+
+def _lines(session: Session, limit: definitions.Limit) -> Mapping[definitions.Line, int]:
+    while (lines := session.lines(limit, None)) is None:
+        gevent.sleep(random.uniform(0, PAUSE_S))  # noqa: S311 - keeps two readers apart
+    return lines
+
+
+def _usage(session: Session, limit: definitions.Limit) -> LimitUsage:
+    by_queue, by_key = Counter[str](), Counter[str]()
+    for line, length in _lines(session, limit).items():
+        by_queue[line.queue] += length
+        by_key[line.key] += length
+    in_use = session.running(limit)
+    asked = islice(by_key.items(), LINES_ASKED_MAX)
+    ready = sum(session.free(limit, key, length) for key, length in asked)
+    return LimitUsage(
+        task=limit.task,
+        in_use=in_use,
+        waiting=dict(+by_queue),
+        ready=ready if limit.total is None else max(0, min(ready, limit.total - in_use)),
+        values=len(+by_key) if limit.per else 0,
+    )

@@ -1,0 +1,60 @@
+"""``cyme limit``: a limit on a task over all workers of its app."""
+
+from __future__ import annotations
+
+import click
+
+from cyme.cli.exits import BadUsage
+from cyme.cli.kinds import LIMITS
+from cyme.cli.options import OUTPUT, command, option
+from cyme.cli.printing import print_rows, print_told
+from cyme.cli.reading import row_of
+from cyme.cli.session import Session, present
+from cyme.cli.text.tables import Row
+from cyme.client.messages import path_of
+
+_NONE = "none"
+
+
+@command(
+    "limit",
+    "Limit a task over all workers of its app: how many run at a time, and how many start in a "
+    "period. Other tasks wait at the broker and take no worker's slot. The command changes only "
+    f"the options that you give; '{_NONE}' removes one.",
+    """
+    cyme limit shop.call_api -a shop --at-once 20 --rate 100/m
+    cyme limit shop.export -a shop --at-once 2 --per tenant     two for each tenant
+    cyme limit shop.export -a shop --total 10                   and ten for all together
+    cyme limit shop.call_api -a shop --rate none
+    cyme get limits                                             with running and waiting tasks
+    cyme delete limit shop.call_api -a shop
+    """,
+)
+@click.argument("task")
+@option("--at-once N", "Run at most this many at a time.")
+@option("--rate RATE", "Start at most this many in a period: 100/m, 5/10s, 1000/h, 1/d.")
+@option("--per ARGUMENT", "Apply --at-once and --rate to each value of this argument.")
+@option("--total N", "With --per: run at most this many at a time over all values.")
+@OUTPUT
+def limit(session: Session, task: str, **options: str | None) -> None:
+    app, given = session.need_app(), present(options)
+    if not given:
+        print_rows(session, LIMITS, [row_of(session, LIMITS, task)], single=True)
+        return
+    for name, value in given.items():
+        if not value.strip():  # the variable in it may not be set
+            raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
+    members = {name: None if value.lower() == _NONE else value for name, value in given.items()}
+    row = session.calls.value("PUT", path_of(app, "limits", task), members=members)
+    print_told(session, row, [], names=[LIMITS.name_of(row)])
+    session.say(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
+    if row["warning"]:
+        session.warn(row["warning"])
+
+
+def _in_words(row: Row) -> str:
+    at_once = [f"{row['at_once']} at a time"] if row["at_once"] else []
+    each = " and ".join(filter(None, [*at_once, row["rate"]]))
+    per = f" for each {row['per']}" if row["per"] else ""
+    total = f", and to {row['total']} at a time in total" if row["total"] else ""
+    return f"{each}{per}{total}"

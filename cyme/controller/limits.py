@@ -1,0 +1,131 @@
+"""Use cases of limits over all workers of an app. ``task_limits`` has Celery's own, per worker."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Final
+
+from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases, remote
+from cyme.controller.writes import check_match
+from cyme.errors import NotFound, NotSupported, Remedy, TooLarge
+from cyme.models.access import Caller, Role, require
+from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
+from cyme.models.policies import policy_name, value_of
+from cyme.models.records import Policy
+
+if TYPE_CHECKING:
+    from cyme.controller.controller import Controller
+
+#: The figures of the broker serve all who ask for this long, in seconds.
+FRESH_S: Final = 0.5
+
+
+class Limits(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._read: dict[str, tuple[float, Sequence[Limit], tuple[LimitUsage, ...]]] = {}
+
+    def all(self, app: str, *, removed: bool = False) -> list[Limit]:
+        """Return the limits of an app; with ``removed`` also those that tasks may be left of."""
+        limits = limits_in(self._records.policies_of(app, KIND))
+        return [each for each in limits if removed or not each.is_removed]
+
+    def get(self, app: str, task: str) -> Policy:
+        policy = self._policy(self._find.app(app).name, task)
+        if policy is None:
+            raise NotFound.of("limit", task, Remedy("create-limit", app, task))
+        return policy
+
+    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> Limit:
+        """Return a limit as a change would leave it, or raise the fault of the change."""
+        policy = self._policy(app, task)
+        if policy is None and len(self.all(app)) >= LIMITS_PER_APP_MAX:
+            raise TooLarge(f"The app {app!r} has {LIMITS_PER_APP_MAX} limits already. Delete one.")
+        return changed_limit((policy and value_of(policy, Limit)) or Limit(task=task), changes)
+
+    def put(
+        self,
+        app: str,
+        task: str,
+        changes: Mapping[str, Any],
+        *,
+        caller: Caller,
+        if_match: int | None = None,
+        timeout_s: float,
+    ) -> Written[Policy]:
+        """Create a limit, or change some of its fields."""
+        require(caller, Role.OPERATOR, "change limits")
+        deadline = self._deadlines.after(timeout_s)
+        with self._writes.holding(KIND, app, task, deadline):
+            record, before = self._find.app(app), self._policy(app, task)
+            check_match(KIND, before, if_match)
+            limit = self.proposal(app, task, changes)
+            if before is not None and value_of(before, Limit) == limit:
+                return Written(before, created=False, changed=False)
+            policy = self._writes.policy_with(record, policy_name(KIND, task), limit)
+            self._writes.commit([policy], deadline)
+        kind = "limit.created" if before is None else "limit.changed"
+        self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
+        return Written(policy, created=before is None, changed=True)
+
+    def delete(
+        self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
+    ) -> None:
+        """Remove a limit. The tasks that wait for it run as workers become free."""
+        require(caller, Role.OPERATOR, "delete limits")
+        deadline = self._deadlines.after(timeout_s)
+        with self._writes.holding(KIND, app, task, deadline):
+            check_match(KIND, self.get(app, task), if_match)
+            name = policy_name(KIND, task)
+            removed = self._writes.policy_with(self._find.app(app), name, Limit(task=task))
+            self._writes.commit([removed, *self._oldest_removed(app)], deadline)
+        action = f"the limit of {task} deleted"
+        self._writes.record("limit.deleted", caller, action, app=app, task=task)
+
+    def warning(self, app: str, task: str) -> str:
+        """Return why a limit may have no effect; empty if no reason is known."""
+        application = self._records.said(self._find.app(app).spec)
+        if application is None or not application.tasks or task in application.tasks:
+            return ""
+        return f"The application of {app} has no task named {task!r}."
+
+    def usage(self, app: str, *, timeout_s: float) -> Sequence[LimitUsage]:
+        """Return the figures of an app's limits, and of removed ones that tasks are left of.
+
+        An app that has never had a limit costs no call of a branch or a broker.
+        """
+        if not self.all(app, removed=True):
+            return ()
+        broker = self._find.broker_of(self._find.app(app))
+        return self._owners.at_leader(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
+
+    @remote(writes=False)
+    def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:
+        reader, limits = self._parts.limit_reader, self.all(app, removed=True)
+        if reader is None:
+            raise NotSupported("Only a running branch reads the figures of limits.")
+        now = self._clock.monotonic()
+        self._read = {name: each for name, each in self._read.items() if now - each[0] < FRESH_S}
+        if app in self._read and self._read[app][1] == limits:
+            return self._read[app][2]
+        broker = self._find.broker_of(self._find.app(app))
+        read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
+        usages = tuple(usage for limit, usage in read if usage.waiting or not limit.is_removed)
+        self._read[app] = (self._clock.monotonic(), limits, usages)
+        return usages
+
+    def _policy(self, app: str, task: str) -> Policy | None:
+        policy = self._records.policy(app, policy_name(KIND, task))
+        return None if policy is None or _is_removed(policy) else policy
+
+    def _oldest_removed(self, app: str) -> list[Policy]:
+        """Return tombstones for the removed limits beyond the number that an app keeps."""
+        removed = filter(_is_removed, self._records.policies_of(app, KIND))
+        by_age = sorted(removed, key=lambda policy: policy.updated_at)
+        return [self._writes.tombstone(each) for each in by_age[:-LIMITS_PER_APP_MAX]]
+
+
+def _is_removed(policy: Policy) -> bool:
+    limit = value_of(policy, Limit)
+    return limit is None or limit.is_removed

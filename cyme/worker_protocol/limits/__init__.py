@@ -1,0 +1,1 @@
+"""The state of limits at the broker. ``cyme.tasks.limits`` explains how workers use it."""

@@ -1,0 +1,266 @@
+"""A session on RabbitMQ, which needs no plugin and no other server.
+
+* A *counter* is an empty queue, and its value the number of its consumers. RabbitMQ removes the
+  consumers of a connection that ends. No message is held, so ``consumer_timeout`` does not apply.
+* The log of starts is a queue with one message for each start, which expires after the period.
+* A line is a queue. AMQP cannot list queues, so each line has a *ticket* in the queue
+  ``<limit>.lines``. One session at a time reads the tickets, and puts them back.
+
+A session counts as a *user* of each line that it adds to or takes from. It sends a ticket before it
+adds. A line and its ticket are deleted only while the line is empty and has no user. The deleting
+session joins the counter ``closing`` and then reads the users; a new user joins the users and then
+reads ``closing``. So at least one of the two sees the other, and withdraws.
+"""
+
+from __future__ import annotations
+
+import socket
+import time
+from collections.abc import Container, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+from typing import Any
+
+from amqp import Message, spec
+
+from cyme.worker_protocol.limits.definitions import Limit, Line
+from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
+from cyme.worker_protocol.rabbitmq import copy_of
+
+#: The header of a waiting message with the exchange and the routing key that it was sent to.
+ORIGIN_HEADER = "cyme_origin"
+
+#: RabbitMQ deletes a counter that nobody has used for this long, in seconds.
+UNUSED_S = 120
+#: A session leaves a line, and deletes it, after it has been idle for this long, in seconds.
+IDLE_S = 10.0
+
+_PERSISTENT = 2
+_CLASSIC = {"x-queue-type": "classic"}  # the counts of other types are not exact
+
+
+@dataclass
+class _Use:
+    """A session's use of a line."""
+
+    tag: str
+    used_at: float
+    has_ticket: bool = False
+
+
+class AmqpSession:
+    """The ``Session`` port."""
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        connection.connection.sock.settimeout(ANSWER_S)
+        # RabbitMQ closes a channel for a fault with a message. The permits must outlast that.
+        self._counters = connection.channel()
+        self._messages = connection.channel()
+        self._messages.confirm_select()
+        self._messages.events["basic_return"].add(self._on_return)
+        self._is_returned = False
+        self._declared_at: dict[str, float] = {}
+        self._uses: dict[Line, _Use] = {}
+        self._taken: dict[int, Line] = {}
+        self._unused_since: dict[Line, float] = {}
+
+    def acquire(self, limit: Limit, key: str) -> list[str] | None:
+        tags = []
+        for counter in limit.counters(key):
+            tags.append(self._join(counter.name))
+            if counter.most is not None and self._count(counter.name) > counter.most:
+                break
+        else:
+            if limit.starts is None or self._log_start(limit, key, limit.starts):
+                return tags
+        self.release(tags)
+        return None
+
+    def register(self, limit: Limit, key: str) -> list[str]:
+        return [self._join(counter.name) for counter in limit.counters(key)]
+
+    def release(self, permit: list[str]) -> None:
+        for tag in permit:
+            self._counters.basic_cancel(tag)
+
+    def free(self, limit: Limit, key: str, wanted: int) -> int:
+        for counter in limit.counters(key):
+            if counter.most is not None and wanted > 0:
+                wanted = min(wanted, counter.most - self._count(counter.name))
+        if limit.starts is not None and wanted > 0:
+            wanted = min(wanted, limit.starts - self._started(limit, key))
+        return max(0, wanted)
+
+    def park(self, line: Line, message: Any) -> None:
+        use = self._enter(line)
+        if use is None:
+            raise NotParked("the line is being deleted")
+        if not use.has_ticket:
+            self._declare(_list_of(line.limit))
+            self._store(_list_of(line.limit), Message(line.entry.encode()))
+            use.has_ticket = True
+        copy, delivery = copy_of(self._messages, message), message.delivery_info
+        copy.headers[ORIGIN_HEADER] = [delivery.get("exchange"), delivery.get("routing_key")]
+        copy.properties.pop("expiration", None)  # Celery reports an expired task; RabbitMQ does not
+        self._store(line.name, copy)
+
+    def take(self, line: Line, channel: Any) -> Any:
+        raw = self._messages.basic_get(line.name) if self._enter(line) else None
+        if raw is None:
+            return None
+        message = channel.message_to_python(raw)
+        exchange, routing_key = (message.headers or {}).pop(ORIGIN_HEADER, ("", line.queue))
+        message.delivery_info.update(exchange=exchange, routing_key=routing_key)
+        self._taken[message.delivery_tag] = line
+        return message
+
+    def settle(self, tag: int, *, requeue: bool) -> None:
+        del self._taken[tag]
+        if requeue:
+            self._messages.basic_reject(tag, requeue=True)
+        else:
+            self._messages.basic_ack(tag)
+
+    def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
+        with self._joined(f"{limit.name}.reading") as readers:
+            if readers > 1:
+                return None
+            tickets = self._read_tickets(limit)
+            wanted = [line for line in tickets if queues is None or line.queue in queues]
+            lengths = {line: self._declare(line.name).message_count for line in wanted}
+            for line, length in lengths.items():
+                if length:
+                    self._unused_since.pop(line, None)
+                elif self._delete_if_unused(line):
+                    self._messages.basic_ack(tickets.pop(line))
+            for tag in tickets.values():
+                self._messages.basic_reject(tag, requeue=True)
+            self._declare(_list_of(limit.name))  # the tickets are back before the next one reads
+        return {line: length for line, length in lengths.items() if length}
+
+    def keep(self, line: Line) -> bool:
+        return self._enter(line) is not None
+
+    def running(self, limit: Limit) -> int:
+        return self._count(limit.in_use)
+
+    def keep_alive(self) -> None:
+        with suppress(socket.timeout):
+            while True:
+                self._connection.drain_events(timeout=0.001)
+        self._connection.heartbeat_check()
+        now, busy = time.monotonic(), set(self._taken.values())
+        for line, use in list(self._uses.items()):
+            if line not in busy and now - use.used_at > IDLE_S:
+                self._messages.basic_cancel(self._uses.pop(line).tag)
+        for moments, kept_s in ((self._declared_at, IDLE_S), (self._unused_since, UNUSED_S)):
+            for each in [each for each, at in moments.items() if now - at > kept_s]:
+                del moments[each]  # type: ignore[arg-type]
+
+    # Counters
+
+    def _count(self, counter: str) -> int:
+        count = self._declare(counter, UNUSED_S).consumer_count
+        self._declared_at[counter] = time.monotonic()
+        return int(count)
+
+    def _join(self, counter: str, channel: Any = None) -> str:
+        if time.monotonic() - self._declared_at.get(counter, float("-inf")) > IDLE_S:
+            self._count(counter)
+        consume = (channel or self._counters).basic_consume
+        return str(consume(counter, no_ack=True, callback=lambda _: None))
+
+    @contextmanager
+    def _joined(self, counter: str) -> Iterator[int]:
+        """Join a counter for a moment, and yield its value. An error ends the whole session."""
+        tag = self._join(counter)
+        yield self._count(counter)
+        self._counters.basic_cancel(tag)
+
+    def _started(self, limit: Limit, key: str) -> int:
+        return int(self._declare(limit.window(key), limit.period_s + UNUSED_S).message_count)
+
+    def _log_start(self, limit: Limit, key: str, most: int) -> bool:
+        """Log a start if there is room for it and for those that others are about to log."""
+        with self._joined(f"{limit.window(key)}.starting") as starting:
+            has_room = starting + self._started(limit, key) <= most
+            if has_room:
+                entry = Message(b"", expiration=str(round(limit.period_s * 1000)))
+                has_room = self._publish(limit.window(key), entry)
+        return has_room
+
+    # Lines
+
+    def _enter(self, line: Line) -> _Use | None:
+        """Become a user of a line, unless another session may be deleting it."""
+        if line not in self._uses:
+            tag = self._join(f"{line.name}.users", self._messages)
+            if self._count(f"{line.limit}.closing"):
+                self._messages.basic_cancel(tag)
+                return None
+            self._declare(line.name)
+            self._uses[line] = _Use(tag, 0.0)
+        self._uses[line].used_at = time.monotonic()
+        return self._uses[line]
+
+    def _read_tickets(self, limit: Limit) -> dict[Line, int]:
+        """Take all tickets, and delete all but one for each line."""
+        tickets: dict[Line, int] = {}
+        for _ in range(self._declare(_list_of(limit.name)).message_count):
+            ticket = self._messages.basic_get(_list_of(limit.name))
+            if ticket is None:
+                break
+            line = Line.of(limit, ticket.body)
+            if tickets.setdefault(line, ticket.delivery_tag) != ticket.delivery_tag:
+                self._messages.basic_ack(ticket.delivery_tag)
+        return tickets
+
+    def _delete_if_unused(self, line: Line) -> bool:
+        """Delete an empty line once it has had no user for a while."""
+        users, now = f"{line.name}.users", time.monotonic()
+        if line in self._uses or self._count(users):
+            self._unused_since.pop(line, None)
+            return False
+        # The messages of a user that has died need a moment to return.
+        if now - self._unused_since.setdefault(line, now) < IDLE_S:
+            return False
+        del self._unused_since[line]
+        with self._joined(f"{line.limit}.closing"):
+            is_unused = not self._count(users) and not any(self._declare(line.name)[1:])
+            if is_unused:
+                self._counters.queue_delete(line.name, if_unused=True, if_empty=True)
+        return is_unused
+
+    # Queues and messages
+
+    def _declare(self, queue: str, expires_s: float | None = None) -> Any:
+        expiry = {} if expires_s is None else {"x-expires": round(expires_s * 1000)}
+        arguments = {**_CLASSIC, **expiry}
+        return self._messages.queue_declare(
+            queue, durable=True, auto_delete=False, arguments=arguments
+        )
+
+    def _store(self, queue: str, message: Any) -> None:
+        if not self._publish(queue, message):
+            raise NotParked(f"RabbitMQ has refused a message for the queue {queue}")
+
+    def _publish(self, queue: str, message: Any) -> bool:
+        """Publish a message, and return whether RabbitMQ has it on disk."""
+        message.properties["delivery_mode"] = _PERSISTENT
+        self._is_returned, answers = False, []
+        # Not basic_publish, which itself waits for the answer if the application asks for that.
+        self._messages._basic_publish(message, "", queue, mandatory=True)  # noqa: SLF001
+        self._messages.wait(
+            [spec.Basic.Ack, spec.Basic.Nack], callback=lambda method, *_: answers.append(method)
+        )
+        if self._is_returned:
+            self._declare(queue)  # somebody has deleted it
+        return answers == [spec.Basic.Ack] and not self._is_returned
+
+    def _on_return(self, *_: object) -> None:
+        self._is_returned = True
+
+
+def _list_of(limit: str) -> str:
+    return f"{limit}.lines"

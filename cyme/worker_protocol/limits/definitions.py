@@ -1,0 +1,151 @@
+"""The limits of an app as a worker reads them, and the names of their parts at the broker."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import logging
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from hashlib import blake2b
+from pathlib import Path
+from typing import Any, NamedTuple
+
+logger = logging.getLogger(__name__)
+
+#: Names the file with the limits of the worker's app.
+VARIABLE = "CYME_LIMITS"
+
+#: The key of all tasks of a limit without ``per``.
+SHARED = "all"
+
+_DIGEST_BYTES = 10
+
+
+class Counter(NamedTuple):
+    """A count of running tasks at the broker, and its maximum; None if it only counts."""
+
+    name: str
+    most: int | None
+
+
+class Limit(NamedTuple):
+    """A limit on one task of an app. A removed limit has no numbers."""
+
+    app: str
+    task: str
+    at_once: int | None = None
+    starts: int | None = None  # at most so many in ``period_s``
+    period_s: float = 0.0
+    per: str | None = None
+    total: int | None = None  # at once, over all values of ``per``
+
+    @property
+    def name(self) -> str:
+        """The prefix of all its keys and queues at the broker."""
+        return f"cyme.limit.{digest(self.app, self.task)}"
+
+    @property
+    def is_removed(self) -> bool:
+        return self.at_once is None and self.starts is None and self.total is None
+
+    @property
+    def in_use(self) -> str:
+        """The name of the counter of all its running tasks."""
+        return f"{self.name}.running"
+
+    def counters(self, key: str) -> tuple[Counter, ...]:
+        """Return the counters in which a running task takes part."""
+        if self.per is None:
+            return (Counter(self.in_use, self.at_once),)
+        own = [] if self.at_once is None else [Counter(f"{self.in_use}.{key}", self.at_once)]
+        return (*own, Counter(self.in_use, self.total))
+
+    def window(self, key: str) -> str:
+        """Return the name of the log of recent starts."""
+        return f"{self.name}.started.{round(self.period_s * 1000)}.{key if self.per else SHARED}"
+
+
+class Line(NamedTuple):
+    """The waiting tasks of one limit that came from one queue and have one key."""
+
+    limit: str
+    queue: str
+    key: str
+
+    @property
+    def name(self) -> str:
+        return f"{self.limit}.waiting.{digest(self.queue, self.key)}"
+
+    @property
+    def entry(self) -> str:
+        """The line as the list of its limit's lines has it."""
+        return f"{self.key} {self.queue}"
+
+    @classmethod
+    def of(cls, limit: Limit, entry: str | bytes) -> Line:
+        key, _, queue = (entry if isinstance(entry, str) else entry.decode()).partition(" ")
+        return cls(limit.name, queue, key)
+
+
+def digest(*texts: str) -> str:
+    return blake2b(json.dumps(texts).encode(), digest_size=_DIGEST_BYTES).hexdigest()
+
+
+def key_of(
+    limit: Limit, function: Callable[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]
+) -> str:
+    """Return a digest of the task's value for ``per``, so that the value itself is in no name.
+
+    Tasks without the argument count as having None. ``42`` and ``"42"`` are one value.
+    """
+    if limit.per is None:
+        return SHARED
+    value = None
+    with suppress(TypeError, ValueError):  # the arguments do not fit, and the task will fail
+        if limit.per in kwargs:
+            value = kwargs[limit.per]
+        else:
+            bound = inspect.signature(function).bind_partial(*args)
+            bound.apply_defaults()
+            value = bound.arguments.get(limit.per)
+    if isinstance(value, (dict, list)):
+        with suppress(TypeError, ValueError):  # keys that have no order
+            value = json.dumps(value, sort_keys=True, default=str)
+    return digest(limit.name, str(value))
+
+
+def takes_argument(function: Callable[..., Any], name: str) -> bool:
+    parameters = inspect.signature(function).parameters
+    return name in parameters or any(each.kind is each.VAR_KEYWORD for each in parameters.values())
+
+
+class LimitsFile:
+    """The file that the branch writes. If it is missing or damaged, the last limits stay."""
+
+    def __init__(self, path: str) -> None:
+        self._path = Path(path)
+        self._version: object = None
+        self._limits: Mapping[str, Limit] = {}
+
+    def read(self) -> Mapping[str, Limit]:
+        """Return the limits by task name."""
+        try:
+            found = self._path.stat()
+        except OSError:  # the app has never had a limit
+            return self._limits
+        version = (found.st_ino, found.st_mtime_ns, found.st_size)
+        if version != self._version:
+            try:
+                self._limits = {
+                    each["task"]: Limit(**{name: each[name] for name in Limit._fields})
+                    for each in json.loads(self._path.read_bytes())
+                }
+            except (OSError, ValueError, LookupError, TypeError):
+                logger.exception("The file of limits cannot be read")
+            self._version = version
+        return self._limits
+
+    def retire(self, limit: Limit) -> None:
+        """Leave a removed limit out until the file changes."""
+        self._limits = {name: each for name, each in self._limits.items() if each != limit}

@@ -1,0 +1,234 @@
+"""A session on Redis or Valkey. Each step is one script, and so atomic.
+
+A session subscribes to a channel of its name, so a script can see whether its connection is open.
+``cyme.limit.sessions`` has the moment at which each session ends, by the clock of Redis. A counter
+is a set of permits, the log of starts a sorted set, and a line a list like Kombu's queues.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Container, Mapping
+from itertools import count
+from typing import Any
+from uuid import uuid4
+
+from kombu.utils.json import dumps, loads
+from redis import Redis
+
+from cyme.worker_protocol.limits.definitions import Limit, Line
+from cyme.worker_protocol.limits.session import SILENCE_S
+
+#: A session outlasts its connection this long, so a living worker can open the next one in time.
+RECONNECT_MS = 750
+#: The ended sessions are cleared at most this often.
+CLEAR_MS = 200
+
+SESSIONS = "cyme.limit.sessions"
+
+#: ``KEYS`` begin with the list of sessions and the name of the caller's.
+_PRELUDE = """
+local sessions, session = KEYS[1], KEYS[2]
+local time = redis.call('TIME')
+local now = time[1] * 1000 + math.floor(time[2] / 1000)
+
+local function is_connected(name) return redis.call('PUBSUB', 'NUMSUB', name)[2] > 0 end
+
+local function release(name, permit)
+    local counters = redis.call('HGET', name .. '.permits', permit)
+    for _, counter in ipairs(cjson.decode(counters or '[]')) do
+        redis.call('SREM', counter, permit)
+    end
+    redis.call('HDEL', name .. '.permits', permit)
+end
+
+local function put_back(name, tag)
+    local taken = redis.call('HGET', name .. '.taken', tag)
+    if not taken then return end
+    local line, list, entry, message = unpack(cjson.decode(taken))
+    redis.call('HDEL', name .. '.taken', tag)
+    redis.call('RPUSH', line, message)
+    redis.call('SADD', list, entry)
+end
+
+local function free(wanted, counters, maxima, window, starts, period)
+    for at, counter in ipairs(counters) do
+        if maxima[at] >= 0 then
+            wanted = math.min(wanted, maxima[at] - redis.call('SCARD', counter))
+        end
+    end
+    if starts >= 0 then
+        wanted = math.min(wanted, starts - redis.call('ZCOUNT', window, now - period, '+inf'))
+    end
+    return math.max(0, wanted)
+end
+"""
+
+_CHECK = """
+if not redis.call('ZSCORE', sessions, session) or not is_connected(session) then
+    return redis.error_reply('the session has ended')
+end
+"""
+
+_BEGIN = f"redis.call('ZADD', sessions, now + {SILENCE_S * 1000}, session)"
+
+_KEEP_ALIVE = f"""{_CHECK}{_BEGIN}
+if not redis.call('SET', sessions .. '.cleared', '', 'NX', 'PX', {CLEAR_MS}) then return end
+local all = redis.call('ZRANGE', sessions, 0, -1, 'WITHSCORES')
+for at = 1, #all, 2 do
+    local name, ends = all[at], tonumber(all[at + 1])
+    if ends < now then
+        for _, permit in ipairs(redis.call('HKEYS', name .. '.permits')) do
+            release(name, permit)
+        end
+        for _, tag in ipairs(redis.call('HKEYS', name .. '.taken')) do put_back(name, tag) end
+        redis.call('ZREM', sessions, name)
+    elseif ends > now + {RECONNECT_MS} and not is_connected(name) then
+        redis.call('ZADD', sessions, now + {RECONNECT_MS}, name)
+    end
+end
+"""
+
+_FREE = "return free(tonumber(ARGV[1]), unpack(cjson.decode(ARGV[2])))"
+
+_ACQUIRE = f"""{_CHECK}
+local permit, must_ask = ARGV[1], ARGV[3] == 'ask'
+local counters, maxima, window, starts, period = unpack(cjson.decode(ARGV[2]))
+if must_ask and free(1, counters, maxima, window, starts, period) == 0 then return 0 end
+redis.call('HSET', session .. '.permits', permit, cjson.encode(counters))
+for _, counter in ipairs(counters) do redis.call('SADD', counter, permit) end
+if must_ask and starts >= 0 then
+    redis.call('ZREMRANGEBYSCORE', window, '-inf', now - period - 1)
+    redis.call('ZADD', window, now, permit)
+    redis.call('PEXPIRE', window, period + 1000)
+end
+return 1
+"""
+
+_RELEASE = "release(session, ARGV[1])"
+
+#: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
+#: Without that record, Kombu has put the message back into its queue already.
+_PARK = """
+if ARGV[3] ~= '' and redis.call('HEXISTS', KEYS[5], ARGV[3]) == 0 then return end
+redis.call('LPUSH', KEYS[3], ARGV[2])
+redis.call('SADD', KEYS[4], ARGV[1])
+if ARGV[3] ~= '' then
+    redis.call('HDEL', KEYS[5], ARGV[3])
+    redis.call('ZREM', KEYS[6], ARGV[3])
+end
+"""
+
+_TAKE = f"""{_CHECK}
+local before = redis.call('HGET', session .. '.taken', ARGV[2])
+if before then return cjson.decode(before)[4] end
+local message = redis.call('LINDEX', KEYS[3], -1)
+if message then
+    local taken = cjson.encode({{KEYS[3], KEYS[4], ARGV[1], message}})
+    redis.call('HSET', session .. '.taken', ARGV[2], taken)
+    redis.call('RPOP', KEYS[3])
+end
+if redis.call('LLEN', KEYS[3]) == 0 then redis.call('SREM', KEYS[4], ARGV[1]) end
+return message
+"""
+
+_SETTLE = """
+if ARGV[2] == 'requeue' then put_back(session, ARGV[1])
+else redis.call('HDEL', session .. '.taken', ARGV[1]) end
+"""
+
+
+class RedisSession:
+    """The ``Session`` port."""
+
+    def __init__(self, connection: Any) -> None:
+        channel = connection.default_channel
+        self._prefix = getattr(channel, "global_keyprefix", "") or ""
+        # Kombu's own client adds the prefix to some commands only.
+        self._client: Any = Redis(connection_pool=channel.pool)
+        self._scripts: dict[str, Any] = {}
+        self._id, self._numbers = uuid4().hex, count()
+        self._name = f"cyme.limit.session.{self._id}"
+        self._subscription = self._client.pubsub()
+        self._subscription.subscribe(self._prefix + self._name)
+        self._subscription.parse_response()
+        self._run(_BEGIN)
+
+    def acquire(self, limit: Limit, key: str) -> str | None:
+        permit = self._new_id()
+        return permit if self._run(_ACQUIRE, (), permit, self._terms(limit, key), "ask") else None
+
+    def register(self, limit: Limit, key: str) -> str:
+        permit = self._new_id()
+        self._run(_ACQUIRE, (), permit, self._terms(limit, key), "")
+        return permit
+
+    def release(self, permit: str) -> None:
+        self._run(_RELEASE, (), permit)
+
+    def free(self, limit: Limit, key: str, wanted: int) -> int:
+        return int(self._run(_FREE, (), wanted, self._terms(limit, key)))
+
+    def park(self, line: Line, message: Any) -> None:
+        channel = message.channel
+        is_recorded = getattr(channel, "ack_emulation", False)
+        records = (channel.unacked_key, channel.unacked_index_key) if is_recorded else ()
+        raw = dumps(message._raw)  # noqa: SLF001 - as Kombu keeps what is not acknowledged
+        tag = message.delivery_tag if is_recorded else ""
+        self._run(_PARK, (line.name, _list_of(line.limit), *records), line.entry, raw, tag)
+
+    def take(self, line: Line, channel: Any) -> Any:
+        tag = self._new_id()
+        raw = self._run(_TAKE, (line.name, _list_of(line.limit)), line.entry, tag)
+        if raw is None:
+            return None
+        message = channel.Message(loads(raw), channel=channel)
+        message.delivery_tag = tag
+        return message
+
+    def settle(self, tag: str, *, requeue: bool) -> None:
+        self._run(_SETTLE, (), tag, "requeue" if requeue else "")
+
+    def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int]:
+        entries = self._client.smembers(self._prefix + _list_of(limit.name))
+        lines = [Line.of(limit, entry) for entry in entries]
+        lines = [line for line in lines if queues is None or line.queue in queues]
+        with self._client.pipeline(transaction=False) as pipeline:
+            for line in lines:
+                pipeline.llen(self._prefix + line.name)
+            return dict(zip(lines, pipeline.execute()))  # noqa: B905 - Python 3.8
+
+    def keep(self, line: Line) -> bool:  # noqa: ARG002 - a list is there when it is needed
+        return True
+
+    def running(self, limit: Limit) -> int:
+        return int(self._client.scard(self._prefix + limit.in_use))
+
+    def keep_alive(self) -> None:
+        self._run(_KEEP_ALIVE)
+
+    def _new_id(self) -> str:
+        return f"{self._id}.{next(self._numbers)}"
+
+    def _terms(self, limit: Limit, key: str) -> str:
+        """Return the arguments of the scripts' function ``free``; -1 stands for no maximum."""
+        counters = limit.counters(key)
+        return json.dumps(
+            [
+                [self._prefix + each.name for each in counters],
+                [-1 if each.most is None else each.most for each in counters],
+                self._prefix + limit.window(key),
+                -1 if limit.starts is None else limit.starts,
+                round(limit.period_s * 1000),
+            ]
+        )
+
+    def _run(self, script: str, keys: tuple[str, ...] = (), *arguments: object) -> Any:
+        if script not in self._scripts:
+            self._scripts[script] = self._client.register_script(_PRELUDE + script)
+        prefixed = [self._prefix + key for key in (SESSIONS, self._name, *keys)]
+        return self._scripts[script](prefixed, arguments)
+
+
+def _list_of(limit: str) -> str:
+    return f"{limit}.lines"
