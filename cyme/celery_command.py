@@ -43,6 +43,11 @@ EARLY = {
 
 def main() -> None:
     """Run the command as ``celery.__main__`` does."""
+    sys.exit(prepared_command()())
+
+
+def prepared_command() -> Any:
+    """Patch the standard library if the pool needs that, and return the command as a function."""
     from celery import maybe_patch_concurrency
 
     maybe_patch_concurrency()  # before anything else is loaded
@@ -52,7 +57,7 @@ def main() -> None:
     worker = sys.modules["celery.bin.worker"].worker
     _ignore_variables(worker, SUPERVISED)
     _defer_defaults(worker)
-    sys.exit(run())
+    return run
 
 
 def load_command() -> Any:

@@ -10,14 +10,18 @@ This module imports the standard library and Celery alone, and runs on Python 3.
 
 from __future__ import annotations
 
+import importlib
 import socket
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, NamedTuple
 
 #: Options of ``celery`` itself, which stand before ``worker``.
 _GLOBAL_OPTIONS = ("--config=", "--loader=")
+
+#: A worker imports these late in its start.
+_WORKER_MODULES = ("celery.app.builtins", "celery.events.dispatcher", "celery.worker.strategy")
 
 
 class Loaded(NamedTuple):
@@ -48,6 +52,63 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
         for module in given.get("include") or ():
             app.loader.import_task_module(module)
     return Loaded(app, given, ports)
+
+
+def preload(run: Callable[[], object]) -> Any:
+    """Import all that the worker of ``sys.argv`` would import, and return its application.
+
+    Unlike ``load``, it runs no hook of a worker's start. The command can still start that worker.
+
+    Args:
+        run: Runs Celery's command.
+    """
+    import click
+    from celery.bin.base import handle_preload_options
+    from celery.bin.worker import worker
+
+    apps = []
+
+    def import_modules(context: Any, include: Sequence[str] | None = None, **_: object) -> None:
+        app = context.obj.app
+        if context.args:
+            app.config_from_cmdline(context.args, namespace="worker")
+        modules = app.loader.import_default_modules()
+        app.loader.import_default_modules = lambda: modules  # it would repeat Django's checks
+        for module in include or ():
+            app.loader.import_task_module(module)
+        _import_worker(app)
+        apps.append(app)
+
+    # Each run of the command adds the application's own options to these.
+    parameters, callback = list(worker.params), worker.callback
+    worker.callback = click.pass_context(handle_preload_options(import_modules))
+    try:
+        # The sockets of eventlet have no such method to replace.
+        with _ports_spared() if hasattr(socket.socket, "bind") else nullcontext():
+            run()
+    except SystemExit:
+        if not apps:
+            raise
+    worker.params[:], worker.callback = parameters, callback
+    return apps[0]
+
+
+def _import_worker(app: Any) -> None:
+    """Import the parts of Celery that a worker needs, so that forked workers share them."""
+    from celery.app.backends import by_url
+    from celery.utils.imports import symbol_by_name
+    from celery.worker.consumer import Consumer
+    from kombu.transport import get_transport_cls
+
+    for name in (*app.Worker.Blueprint.default_steps, *Consumer.Blueprint.default_steps):
+        symbol_by_name(name)
+    for name in (app.amqp_cls, app.control_cls, app.events_cls, app.log_cls):
+        symbol_by_name(name)
+    for name in _WORKER_MODULES:
+        importlib.import_module(name)
+    with suppress(Exception):  # the worker reports a fault in these settings
+        get_transport_cls(app.connection_for_read().transport_cls)
+        by_url(app.backend_cls or app.conf.result_backend, app.loader)
 
 
 @contextmanager

@@ -89,6 +89,7 @@ def start_supervisor(
         environment=worker_environment(),
         log_limits=LogLimits(bytes_max=settings.log_bytes_max, kept=settings.logs_kept),
     )
+    lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))
     lifetimes.run(PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs"))
     machine = LocalMachine()
     turns = RestartTurns(cluster.members, base.clock, base.branch_id)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 from enum import StrEnum
+from math import inf
 
 from cyme.lazy_dataclasses import dataclass
 
@@ -26,6 +27,15 @@ class Launch:
     workdir: str | None = None
     digest: str = ""  # changes when the worker must be restarted to take on what changed
     preload: bool = False  # whether it is forked from a loaded application, if that is possible
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CodeVersion:
+    """The code that a fork server must have loaded to fork a worker."""
+
+    release: int = 0  # the latest release that brought new code to the same directory
+    files: tuple[tuple[str, int], ...] = ()  # the application's own files, and when they changed
+    not_before: float = -inf  # the load must not have begun earlier, in monotonic seconds
 
 
 @dataclass(frozen=True, slots=True)
@@ -82,6 +92,7 @@ class ProcessStatus:
     #: can start, while it finishes what it runs.
     has_let_go: bool = False
     finishing: Finishing | None = None  # None until it has let go, and where it does not report
+    why_cold: str = ""  # why it was not forked in spite of ``preload``
 
 
 #: So many tasks of an earlier worker are listed; all are counted.

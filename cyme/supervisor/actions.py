@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from contextlib import ExitStack
 
 import gevent
 from gevent.pool import Pool
@@ -20,11 +21,13 @@ from cyme.application.known import LoadedApplications
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.errors import BrokerRefused, Conflict, CymeError, WorkerStartFailed
-from cyme.models.workers import Process
-from cyme.supervisor.managed_instance import ManagedInstance
+from cyme.models import releases
+from cyme.models.workers import CodeVersion, Process
+from cyme.supervisor.managed_instance import COLD_START, ManagedInstance
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.rules import decide, stopping
-from cyme.supervisor.rules.restart_policy import is_asked
+from cyme.supervisor.rules.restart_policy import is_asked, why_not_forked
+from cyme.supervisor.rules.running import start_limit_s
 from cyme.supervisor.rules.state import (
     Action,
     AddConsumer,
@@ -167,9 +170,11 @@ class ActionRunner:
             self._await_predecessor(managed)
             self._check(managed, starts=True)
             self._kill_leftovers(managed)  # it may have died while no branch was there to see it
-            self._check(managed, starts=True)
-            assert managed.launch is not None  # as it may start
-            process = self._workers.start(managed.launch)
+            with ExitStack() as stack:
+                why_cold = self._preload(managed, stack)
+                self._check(managed, starts=True)
+                assert managed.launch is not None  # as it may start
+                process = self._workers.start(managed.launch, why_cold)
         except _Withheld:
             raise
         except Exception as exc:
@@ -187,6 +192,47 @@ class ActionRunner:
             now = self._clock.monotonic()
             memory = decide.started(managed.memory, process, managed.desired, now)
             self._accept(managed, Decision(memory))
+            if why_cold:
+                self._instances.tell("instance.cold-start", f"{COLD_START}: {why_cold}", managed)
+
+    def _preload(self, managed: ManagedInstance, stack: ExitStack) -> str:
+        """Prepare a warm start, if that is wanted; return why the worker has to start cold."""
+        launch, memory = managed.launch, managed.memory
+        if launch is None or not launch.preload:
+            return ""
+        if why := why_not_forked(memory):
+            return why
+        source, release = managed.source, self._instances.records.release(managed.app)
+        application = source and self._applications.known(managed.fallback or source)
+        version = CodeVersion(
+            release=releases.revision_for(release, managed.name).code if release else 0,
+            files=application.files if application else (),
+            not_before=managed.restart_asked_at,
+        )
+        case = Situation(managed.desired, ObservedState(), self._policy, managed.name, memory.since)
+        if source is not None:
+            managed.loading = gevent.getcurrent(), source
+        try:
+            why = stack.enter_context(
+                self._workers.preloaded(launch, version, start_limit_s(case, memory))
+            )
+        finally:
+            managed.loading, managed.loads_long = None, False
+        if managed.launch != launch:
+            raise _Withheld("its settings changed while its application was loaded")
+        return why
+
+    def probe(self, managed: ManagedInstance) -> None:
+        """Find out in the background what this machine lacks to start a successor."""
+        managed.is_probing = True
+        self._pool.spawn(self._probe, managed)
+
+    def _probe(self, managed: ManagedInstance) -> None:
+        try:
+            managed.obstacle = self._workers.obstacle(managed.launch) if managed.launch else ""
+        finally:
+            managed.is_probing, managed.probed_at = False, self._clock.monotonic()
+            self._instances.touch(managed.name)
 
     def _await_predecessor(self, managed: ManagedInstance) -> None:
         """Put a start off while the last worker runs, if the application has turned out to need it.

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import AbstractContextManager
 from typing import Protocol
 
 from cyme.models.adoptions import ForeignWorker
@@ -10,7 +11,7 @@ from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodePlace
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
-from cyme.models.workers import Launch, Process, ProcessStatus
+from cyme.models.workers import CodeVersion, Launch, Process, ProcessStatus
 
 
 class Workers(Protocol):
@@ -22,7 +23,15 @@ class Workers(Protocol):
         It is called in the hub at once, and must not block.
         """
 
-    def start(self, launch: Launch) -> Process:
+    def preloaded(
+        self, launch: Launch, version: CodeVersion, timeout_s: float
+    ) -> AbstractContextManager[str]:
+        """Wait until a fork server has loaded the application; within the block, ``start`` forks.
+
+        The block's value says why the worker has to start cold, and is empty if it does not.
+        """
+
+    def start(self, launch: Launch, why_cold: str = "") -> Process:
         """Start a worker and return its identity; it has not proved itself yet.
 
         Raises:

@@ -47,6 +47,8 @@ QUIET_START_S = 10.0
 ADOPTION_S = 30.0
 
 
+COLD_START = "it started cold in spite of preload"
+
 NOTHING = DesiredState(runs=False)
 
 #: An application that loaded so many seconds ago is taken to load still.
@@ -111,6 +113,9 @@ class ManagedInstance:
     stop_within_s: float | None = None
     to_end: frozenset[int] = frozenset()  # pids of earlier workers to end, until that was taken in
     obstacle: str = ""  # what this machine lacks for a restart that is due, in words
+    probed_at: float = -inf  # when that was last checked for this restart
+    is_probing: bool = False
+    restart_asked_at: float = -inf  # when a restart was last requested
     waits_for_broker: bool = False  # whether a restart is due, and its broker has yet to answer
     #: Whether a worker of it may still run on a branch that owned it before.
     may_run_elsewhere: bool = False
@@ -278,6 +283,12 @@ class ManagedInstance:
             seen.append(self.process_status)
         return [status for status in seen if _lives(status)]
 
+    @property
+    def why_cold(self) -> str:
+        """Why its worker was not forked in spite of ``preload``; empty if that does not apply."""
+        is_wanted = self.is_alive and self.launch is not None and self.launch.preload
+        return self.process_status.why_cold if is_wanted and self.process_status else ""
+
     def status(self) -> InstanceStatus:
         """Return what a caller is told of the instance."""
         pids: tuple[int, ...] = ()
@@ -295,6 +306,8 @@ class ManagedInstance:
                 "an earlier worker finishes" if count == 1 else f"{count} earlier workers finish"
             )
             reason += f"; {workers} tasks"
+        if self.why_cold and self.memory.state in (InstanceState.STARTING, InstanceState.RUNNING):
+            reason += f"; {COLD_START}: {self.why_cold}"
         return InstanceStatus(
             state=self.memory.state,
             reason=reason,

@@ -15,6 +15,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
+from math import inf
 
 import gevent
 
@@ -66,6 +67,12 @@ SAME_STATE_PERIOD_S = 1.0
 
 #: Until an application was loaded, it is not known on which broker its worker will be.
 _ASSUMED = BrokerView(True, 0.0)
+
+#: While a restart is due, the machine is checked for its successor this often, in seconds.
+PROBE_PERIOD_S = 5.0
+
+#: In these states a worker may be running tasks.
+_WORKING = (InstanceState.RUNNING, InstanceState.UNKNOWN)
 
 
 class Supervisor:
@@ -220,7 +227,8 @@ class Supervisor:
         view = self._brokers.view_of(managed.broker) if managed.is_understood else _ASSUMED
         is_due = managed.is_alive and managed.desired.runs and why_restart(managed.desired, before)
         has_turn = not managed.waits_for or is_asked(managed.desired, before)
-        managed.obstacle = self.obstacle(managed.name) if is_due and has_turn else ""
+        if self._is_probing(managed, now, is_due=bool(is_due) and has_turn):
+            return  # the result touches the instance
         managed.waits_for_broker = bool(is_due) and view.up is not True
         # A standby worker goes as far as its start first, which shows that it could run here.
         is_tried = managed.is_prepared or managed.managed_as is not ManagedAs.STANDBY
@@ -244,6 +252,18 @@ class Supervisor:
             managed.stop_within_s, managed.to_end = None, frozenset()
         instances.accept(managed, decision)
         self._actions.perform(managed, decision.actions, before)
+
+    def _is_probing(self, managed: ManagedInstance, now: float, *, is_due: bool) -> bool:
+        """Check now and then whether a successor could start; return whether a check is under way.
+
+        The check writes to the disk, so it runs outside the loop.
+        """
+        if not is_due or managed.memory.state not in _WORKING:
+            managed.obstacle, managed.probed_at = "", -inf
+            return False
+        if not managed.is_probing and now >= managed.probed_at + PROBE_PERIOD_S:
+            self._actions.probe(managed)
+        return managed.is_probing
 
     def _waits_for(self, managed: ManagedInstance) -> str:
         """Return who has the turn to restart for a change, where this instance needs and lacks it.
@@ -275,6 +295,7 @@ class Supervisor:
         if (managed := self._managed.get(instance)) is not None:
             asked = managed.desired.restarts_asked + 1
             managed.desired = replace(managed.desired, restarts_asked=asked)
+            managed.restart_asked_at, managed.probed_at = self._clock.monotonic(), -inf
             self._instances.touch(instance)
 
     def limit_stop(self, instance: str, within_s: float) -> bool:
@@ -293,7 +314,7 @@ class Supervisor:
         managed = self._managed.get(instance)
         if managed is None or managed.launch is None:
             return ""
-        if managed.memory.state not in (InstanceState.RUNNING, InstanceState.UNKNOWN):
+        if managed.memory.state not in _WORKING:
             return ""  # it does no work that could be lost
         return self._instances.workers.obstacle(managed.launch)
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from cyme.errors import WorkerStartFailed
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodePlace
 from cyme.models.workers import (
+    CodeVersion,
     Finishing,
     Launch,
     Process,
@@ -49,6 +51,7 @@ class FakeWorker:
     #: What it runs; with some it does not end at TERM, but lets go of its name.
     tasks: RunningTasks = field(default_factory=lambda: RunningTasks(0))
     finishing: Finishing | None = None  # what it reports of these
+    why_cold: str = ""
 
 
 class FakeWorkers:
@@ -62,6 +65,9 @@ class FakeWorkers:
         self.boot_s = 1.0  # from a worker's start to its first answer
         self.refuses: dict[str, str] = {}  # instances whose start fails, and with which message
         self.obstacles: dict[str, str] = {}  # instances of which that is known beforehand
+        self.hazard = ""  # why no application can be forked
+        self.preloads: list[tuple[str, CodeVersion, float]] = []  # instances and their timeouts
+        self.probes = 0  # how often ``obstacle`` was called
         self.launches: list[Launch] = []  # every start that was tried
         self.signalled: list[tuple[str, str]] = []  # instances, and signals that reached them
         self.leftovers_killed: list[str] = []  # instances that were swept
@@ -77,7 +83,12 @@ class FakeWorkers:
     def notify(self, on_exit: Callable[[str], object]) -> None:
         """Tell nobody: a test that lets time pass has the processes looked at."""
 
-    def start(self, launch: Launch) -> Process:
+    @contextmanager
+    def preloaded(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Iterator[str]:
+        self.preloads.append((launch.instance, version, timeout_s))
+        yield self.hazard
+
+    def start(self, launch: Launch, why_cold: str = "") -> Process:
         self.launches.append(launch)
         if launch.instance in self.refuses:
             raise WorkerStartFailed(self.refuses[launch.instance])
@@ -88,6 +99,7 @@ class FakeWorkers:
             queues=_queues_at_start(launch),
             limits=_limits_at_start(launch),
             answers_at=now + self.boot_s,
+            why_cold=why_cold,
         )
         self._workers[launch.instance] = worker
         if self.on_start is not None:
@@ -95,6 +107,7 @@ class FakeWorkers:
         return worker.process
 
     def obstacle(self, launch: Launch) -> str:
+        self.probes += 1
         return self.obstacles.get(launch.instance, "")
 
     def remember(self, instance: str, *, queues: Collection[str], start_took_s: float) -> None:
@@ -131,6 +144,7 @@ class FakeWorkers:
             waits_for_events=worker.waits_for_events,
             has_let_go="TERM" in worker.signals,
             finishing=worker.finishing,
+            why_cold=worker.why_cold,
         )
 
     def proportional_memory(self, pids: Sequence[int]) -> dict[int, int]:

@@ -1,10 +1,11 @@
 """the restart policy."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.supervisor.rules.restart_policy import charged
-from cyme.supervisor.rules.state import CLEAN, RestartPolicy, RestartRecord
+from cyme.supervisor.rules.restart_policy import charged, why_not_forked
+from cyme.supervisor.rules.state import CLEAN, Memory, RestartPolicy, RestartRecord
 
 POLICY = RestartPolicy(period_s=60, delay_s_first=5, delay_s_max=40, jitter=0.25, failures_max=6)
 
@@ -53,3 +54,17 @@ def test_jitter_spreads_a_fleet_that_fell_together():
     before = RestartRecord(failures=4)
     moments = {charged(before, POLICY, name=f"w{n}", ran_s=0, now=0).retry_at for n in range(20)}
     assert len(moments) == 20
+
+
+@pytest.mark.parametrize(
+    ("record", "ran_before", "is_cold"),
+    [
+        (RestartRecord(), False, False),
+        (RestartRecord(failures=1), True, False),
+        (RestartRecord(failures=1), False, True),
+        (RestartRecord(delays=1), False, True),
+    ],
+)
+def test_the_successor_of_a_worker_that_never_answered_starts_cold(record, ran_before, is_cold):
+    memory = Memory(since=0.0, record=record, ran_before=ran_before)
+    assert bool(why_not_forked(memory)) is is_cold

@@ -54,8 +54,9 @@ def test_a_worker_over_the_limit_goes_on_while_no_successor_could_start(world):
     world.pass_time(20)
     assert not old.signals
     assert "the disk is full; it uses more than max_memory" in world.status("w1").reason
+    assert 3 <= world.workers.probes <= 5  # each of them writes to the disk
     world.workers.obstacles.clear()
-    world.pass_time(2)
+    world.pass_time(6)
     assert old.signals == ["TERM"]
 
 

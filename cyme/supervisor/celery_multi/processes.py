@@ -15,7 +15,6 @@ from __future__ import annotations
 
 import os
 import platform
-import re
 import signal
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -32,6 +31,7 @@ from gevent.lock import BoundedSemaphore
 from cyme.greenlets.threads import in_thread
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.workers import Process, ProcessState
+from cyme.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
 
 #: No tree of one worker is followed beyond so many processes.
 TREE_PROCESSES_MAX = 10_000
@@ -43,11 +43,10 @@ READ_BYTES = 65_536
 _SHELL = "/bin/sh"
 _GO_AND_BECOME = 'cd -- "$0" && exec "$@"'
 _STDERR = 2
+_PR_SET_CHILD_SUBREAPER = 36
 
 # Python ignores these for itself; a child expects them as they are by default.
 _RESTORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
-
-_PSS = re.compile(rb"^(?:Swap)?Pss: +(\d+) kB", re.MULTILINE)
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -115,9 +114,9 @@ class Processes:
         return list(found.values())
 
     def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
-        """Return the proportional size (PSS) of living processes, read in a native thread."""
-        sizes = in_thread(lambda: [_proportional_bytes(pid) for pid in pids])
-        return {pid: size for pid, size in zip(pids, sizes, strict=True) if size is not None}
+        """Return the sizes of a worker's living processes (``worker_memory``), main one first."""
+        pages = in_thread(lambda: {pid: _pages(pid) for pid in pids})
+        return sizes_of({pid: each for pid, each in pages.items() if each is not None})
 
     def waits_for_events(self, pid: int) -> bool:
         try:
@@ -235,14 +234,13 @@ def _sample(pid: int) -> ProcessSample | None:
     )
 
 
-def _proportional_bytes(pid: int) -> int | None:
-    """Return the PSS of a process, or its RSS where the kernel hides that; None if it is gone."""
+def _pages(pid: int) -> Pages | None:
+    """Return the memory of a process, its RSS where the kernel hides more; None if it is gone."""
     with suppress(OSError):
-        # Pages in swap count too, or a leak would seem to end when the machine begins to swap.
-        if sizes := _PSS.findall(_read(f"/proc/{pid}/smaps_rollup")):
-            return 1024 * sum(map(int, sizes))
+        if pages := pages_in(_read(f"/proc/{pid}/smaps_rollup").decode()):
+            return pages
     seen = _sample(pid)
-    return None if seen is None else seen.memory_bytes
+    return None if seen is None else Pages(proportional=seen.memory_bytes)
 
 
 def _children(pid: int, threads: int) -> list[int]:
@@ -298,8 +296,27 @@ class Child:
         self._watcher.close()
         self.ended.set(status)
 
+    def abandon(self) -> None:
+        """Kill the process, unless it has ended."""
+        if not self.ended.ready():
+            _kill(self.pid, signal.SIGKILL)
 
-def spawn(command: Sequence[str], *, env: Mapping[str, str], cwd: str, log_fd: int) -> Child:
+
+def inherit_orphans(*, is_on: bool) -> None:
+    """Set whether this process becomes the parent of descendants whose parent ends (prctl(2))."""
+    import ctypes  # noqa: PLC0415 - only a branch with a fork server needs it
+
+    ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, *map(ctypes.c_ulong, (is_on, 0, 0, 0)))
+
+
+def spawn(
+    command: Sequence[str],
+    *,
+    env: Mapping[str, str],
+    cwd: str,
+    log_fd: int,
+    input_fd: int | None = None,
+) -> Child:
     """Start a program in a session of its own, so that it outlives us.
 
     Its output goes to ``log_fd``; of our other files it inherits none, and of our variables ``env``
@@ -310,7 +327,9 @@ def spawn(command: Sequence[str], *, env: Mapping[str, str], cwd: str, log_fd: i
         [_SHELL, "-c", _GO_AND_BECOME, cwd, *command],
         dict(env),
         file_actions=[
-            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
+            (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0)
+            if input_fd is None
+            else (os.POSIX_SPAWN_DUP2, input_fd, 0),
             (os.POSIX_SPAWN_DUP2, log_fd, 1),
             (os.POSIX_SPAWN_DUP2, log_fd, 2),
             *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable_files()),

@@ -25,8 +25,8 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence, Set
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
+from contextlib import closing, contextmanager, suppress
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -39,7 +39,8 @@ from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import check_name
-from cyme.models.workers import Launch, Process, ProcessState, ProcessStatus
+from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
+from cyme.supervisor.celery_multi.fork_servers import Fork, ForkServers, NotForked
 from cyme.supervisor.celery_multi.log_rotation import (
     LogLimits,
     add_line,
@@ -83,6 +84,7 @@ class Worker:
     family: Set[Process] = frozenset()
     is_stopping: bool = False  # whether it was told to finish its tasks and end
     is_leaving: bool = False  # whether it finishes its tasks beside its successor
+    why_cold: str = ""  # why it was not forked in spite of ``preload``
 
     @property
     def has_let_go(self) -> bool:
@@ -152,6 +154,7 @@ class CeleryMulti:
         self._processes = Processes()
         self._workers: dict[int, Worker] = {}  # that were started or found, by their pids
         self._starting: set[str] = set()
+        self._forks: dict[str, Fork] = {}  # that wait to become the workers of instances
         self._seen: Mapping[Process, str] = {}  # processes by whose marks workers are found
         self._looked_at = -LOOK_S
 
@@ -160,7 +163,27 @@ class CeleryMulti:
 
     # --- start ----------------------------------------------------------------------------------
 
-    def start(self, launch: Launch) -> Process:
+    @contextmanager
+    def preloaded(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Iterator[str]:
+        try:
+            fork = self._fork_servers.fork(resolved_launch(launch), version, timeout_s)
+        except NotForked as exc:
+            why_cold = str(exc)
+        else:
+            with closing(fork):
+                self._forks[launch.instance] = fork
+                try:
+                    yield ""
+                finally:
+                    del self._forks[launch.instance]
+            return
+        yield why_cold
+
+    def stop(self, timeout_s: float) -> None:
+        """End the fork servers. The workers keep running."""
+        self._fork_servers.stop(timeout_s)
+
+    def start(self, launch: Launch, why_cold: str = "") -> Process:
         instance = launch.instance
         place = self._place(instance)
         if instance in self._starting:
@@ -184,8 +207,9 @@ class CeleryMulti:
             ) from exc
         finally:
             self._starting.discard(instance)
+        worker.why_cold = why_cold
         self._keep(worker)
-        remember(place, worker.process)
+        remember(place, worker.process, **({"why_cold": why_cold} if why_cold else {}))
         logger.info("started worker %s as process %d", launch.node, worker.process.pid)
         return worker.process
 
@@ -198,17 +222,19 @@ class CeleryMulti:
             return exc.detail.removesuffix(".")
         except OSError as exc:
             return f"it could not create {place} ({exc.strerror or exc})"
-        return lack_of_room(place, dict(launch.options))
+        return in_thread(lambda: lack_of_room(place, dict(launch.options)))
 
     def _spawn(self, launch: Launch, place: Path) -> Worker:
         workdir = launch.workdir or str(place)
         check_place(launch.python, workdir)
-        command = command_line(launch, place)
         with self._tending:
             log_fd = open_output(place)
         try:
-            env = {**self._environment, **launch.env, MARK: str(place)}
-            child = spawn(command, env=env, cwd=workdir, log_fd=log_fd)
+            if (fork := self._forks.get(launch.instance)) is not None:
+                child = fork.become_worker(place, log_fd)
+            else:
+                env = {**self._environment, **launch.env, MARK: str(place)}
+                child = spawn(command_line(launch, place), env=env, cwd=workdir, log_fd=log_fd)
         finally:
             os.close(log_fd)
         process = self._processes.identify(child.pid, launch.digest)
@@ -297,8 +323,9 @@ class CeleryMulti:
     def _known(self, place: Path, process: Process) -> Worker:
         """Return what is known of a living worker, from now on if it was not."""
         if (worker := self._worker(process)) is None:
-            is_stopping = facts(place).get("is_stopping") is True
-            worker = Worker(place, process, is_stopping=is_stopping)
+            known = facts(place)
+            worker = Worker(place, process, is_stopping=known.get("is_stopping") is True)
+            worker.why_cold = str(known.get("why_cold", ""))
             self._keep(worker)
         return worker
 
@@ -346,6 +373,7 @@ class CeleryMulti:
             is_stopping=worker.is_stopping,
             has_let_go=has_let_go,
             finishing=finishing(worker.place, main.pid) if is_finishing else None,
+            why_cold=worker.why_cold,
         )
 
     def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
@@ -437,10 +465,15 @@ class CeleryMulti:
             else:
                 in_thread(lambda: shutil.rmtree(place, ignore_errors=True))
         self._workers = {pid: each for pid, each in self._workers.items() if each.place != place}
+        self._fork_servers.forget(instance)
 
     def _make(self, place: Path) -> None:
         for directory in (self._root, place):
             directory.mkdir(mode=0o700, exist_ok=True)
+
+    @cached_property
+    def _fork_servers(self) -> ForkServers:
+        return ForkServers(self._root, self._environment)
 
     @cached_property
     def _root(self) -> Path:

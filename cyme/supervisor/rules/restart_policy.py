@@ -77,6 +77,16 @@ def is_asked(desired: DesiredState, memory: Memory) -> bool:
     return desired.restarts_asked > memory.restarts_seen
 
 
+def why_not_forked(memory: Memory) -> str:
+    """Return why the next worker starts cold in spite of ``preload``; empty if it need not.
+
+    The fork may have caused the failure, or the fork server may have read an outdated password.
+    """
+    has_failed = memory.record.failures > 0 or memory.record.delays > 0
+    is_doubtful = has_failed and not memory.ran_before
+    return "the worker before it failed to start" if is_doubtful else ""
+
+
 def measured(desired: DesiredState, memory: Memory, *, used_bytes: int, age_s: float) -> Memory:
     """Return what is remembered after a measurement of the present worker."""
     use, limit = memory.use, desired.max_memory_bytes

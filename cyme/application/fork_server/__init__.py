@@ -1,0 +1,25 @@
+"""The fork server: a process that loads an application once, and forks its workers.
+
+It runs in the application's interpreter, imports the standard library and Celery alone, and runs on
+Python 3.8. ``cyme.supervisor.celery_multi.fork_servers`` is its counterpart in the branch.
+
+The server's command line is that of its workers, without the options that differ between them. Its
+standard input is a Unix socket to the branch, and it ends when the branch closes that socket. All
+messages are lines of JSON:
+
+1. The server loads the application and sends ``{"pid": number, "hazard": text}``. An empty text
+   means that it can fork. After any other text it ends.
+2. For each worker, the branch sends one byte with a new socket. On that socket the server answers
+   ``{"changed": path}`` if its code is outdated. Otherwise it forks, and the child answers
+   ``{"pid": number}``.
+3. The branch sends the child one byte with the worker's output file, and then its ``Identity``. The
+   child assumes it, answers ``{}`` and runs the worker. If the branch closes the socket instead,
+   the child ends. So a server that forks too late starts no second worker.
+"""
+
+#: The first argument of a fork server. Blanks follow it, to reserve room for a worker's title.
+FLAG = "--fork-server"
+TITLE_BYTES_MAX = 4096
+
+#: A variable of blanks, which reserves room for the variable that marks a worker.
+RESERVE = "CYME_RESERVE"

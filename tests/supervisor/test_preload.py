@@ -1,0 +1,26 @@
+"""The supervisor asks for warm starts, and reports the cold ones."""
+
+from tests.supervisor.world import running
+
+
+def test_preload_restarts_no_worker_and_applies_to_the_next_one(world):
+    running(world, "w1")
+    world.put("w1", preload=True)
+    world.pass_time(10)
+    assert (world.workers.signalled, world.workers.preloads) == ([], [])
+    asked_at = world.clock.monotonic()
+    world.supervisor.restart("w1")
+    world.pass_time(10)
+    ((name, version, _),) = world.workers.preloads
+    assert (name, version.not_before) == ("w1", asked_at)
+    assert world.status("w1").reason == "it answers"
+
+
+def test_a_cold_start_is_explained_while_preload_is_set(world):
+    world.workers.hazard = "importing shop.metrics starts a thread"
+    running(world, "w1", preload=True)
+    assert world.status("w1").reason.endswith(world.workers.hazard)
+    assert world.kinds("w1").count("instance.cold-start") == 1
+    world.put("w1", preload=False)
+    world.pass_time(2)
+    assert world.status("w1").reason == "it answers"
