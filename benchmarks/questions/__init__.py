@@ -2,7 +2,17 @@
 
 from collections.abc import Callable, Mapping
 
-from benchmarks.questions import api, branch, cluster, limits, memory, releases, scaling, workers
+from benchmarks.questions import (
+    api,
+    branch,
+    cluster,
+    limits,
+    memory,
+    releases,
+    scaling,
+    warm_starts,
+    workers,
+)
 from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
@@ -17,6 +27,10 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     workers.burst: {
         "Cyme, s beside celery multi, s": "median <= 0.6",
         "the API meanwhile, ms": "p99 <= 100",
+    },
+    warm_starts.preload: {
+        "Cyme, s beside celery multi, s": "median <= 0.15",
+        "Cyme, MiB beside celery multi, MiB": "median <= 0.6",
     },
     api.forward: {
         "what forwarding adds to a GET, ms": "median <= 2",
