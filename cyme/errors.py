@@ -1,10 +1,10 @@
-"""Every error that Cyme raises, in one tree: one class a cause, one sentence each.
+"""Every error that Cyme raises, in one tree, with one class for each cause.
 
-The message of an error tells the person who meets it what to do. Its fields tell a program
-what happened. ``cyme.http.problems`` makes HTTP answers of these classes, ``cyme.client.errors``
-these classes of answers, and ``cyme.branch.command_line`` exit codes.
+The message of an error tells a person what to do. Its fields tell a program what happened.
+``cyme.http.problems`` turns these classes into HTTP answers, ``cyme.client.errors`` turns the
+answers back into them, and ``cyme.branch.command_line`` turns them into exit codes.
 
-No message carries a secret: a URL is masked before it enters an error.
+No message contains a secret: a URL is masked before it enters an error.
 """
 
 from __future__ import annotations

@@ -190,11 +190,11 @@ def _answer_falcon(
             detail = f"There is nothing at {path!r}. GET /openapi.json lists the paths."
         case falcon.HTTPMethodNotAllowed() if ASYNC_SEGMENT in (req.uri_template or ""):
             answer = NotSupported(
-                f"'{ASYNC_SEGMENT}' makes a write asynchronous; this request has nothing to wait "
-                "for. Leave it out of the URL."
+                f"'{ASYNC_SEGMENT}' makes a write asynchronous, and does not apply to this "
+                "request. Leave it out of the URL."
             )
         case falcon.HTTPMethodNotAllowed():
-            detail = f"{req.method} is not possible here; these are: {headers.get('Allow')}."
+            detail = f"{req.method} is not allowed here; use one of: {headers.get('Allow')}."
         case falcon.HTTPBadRequest(description="Invalid HTTP method"):
             error.status = falcon.HTTP_501
             detail = f"{req.method[:40]!r} is not a known HTTP method."

@@ -234,7 +234,9 @@ def worker_changes(accepted: Mapping[str, Any], before: WorkerSpec | None = None
     url = known.broker.url if known.broker else None
     if "broker" in accepted:
         if hostname is not None:
-            raise InvalidRequest.of("broker", "excludes hostname; give one of them")
+            raise InvalidRequest.of(
+                "broker", "cannot be combined with hostname; give only one of them"
+            )
         changes["broker"] = _broker(accepted["broker"], url, password)
     elif hostname is not None:
         changes["broker"] = _broker_from_fields(accepted, url)
@@ -313,5 +315,6 @@ def _restored_text(
 def _masked(parameter: str, name: str = "") -> InvalidRequest:
     what = f"of {name} " if name else ""
     return InvalidRequest.of(
-        parameter, f"has a secret {what}masked that is not known here; send the secret itself"
+        parameter,
+        f"has a masked secret {what}that this branch does not know; send the secret itself",
     )

@@ -137,7 +137,7 @@ def start_branch(
     )
     parts = _make_parts(base, cluster, secret)
     silent = lifetimes.step(
-        "looking at the broker",
+        "checking the broker",
         partial(why_silent, parts.brokers, base.default.broker, base.clock),
     )
     lifetimes.step("finding other branches", cluster.wait_joined)
@@ -323,7 +323,12 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         )
     )
     for learn, period_s, is_due, what in (
-        (controller.applications.learn, LEARN_S, False, "asking others for their applications"),
+        (
+            controller.applications.learn,
+            LEARN_S,
+            False,
+            "fetching application settings from other branches",
+        ),
         (controller.task_cancelling.learn, CANCELLED_S, True, "asking which tasks were cancelled"),
         (controller.unmanaged_workers.refresh, UNMANAGED_S, False, "looking for unmanaged workers"),
         (

@@ -5,7 +5,7 @@
     >>> app = client.add("foo")
     >>> worker = app.instances.add("w1", queues=[app.queues.add("tasks")])
 
-It needs the standard library alone, so that whatever uses it stays light.
+The client imports only the standard library.
 """
 
 from importlib import import_module
@@ -85,7 +85,7 @@ _WHERE = {name: module for module, names in _MODULES.items() for name in names}
 
 
 def __getattr__(name: str) -> Any:
-    """Load what is asked for."""
+    """Import a name on first use."""
     if name not in __all__:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     found = getattr(import_module(f"{__name__}.{_WHERE.get(name, 'errors')}"), name)
@@ -94,5 +94,5 @@ def __getattr__(name: str) -> Any:
 
 
 def __dir__() -> list[str]:
-    """Return what there is, loaded or not."""
+    """Return all public names, including those that are not imported yet."""
     return sorted({*globals(), *__all__})

@@ -25,10 +25,10 @@ class BranchAddress:
 
 
 def address_of(url: str) -> BranchAddress:
-    """Return where a URL leads: ``http://host:port`` or ``https://...``.
+    """Parse the URL of a branch: ``http://host:port`` or ``https://...``.
 
-    Without a scheme it is http, without a port that of the scheme. ``:port`` and ``port`` are this
-    machine.
+    The scheme defaults to http, and the port to that of the scheme. ``:port`` and ``port`` mean
+    this machine.
     """
     text = url.strip()
     if text.startswith(":") or text.isdecimal():
@@ -67,5 +67,5 @@ def _shown(url: str) -> str:
 
 
 def may_be_token(text: str) -> bool:
-    """Tell whether a text can be a token, and so be sent as one."""
+    """Return whether a text has only characters that a token can have."""
     return bool(text) and text.isascii() and text.isprintable() and " " not in text

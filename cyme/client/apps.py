@@ -1,4 +1,4 @@
-"""Apps: what their instances have in common."""
+"""Apps, which set the defaults of their instances."""
 
 from __future__ import annotations
 

@@ -58,7 +58,7 @@ class Branch(Model):
         return moves(self._calls, "POST", path_of(*self._path, "drain"), dry_run=dry_run or None)
 
     def undrain(self) -> None:
-        """Let the branch take instances again."""
+        """Let the branch accept instances again."""
         self._calls.ask("POST", path_of(*self._path, "undrain"))
 
     @property

@@ -1,4 +1,4 @@
-"""Requests with a deadline, tried again where that is safe, and answers as values or errors."""
+"""Makes requests with a deadline, retries them if that is safe, and parses the answers."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ _OK_MIN, _OK_END = 200, 300
 
 
 class Calls:
-    """Asks a cluster, through a transport.
+    """Makes requests to a cluster through a transport.
 
     Args:
         transport: Carries the requests.
-        retries: How often a call is tried again that may be.
-        retry_after_s_max: Where a branch asks for a longer wait, the call ends with what it says.
+        retries: How many times to retry a call that is safe to repeat.
+        retry_after_s_max: If a branch asks for a longer wait than this, the call raises its error.
     """
 
     def __init__(
@@ -69,14 +69,15 @@ class Calls:
         timeout_s: float | None = None,
         is_idempotent: bool | None = None,
     ) -> Reply:
-        """Ask, and return the answer if it is one of success.
+        """Make a request and return the answer; raise an error unless it is successful.
 
         Args:
             query: Parameters for the query; None is left out.
             members: Parameters for a JSON body.
-            body: A body as it is, in place of ``members``.
-            is_idempotent: Whether it may be tried again; by the verb if None. A conditional write
-                may not: its second attempt would be told that the condition does not hold.
+            body: A raw body, instead of ``members``.
+            is_idempotent: Whether the request may be retried; None decides by the verb. A
+                conditional write may not be retried, because its condition would fail the second
+                time.
         """
         fields = dict(headers or {})
         if members is not None:
@@ -92,15 +93,15 @@ class Calls:
         return self._until_answered(request, Deadline(timeout_s or self.timeout_s))
 
     def value(self, method: str, path: str, **options: Any) -> Any:
-        """Ask as ``ask`` does, and return what the JSON of the answer says."""
+        """Make a request like ``ask``, and return the parsed JSON of the answer."""
         return value_of(self.ask(method, path, **options))
 
     def info(self, method: str, path: str, **options: Any) -> Info:
-        """Ask as ``ask`` does, and return the JSON object of the answer."""
+        """Make a request like ``ask``, and return the JSON object of the answer."""
         return Info(object_of(self.ask(method, path, **options)))
 
     def infos(self, method: str, path: str, **options: Any) -> list[Info]:
-        """Ask as ``ask`` does, and return the JSON objects in the list of the answer."""
+        """Make a request like ``ask``, and return the answer's list of JSON objects."""
         return [Info(each) for each in list_of(self.ask(method, path, **options))]
 
     def open(
@@ -111,7 +112,7 @@ class Calls:
         headers: Mapping[str, str] | None = None,
         timeout_s: float | None = None,
     ) -> Opened:
-        """GET what is read as it comes."""
+        """Make a GET request whose answer is streamed."""
         request = Request(
             "GET", path, query_of(query or {}), headers or {}, is_idempotent=True, is_quick=True
         )
@@ -168,7 +169,7 @@ class Calls:
 
 
 def value_of(reply: Reply) -> Any:
-    """Return what the JSON of an answer says."""
+    """Return the parsed JSON of an answer."""
     try:
         return json.loads(reply.body)
     except (ValueError, RecursionError) as exc:

@@ -1,4 +1,4 @@
-"""A body that comes in chunks: bytes in, bytes out (RFC 9112, section 7.1)."""
+"""Decodes a chunked body, without I/O (RFC 9112, section 7.1)."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ _SIZE_DIGITS_MAX = 15
 
 
 class ChunkDecoder:
-    """Takes the chunks of a body apart, however its bytes come."""
+    """Decodes the chunks of a body, however its bytes are split."""
 
     def __init__(self) -> None:
         self._buffer = bytearray()
@@ -18,7 +18,7 @@ class ChunkDecoder:
         self.has_ended = False
 
     def feed(self, part: bytes) -> bytes:
-        """Return what of the body is in these bytes."""
+        """Return the part of the body that these bytes contain."""
         self._buffer += part
         found = bytearray()
         while not self.has_ended:

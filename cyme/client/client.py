@@ -108,7 +108,7 @@ class Client(Apps):
     def all_schedules(self, *, runs: bool = True) -> list[Schedule]:
         """Return the schedules of all apps.
 
-        Without ``runs`` they come without their next and last run, which takes long for thousands.
+        Without ``runs``, their next and last runs are left out, which is faster for thousands.
         """
         found = self._calls.infos("GET", "/cluster/schedules/", query={"runs": runs})
         return [Schedule(self._calls, (each.app, "schedules", each.name), each) for each in found]
@@ -265,7 +265,7 @@ class Client(Apps):
         return self._calls.info("GET", "/cluster/why/", query={"subject": subject, "app": app})
 
     def running_tasks(self, *, app: str | None = None, instance: str | None = None) -> list[Info]:
-        """Return the tasks that each worker runs now, and the others that it has taken."""
+        """Return the tasks that each worker is running, and those that it has reserved."""
         query = {"app": app, "instance": instance}
         return self._calls.infos("GET", "/cluster/tasks/running/", query=query)
 
@@ -361,7 +361,7 @@ class Client(Apps):
         return self._calls.ask(method, path, **options)
 
     def close(self) -> None:
-        """Close the connections that are kept; the client can be used again."""
+        """Close the pooled connections. The client can be used again."""
         self._calls.transport.close()
 
     def __enter__(self) -> Self:

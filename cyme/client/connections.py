@@ -1,12 +1,12 @@
-"""HTTP/1.1 to one or several branches, over connections that are kept.
+"""HTTP/1.1 to one or several branches, over pooled connections.
 
-The laws of this file:
+Laws:
 
-* A connection serves one request at a time; threads and greenlets take their own from the pool.
-* Another branch is tried only where the first cannot have received the request, or where the
-  request may be repeated. An answer, whatever it says, is an answer.
-* A read that is answered soon, if at all, moves on from a branch that says nothing for a while.
-* Every wait ends at the deadline, however slowly the bytes come.
+* A connection serves one request at a time. Each thread or greenlet takes its own from the pool.
+* The client tries another branch only if the first cannot have received the request, or if the
+  request is safe to repeat. It never does so after an answer, whatever its status.
+* A read that is normally quick moves on to the next branch if the first stays silent for a while.
+* Every wait ends at the deadline, however slowly the bytes arrive.
 """
 
 from __future__ import annotations
@@ -88,7 +88,7 @@ class Connections:
         return self._from_any(request, deadline, Streamed)
 
     def close(self) -> None:
-        """Close the connections that are kept; those in use end with their requests."""
+        """Close the idle connections. Those in use are closed when their requests end."""
         with self._lock:
             idle = [each for kept in self._idle.values() for each in kept]
             self._idle.clear()
@@ -321,7 +321,7 @@ class _AnswerBytes(io.RawIOBase):
 
 
 class Streamed:
-    """An answer that is read as it comes, over a connection of its own (``Opened``)."""
+    """A streamed answer with its own connection (``Opened``)."""
 
     def __init__(self, connection: _BranchConnection, response: HTTPResponse) -> None:
         self._connection = connection

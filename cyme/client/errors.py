@@ -1,8 +1,8 @@
-"""What can go wrong between a program and a branch: one tree, one class a cause.
+"""The errors of the client: one class for each cause.
 
-Each class is also the built-in error that a program would expect: a ``NotFound`` is a
-``KeyError``, a ``Timeout`` a ``TimeoutError``, a ``ConnectionFailed`` a ``ConnectionError``. The
-fields are those of the problem document (RFC 9457) that the branch answered with.
+Each class is also the built-in error that a program would expect: a ``NotFound`` is a ``KeyError``,
+a ``Timeout`` a ``TimeoutError``, a ``ConnectionFailed`` a ``ConnectionError``. The fields are those
+of the problem document (RFC 9457) that the branch answered with.
 """
 
 from __future__ import annotations

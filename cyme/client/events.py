@@ -1,4 +1,4 @@
-"""What happens in a cluster: events, and rows of screens that changed."""
+"""The events of a cluster, and the changed rows of live screens."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""A representation as it came: a mapping whose members are attributes too."""
+"""A JSON object from a branch, as a mapping whose members are also attributes."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ class Info(Mapping[str, Any]):
 
 
 def plain(value: Any) -> Any:
-    """Return a value with every ``Info`` in it as a dict, as ``json.dumps`` wants it."""
+    """Return a value with every ``Info`` in it converted to a dict, for ``json.dumps``."""
     match value:
         case Mapping():
             return {name: plain(each) for name, each in value.items()}

@@ -1,4 +1,4 @@
-"""What a client says and hears, before and after it is HTTP."""
+"""Requests, replies and deadlines, independent of the transport."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ _NAMED_BY_APPLICATIONS = frozenset({"queue", "queues", "tasks"})
 
 @dataclass(frozen=True, slots=True)
 class Request:
-    """What is asked of a branch.
+    """A request to a branch.
 
     Attributes:
-        headers: Header fields beside those that the connection itself needs.
-        is_idempotent: Whether twice has the effect of once, so that it may be tried again.
-        is_quick: Whether it is a read that a branch answers soon, so that another one is asked
-            where nothing comes.
+        headers: Header fields in addition to those that the connection needs.
+        is_idempotent: Whether the request is safe to repeat.
+        is_quick: Whether it is a read that a branch answers quickly. If the branch stays silent,
+            the client asks another one.
     """
 
     method: str  # the verb
@@ -45,13 +45,13 @@ class Request:
         return f"{self.path}?{self.query}" if self.query else self.path
 
     def __str__(self) -> str:
-        """Return what may be told in an error: no query and no queued URL, which hold secrets."""
+        """Return a text for errors, without the query or a queued URL, which may be secret."""
         return f"{self.method} {_without_url(self.path)}"
 
 
 @dataclass(frozen=True, slots=True)
 class Reply:
-    """What a branch answered."""
+    """The answer of a branch."""
 
     status: int  # the HTTP status
     headers: Mapping[str, str]  # the header fields, their names in lower case
@@ -60,7 +60,7 @@ class Reply:
 
 
 class Deadline:
-    """A moment after which nobody waits any more."""
+    """The time at which a wait ends."""
 
     def __init__(self, timeout_s: float | None) -> None:
         self.timeout_s = timeout_s
@@ -86,22 +86,22 @@ class Deadline:
 
 
 class Opened(Protocol):
-    """An answer that is still coming."""
+    """An answer that is still arriving."""
 
     status: int  # the HTTP status
     headers: Mapping[str, str]  # the header fields, their names in lower case
     url: str  # the branch that answers
 
     def read(self, timeout_s: float) -> bytes:
-        """Return what has come, nothing at the end.
+        """Return the bytes that have arrived; at the end, return none.
 
         Raises:
-            Timeout: Nothing came.
+            Timeout: Nothing arrived in time.
             ConnectionFailed: The connection broke.
         """
 
     def close(self) -> None:
-        """Give the answer up, from any thread; ``read`` stops waiting."""
+        """Close the answer, from any thread; ``read`` stops waiting."""
 
 
 class Transport(Protocol):
@@ -112,19 +112,19 @@ class Transport(Protocol):
         """The branch that the next request goes to."""
 
     def send(self, request: Request, deadline: Deadline) -> Reply:
-        """Return the answer, of whatever status.
+        """Return the answer, whatever its status.
 
         Raises:
-            ConnectionFailed: There is no answer.
-            Timeout: There is none yet.
-            BadReply: It is no HTTP.
+            ConnectionFailed: The branch cannot be reached, or the connection broke.
+            Timeout: The answer did not arrive in time.
+            BadReply: The answer is not HTTP.
         """
 
     def open(self, request: Request, deadline: Deadline) -> Opened:
-        """Return the answer once its head is there; raises as ``send`` does."""
+        """Return the answer as soon as its headers have arrived; raises the same as ``send``."""
 
     def close(self) -> None:
-        """Close the connections that are kept."""
+        """Close the pooled connections."""
 
 
 def _without_url(path: str) -> str:
@@ -135,11 +135,11 @@ def _without_url(path: str) -> str:
 
 
 def path_of(*segments: str) -> str:
-    """Return the path of a resource, from its segments as they are.
+    """Return the path of a resource from its unquoted segments.
 
     Raises:
-        NotFound: One is empty, or has a slash where no name has one. Earlier versions of a branch
-            would take that for two segments, which lead elsewhere.
+        NotFound: A segment is empty, or has a slash where names cannot have one. An older branch
+            would read that as two segments, and find another resource.
     """
     for before, segment in pairwise(("", *(each for each in segments if each != ASYNC))):
         is_text = isinstance(segment, str) and segment
@@ -152,7 +152,7 @@ def path_of(*segments: str) -> str:
 
 
 def written_path(*segments: str, nowait: bool) -> str:
-    """Return the path of a write; with ``nowait`` of one that returns before it is done."""
+    """Return the path of a write; with ``nowait``, the path of its asynchronous form."""
     return path_of(*segments[:-1], ASYNC, segments[-1]) if nowait else path_of(*segments)
 
 
@@ -166,7 +166,7 @@ def query_of(parameters: Mapping[str, Any]) -> str:
 
 
 def as_text(value: Any) -> str:
-    """Return a parameter as a query or a header holds it."""
+    """Return a parameter as the text of a query or a header."""
     match value:
         case bool():
             return "true" if value else "false"

@@ -1,4 +1,4 @@
-"""What every model of a thing in a cluster has in common."""
+"""The base of all models of objects in a cluster."""
 
 from __future__ import annotations
 
@@ -36,12 +36,12 @@ class Field(Generic[T_co]):
 
 
 def moment(value: Any) -> datetime | None:
-    """Return a moment of ISO 8601."""
+    """Parse an ISO 8601 time."""
     return None if value is None else datetime.fromisoformat(value)
 
 
 def mapping(value: Any) -> Mapping[str, str]:
-    """Return a mapping, an empty one where there is none."""
+    """Return a mapping; it is empty if the value is missing."""
     return {} if value is None else dict(value)
 
 

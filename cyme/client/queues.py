@@ -1,4 +1,4 @@
-"""Queue declarations, what is in the queues, and who consumes from them."""
+"""Queue declarations, the contents of queues, and their consumers."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ class Queue(Model):
         return self._path[0]
 
     def stats(self) -> Info:
-        """Return the figures of the queue, read now.
+        """Return the current figures of the queue.
 
-        ``waiting`` is ``depth``, the messages in the queue, and ``reserved``, the tasks that
-        workers have taken and not begun. The others are ``consumers``, ``oldest_s``, ``in_rate``
-        and ``out_rate``.
+        ``waiting`` is the sum of ``depth``, the messages in the queue, and ``reserved``, the tasks
+        that workers have received and not started. The others are ``consumers``, ``oldest_s``,
+        ``in_rate`` and ``out_rate``.
         """
         return self._calls.info("GET", path_of(*self._path, "stats"))
 

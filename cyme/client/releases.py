@@ -1,4 +1,4 @@
-"""Releases of an app: deploy, wait for the verdict, and go back."""
+"""Releases of an app: deploy, wait for the result, and roll back."""
 
 from __future__ import annotations
 

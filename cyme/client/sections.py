@@ -1,4 +1,4 @@
-"""Named things in a cluster: their names, and models by name."""
+"""Collections of named objects in a cluster."""
 
 from __future__ import annotations
 

@@ -25,11 +25,12 @@ class Frame:
 
 
 class FrameParser:
-    """Makes frames of the bytes of a stream.
+    """Parses the bytes of a stream into frames.
 
     Attributes:
-        last_id: The last id that the stream gave, which a later stream goes on after.
-        retry_s: How long to wait before connecting again, in seconds; None if never told.
+        last_id: The last id in the stream; a later stream resumes after it.
+        retry_s: How long to wait before reconnecting, in seconds; None if the server has not set
+            it.
     """
 
     def __init__(self, last_id: str = "") -> None:
@@ -38,7 +39,7 @@ class FrameParser:
         self.start()
 
     def start(self) -> None:
-        """Begin with a new stream: what was not complete is forgotten, the last id is not."""
+        """Start a new stream: discard an incomplete frame, and keep the last id."""
         self._decode = codecs.getincrementaldecoder("utf-8")(errors="replace").decode
         self._rest = ""
         self._event = ""

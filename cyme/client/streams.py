@@ -1,12 +1,12 @@
-"""Streams of events that outlive connections and branches.
+"""Event streams that survive broken connections and stopped branches.
 
-The laws of this file:
+Laws:
 
-* A stream goes on where it was: after a break it asks for what came after the last id, or since it
-  began where none had come.
-* It gives up only on what trying again cannot mend, or after as many failures in a row as it
-  was told; an event that came makes it count anew.
-* Silence longer than the branch's own heartbeat is a break.
+* After a break, the stream resumes after the last id. If no event has arrived yet, it resumes from
+  the time at which it began.
+* The stream gives up only on an error that a retry cannot fix, or after ``reconnects`` failures in
+  a row. Each event resets that count.
+* Silence for longer than the branch's heartbeat counts as a break.
 """
 
 from __future__ import annotations

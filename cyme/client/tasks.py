@@ -1,4 +1,4 @@
-"""The tasks of applications, queued URLs, and what became of them."""
+"""The tasks of applications, queued URLs, and their results."""
 
 from __future__ import annotations
 

@@ -1,18 +1,22 @@
-"""The use cases: a class and a file for each noun, held together by ``Controller``.
+"""The use cases: a class and a file for each noun, combined by ``Controller``.
 
 Laws:
 
-* reads come from the record store and wait for nothing;
-* a write is checked, made durable, applied and recorded as an event, in that order, under the lock
-  of what it changes, so that no two writes of one record cross;
-* what concerns an instance is done by the branch that owns it. ``OwnerCalls`` alone decides between
-  doing and forwarding; a method that ends with ``_here`` is what the owner does;
-* no lock is held while another branch is asked, as it might wait for this one meanwhile.
+* A read comes from the record store and never waits.
+* A write is checked, made durable, applied and recorded as an event, in that order. It holds the
+  lock of the record that it changes, so two writes of one record never interleave.
+* The branch that owns an instance performs all changes to it. Only ``OwnerCalls`` decides whether
+  to perform a call or to forward it. A method whose name ends with ``_here`` runs on the owner.
+* A branch holds no lock while it calls another branch, which might be waiting for this one.
 
-All use cases fail alike: ``Forbidden`` where the caller's role is too low, ``NotFound``,
-``InvalidRequest`` with a fault for each bad parameter, ``PreconditionFailed`` where a record is not
-at the version ``if_match`` (None for any), ``Conflict``, ``TooLarge`` at a limit,
-``OwnerUnreachable``, ``BrokerUnavailable``, ``StorageUnavailable``, ``DeadlineExceeded`` after
-``timeout_s``, ``NotSupported`` where a branch, a broker or an app has no such thing. Of a write
-nothing happened then, unless its method says otherwise.
+All use cases raise the same errors. After an error, a write has changed nothing, unless its method
+says otherwise.
+
+* ``Forbidden``: the caller's role is too low.
+* ``InvalidRequest``: it has a fault for each bad parameter.
+* ``PreconditionFailed``: the record is not at the version ``if_match`` (None matches any).
+* ``TooLarge``: a limit is reached.
+* ``DeadlineExceeded``: ``timeout_s`` has passed.
+* ``NotSupported``: the branch, the broker or the app lacks the feature.
+* ``NotFound``, ``Conflict``, ``OwnerUnreachable``, ``BrokerUnavailable``, ``StorageUnavailable``.
 """

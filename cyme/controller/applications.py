@@ -1,6 +1,6 @@
-"""Use cases of Celery applications: what one says is shown, and passed on to other branches.
+"""Use cases of Celery applications: show their settings, and pass them on to other branches.
 
-Where its tasks are sent from, and their results read, is known here, too.
+This module also chooses the branch that sends an application's tasks and reads their results.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Use cases of what Celery's beat sent before: it is taken over, and followed from then on.
+"""Use cases that take over the periodic tasks of Celery beat, and follow their later changes.
 
-The application says what that is: its ``beat_schedule``, or the tables of django-celery-beat, which
-stay the place where it is changed. One branch a broker looks for changes, the one that leads its
-events; a branch that has the application reads it and writes the schedules. It also writes into the
-tables when each ran last, as beat did, for those who look there.
+The application defines those tasks in its ``beat_schedule`` or in the tables of django-celery-beat,
+and users keep changing them there. The event leader of each broker checks for changes. A branch
+that has the application reads it and writes the schedules. Like beat, that branch also writes the
+time of each task's last run into the tables.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Use cases of the cluster: which branches there are, how they do, and which takes an instance."""
+"""Use cases of the cluster: list the branches and their health, and place instances on them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Everything that a branch does for those who ask, an object for each noun."""
+"""All use cases of a branch, with one object for each noun."""
 
 from __future__ import annotations
 

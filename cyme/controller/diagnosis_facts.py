@@ -1,7 +1,6 @@
-"""Gathers what is to be known of stuck queues on one broker, within the time that there is.
+"""Gathers the facts about stuck queues on one broker, within a deadline.
 
-Nobody who does not answer holds up the others: what they would have said is left out, and told as
-missing.
+A source that does not answer delays no other. Its facts are left out and reported as unknown.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Use cases of instances: what they are, and how they are."""
+"""Use cases of instances: their parameters and their status."""
 
 from __future__ import annotations
 

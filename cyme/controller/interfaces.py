@@ -1,4 +1,4 @@
-"""What the use cases ask of the parts of this branch that they work with."""
+"""The interfaces that the use cases need from the other parts of the branch."""
 
 from __future__ import annotations
 

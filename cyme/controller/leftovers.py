@@ -1,4 +1,4 @@
-"""Takes away what was made here of an app or a queue while another branch deleted that."""
+"""Removes objects that this branch created while another branch deleted their app or queue."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Use cases of worker logs: read and followed from any branch, wherever the worker runs.
+"""Use cases of worker logs: any branch can read or follow the log of any worker.
 
-The branch that owns an instance reads its log, a piece at a time, from a position that the reader
-brings along. So nothing is kept for a reader there: a branch that is started again goes on where
-it was, and so does a reader whose instance moves away and comes back.
+The owner of an instance reads its log in chunks, from a position that the reader sends. So the
+owner keeps no state for a reader. Reading continues at the same place after the branch restarts,
+and after the instance moves away and comes back.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""Use cases of moving instances from branch to branch.
+"""Use cases that move instances from branch to branch.
 
-The new home starts the worker first and then writes that it is the owner; the old one stops its
-copy when it learns of that. So a move passes two workers, and never none. Where the old one is gone
-the new home is asked directly. A ``stop-first`` worker starts after the move, when the old one has
-ended.
+The new home first starts the worker, and then records itself as the owner. The old branch stops its
+worker when it learns of that. So a move passes through two workers and never through none. If the
+old branch is gone, the request goes directly to the new home. A ``stop-first`` worker starts after
+the move, when the old worker has ended.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
-"""Has the branch perform a use case that is to perform it: the owner of what it is about.
+"""Routes a use case to the branch that must perform it: the owner of its object.
 
-What is to be known of a broker is asked of the branch that reads its events.
+A question about a broker goes to that broker's event leader.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Use cases of releases: list them, deploy, and go back."""
+"""Use cases of releases: list them, deploy, and roll back."""
 
 from __future__ import annotations
 

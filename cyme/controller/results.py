@@ -1,4 +1,4 @@
-"""What the use cases answer with."""
+"""The values that the use cases return."""
 
 from __future__ import annotations
 

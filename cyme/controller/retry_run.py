@@ -2,10 +2,10 @@
 
 Laws:
 
-* a task is sent once: what the broker may have taken is not sent again, even if it went away
-  before it said so;
-* a task that fails again meanwhile is kept as if nobody had retried it;
-* a broker that goes away is waited for, at most ``AWAY_S_MAX`` seconds.
+* A task is sent once. If the broker may have received it, it is not sent again, even if the broker
+  failed before it confirmed.
+* A task that fails again meanwhile is kept as if it had not been retried.
+* The retry waits at most ``AWAY_S_MAX`` seconds for an unreachable broker.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Use cases of what runs at this moment: on each instance, and where in its code a task is."""
+"""Use cases of running tasks: list those of each instance, and read their stacks."""
 
 from __future__ import annotations
 

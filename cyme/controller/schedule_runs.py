@@ -1,6 +1,6 @@
-"""Use cases of the runs of schedules: when they come, how they went, which ones still go on.
+"""Use cases of scheduled runs: the next ones, the past ones and those that are under way.
 
-Nothing of a run is kept but its task: when it was due is worked out, and its id from that.
+Only the task of a run is stored. Its due time is computed, and its id is derived from that.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Use cases of schedules: periodic tasks of an app, known to all branches.
+"""Use cases of schedules, the periodic tasks of an app, which all branches know.
 
-Who sends their runs is the matter of ``cyme.scheduler``. Here each is written down as the message
-that its application would send, so that any branch can send it without the application. If the
-application's own code takes part in sending, ``application_runs`` has it send each run.
+``cyme.scheduler`` decides which branch sends the runs. This module stores each schedule as the
+message that its application would send, so that any branch can send it without the application. If
+the application's own code takes part in sending, ``application_runs`` has it send each run.
 """
 
 from __future__ import annotations

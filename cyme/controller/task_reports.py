@@ -1,8 +1,8 @@
-"""Use cases of what is known of tasks: how they went, which there were, one of them.
+"""Use cases that report on tasks: statistics, lists, and single tasks.
 
-Tasks are known by the events of their workers, which one branch a broker collects. The others ask
-it, and for what was long ago all branches, as each may have collected then. A branch that does not
-answer in time is left out.
+Cyme knows tasks from worker events, which the event leader of each broker collects. Other branches
+ask the leader. For older tasks they ask all branches, because any may have been the leader then. A
+branch that does not answer in time is left out.
 """
 
 from __future__ import annotations

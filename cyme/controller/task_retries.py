@@ -1,7 +1,7 @@
 """Use cases that run failed tasks again, each as it was sent.
 
-What is kept of them is at their brokers. The branch that listens to the events of a broker goes
-through that, one retry at a time, and knows of its tasks by their events.
+The messages of failed tasks are kept at their brokers. The event leader of a broker goes through
+them, one retry at a time, and knows the tasks from their events.
 """
 
 from __future__ import annotations

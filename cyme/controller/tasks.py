@@ -1,4 +1,4 @@
-"""Use cases of tasks: queue a URL, learn what became of it."""
+"""Use cases of tasks: queue a URL, and read its outcome."""
 
 from __future__ import annotations
 

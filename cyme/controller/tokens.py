@@ -1,7 +1,7 @@
-"""Use cases of tokens, of any branch, over any branch.
+"""Use cases of tokens. Any branch can manage the tokens of any other.
 
-Every branch keeps its own, in its directory. A token itself goes to whoever made it, once, and
-stands neither in events nor in logs.
+Each branch keeps its tokens in its directory. The secret of a token is returned once, to its
+creator, and never appears in events or logs.
 """
 
 from __future__ import annotations

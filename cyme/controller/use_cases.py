@@ -1,8 +1,8 @@
-"""What the classes of use cases have in common, and the mark of what one branch does for another.
+"""The base class of use cases, and the ``remote`` mark for calls between branches.
 
-The names, arguments and results of methods that are ``remote`` are what goes between branches, so
-that a change of one is a change of the protocol. What is left of the caller's time is carried
-beside the arguments; a method that wants to know it takes ``timeout_s``.
+The names, arguments and results of ``remote`` methods are the wire format, so changing one changes
+the protocol. The caller's remaining time travels beside the arguments; a method that needs it takes
+``timeout_s``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Use cases that tell how everything does at this moment: branches, workers, queues."""
+"""Use cases that report the current health of branches, workers and queues."""
 
 from __future__ import annotations
 

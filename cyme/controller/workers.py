@@ -1,4 +1,4 @@
-"""Use cases of workers: their concurrency, what they say of themselves, how they stop."""
+"""Use cases of workers: their concurrency, their statistics and their stop timeout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Makes records durable under the locks of what they change, and records who changed them."""
+"""Writes records durably under their locks, and records who changed them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Plain values, and the rules that hold wherever they are: no clock, socket, file or chance.
+"""Plain values and their rules. This package uses no clock, socket, file or random numbers.
 
-Moments (``at``, ``since``, ``as_of``, ...) are seconds since 1970, UTC; pairs are sorted by name.
+Times (``at``, ``since``, ``as_of``, ...) are seconds since 1970, UTC. Pairs are sorted by name.
 """

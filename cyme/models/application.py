@@ -1,12 +1,12 @@
-"""What the user's Celery application says of itself.
+"""The settings of the user's Celery application.
 
-Its own interpreter loads it and tells (``cyme.application.reader``). What
-Cyme was told for an app counts first, then what stands here, then Cyme's defaults.
+The application's own interpreter loads it and reports them (``cyme.application.reader``). The
+parameters of the app take precedence over these settings, and these over Cyme's defaults.
 
 Laws:
 
-* nothing here is stored in a record: it is read anew when the application changes;
-* a queue that Cyme knows by its name alone is declared as the application declares it, or would.
+* No record stores these settings. Cyme reads them again when the application changes.
+* If Cyme knows only the name of a queue, it declares the queue as the application does, or would.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is known of a branch: a plain value."""
+"""The description of a branch, as a plain value."""
 
 from __future__ import annotations
 

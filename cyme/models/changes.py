@@ -1,4 +1,4 @@
-"""Changes of records: a new record made of an old one."""
+"""Derives the next version of a record from the previous one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Ports of time."""
+"""The interfaces of clocks."""
 
 from __future__ import annotations
 

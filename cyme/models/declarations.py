@@ -1,7 +1,7 @@
-"""Whether the declaration of a queue can be accepted.
+"""Validates the declaration of a queue.
 
-A worker that is told of a bad declaration says yes and dies of it, so all that can be known
-beforehand is checked here. The options are those of ``kombu.compat.entry_to_queue``.
+A worker accepts a bad declaration and then crashes, so this module checks everything that can be
+checked beforehand. The options are those of ``kombu.compat.entry_to_queue``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How often something took how long: counts by upper bounds, as Prometheus wants them."""
+"""A histogram of durations, with counts by upper bound as in Prometheus."""
 
 from __future__ import annotations
 

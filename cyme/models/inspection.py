@@ -1,4 +1,4 @@
-"""What workers say of their tasks when somebody wants to know what keeps them: plain values."""
+"""The reports of workers about their tasks, for the diagnosis: plain values."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Labels: what a branch says of its machine, and what an instance needs of one.
+"""Labels, which describe the machine of a branch and the needs of an instance.
 
-An instance is placed on branches only that have all of its labels, with the same values.
+An instance is placed only on branches that have all of its labels, with the same values.
 """
 
 from __future__ import annotations

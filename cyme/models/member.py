@@ -1,11 +1,14 @@
-"""What is known of a branch of the cluster, and which word about it counts.
+"""A member of the cluster, and the order of the statements about it.
 
-A branch is described by its own ``Profile`` and by ``Statement``s that anybody may make about
-it. The rule of SWIM (Das, Gupta and Motivala, 2002) orders them: a later life of the branch
-counts more than an earlier one, a higher incarnation more than a lower, and within one
-incarnation the graver word more than the milder. Only the branch itself raises its incarnation,
-which is how it refutes what others say; and who deletes it, so that it counts more than all that
-was said before.
+A branch is described by its own ``Profile``, and by ``Statement``s that any branch may make about
+it. The rule of SWIM (Das, Gupta and Motivala, 2002) orders the statements:
+
+1. A later life of the branch wins over an earlier one.
+2. Within one life, the higher incarnation wins.
+3. Within one incarnation, the graver state wins.
+
+A branch raises its own incarnation to refute a statement. Another branch raises it only to delete
+the branch, so that the deletion wins over all earlier statements.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Whether the parameters of an app, an instance or a queue can be accepted.
+"""Validates the parameters of an app, an instance or a queue.
 
-Every check here ends in silence or in ``InvalidRequest``, whatever it is given; all faults of a
-request are told at once.
+For any input, a check either passes or raises ``InvalidRequest``. The error lists all faults of the
+request.
 """
 
 from __future__ import annotations

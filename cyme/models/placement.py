@@ -1,9 +1,9 @@
-"""Placement: which branch an instance goes to.
+"""Placement: chooses the branch for an instance.
 
-An instance goes to branches only that have all of its labels and are not drained. Of these it goes
-where its interpreter and working directory are, and where most is left of what workers share: the
-processors, the memory, and the number of instances that the branch may have. Where two are as good,
-a hash of its name decides, so that whichever branch is asked chooses the same.
+The candidates are the branches that have all labels of the instance and are not drained. Placement
+prefers those that have its interpreter and working directory. Among them it chooses the branch with
+the most free capacity: processors, memory, and the limit on instances. A hash of the instance's
+name breaks ties, so every branch makes the same choice.
 """
 
 from __future__ import annotations

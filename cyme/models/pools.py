@@ -1,8 +1,8 @@
-"""The pools of a Celery worker, and what each of them can do.
+"""The pools of a Celery worker, and the features of each.
 
-Read from and tried with Celery 5.7: ``threads`` and ``solo`` lack ``grow`` and ``shrink``. A
-``threads`` worker that was started with ``--autoscale`` dies of it when it first wants to
-grow; a ``solo`` worker takes the command half.
+This was read from, and tried with, Celery 5.7. ``threads`` and ``solo`` lack ``grow`` and
+``shrink``. A ``threads`` worker with ``--autoscale`` crashes when it first tries to grow, and a
+``solo`` worker applies the command only in part.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""A task as its application sends it, written down once so that it can be sent again and again.
+"""A task message that the application has produced once, and that Cyme can send repeatedly.
 
 Laws:
 
-* the body goes out as it was written, byte for byte;
-* what each run has of its own stands in its headers: its id, when it is due, when it expires;
-* where code of the application takes part in sending, the message has a plan that says so. The
-  application then sends each run, and the message serves only branches that know no plans.
+* The body is sent byte for byte as the application wrote it.
+* The values that differ between runs are in the headers: the id, the due time and the expiry.
+* If the application's code takes part in sending, the message has a plan that says so. The
+  application then sends each run. Only branches that do not know plans use the stored message.
 """
 
 from __future__ import annotations

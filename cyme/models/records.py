@@ -1,18 +1,17 @@
 """The records that Cyme keeps: apps, brokers, instances, queues, schedules, releases and policies.
 
-All of them are values: frozen, comparable, free of behaviour that needs the world. A change is
-a new record with a higher version. A deleted record stays as a tombstone, so that a branch that
-was away cannot bring it back.
+Records are frozen, comparable values that do no I/O. A change is a new record with a higher
+version. A deleted record stays as a tombstone, so that a returning branch cannot bring it back.
 
-Three ways of settling a disagreement between branches are built into the records:
+When branches disagree, their records merge in one of three ways:
 
-* apps, queues, schedules and policies are declarations; the last writer wins, ordered by
-  ``Stamp`` (a hybrid logical clock: Kulkarni and others, "Logical Physical Clocks", 2014);
-* an instance is two registers: who runs it, where the greater ``(epoch, owner)`` wins, and what
-  it is, where the last writer wins. They merge apart, so that a branch that takes an instance
-  over undoes no change that was made to it, and a change undoes no take-over. What was deleted
-  stays deleted, until it is created again as the next ``generation``;
-* a release only moves forward: of two records with one number the later ``state`` wins.
+* Apps, queues, schedules and policies are declarations. The last writer wins, ordered by ``Stamp``
+  (a hybrid logical clock: Kulkarni and others, "Logical Physical Clocks", 2014).
+* An instance has two registers that merge separately. For the owner, the greater ``(epoch, owner)``
+  wins. For the parameters, the last writer wins. So a takeover never undoes a change, and a change
+  never undoes a takeover. A deleted instance stays deleted until it is created again as the next
+  ``generation``.
+* A release only moves forward: of two records with one number, the later ``state`` wins.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Where a process is in its code: plain values."""
+"""The stack of a process: plain values."""
 
 from __future__ import annotations
 

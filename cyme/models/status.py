@@ -1,4 +1,4 @@
-"""What a caller is told of an instance beyond its record."""
+"""The status of an instance, which replies show beside its record."""
 
 from __future__ import annotations
 

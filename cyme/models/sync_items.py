@@ -1,7 +1,7 @@
-"""What the branches of a cluster know in common, and how it is named, compared and merged.
+"""The items that all branches of a cluster share, and how they are named, compared and merged.
 
-Records are durable; statements about branches and the status of instances live in memory alone. All
-of them spread as gossip, and the same exchange of digests syncs them.
+Records are durable. Statements about branches and the status of instances exist only in memory. All
+items spread by gossip, and one exchange of digests syncs them all.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Celery's events of tasks and workers, as far as they are used here: plain values.
+"""The fields of Celery's task and worker events that Cyme uses: plain values.
 
-What they are made of stands in Celery's "Monitoring and Management Guide", section "Event
-Reference". Arguments and results are left out where the events are read, as they may hold secrets.
+Celery's "Monitoring and Management Guide" defines the events in its section "Event Reference". The
+event reader leaves out arguments and results, because they may contain secrets.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
-"""Ids of tasks: UUIDs of version 8 (RFC 9562, section 5.8) that tell where a task was sent from.
+"""Task ids: UUIDs of version 8 (RFC 9562, section 5.8) that identify the branch that sent the task.
 
-The first 48 bits are a hash of the branch's id, so that whoever is asked for a result knows
-whom to ask; 74 bits are chance.
+The first 48 bits are a hash of the branch's id, so any branch knows which branch to ask for the
+result. 74 bits are random.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A queued URL and what became of it: plain values."""
+"""A queued URL and its outcome: plain values."""
 
 from __future__ import annotations
 

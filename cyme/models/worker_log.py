@@ -1,9 +1,8 @@
-"""The log of a worker as it is read piece by piece, from any branch.
+"""Positions and chunks for reading a worker's log from any branch.
 
-A log is a row of files: the one that is written and those that were it before. A position says
-where a reader is in it, so that the next piece follows the last one whatever happened meanwhile:
-a file is known by its inode and by how it begins, not by its name, which changes when files are
-rotated.
+A log is a sequence of files: the current one and the rotated ones. A position marks where a reader
+is, so that the next chunk follows the last one even after a rotation. The position identifies a
+file by its inode and its first bytes, because rotation changes its name.
 """
 
 from __future__ import annotations

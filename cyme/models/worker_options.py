@@ -1,8 +1,9 @@
 """Options of ``celery worker`` that a user may give in ``arguments``.
 
-Of Celery's own options only those in the list are taken, because its parsers turn some values into
-code. Read from Celery 5.7's ``celery.bin.worker`` and ``celery.bin.celery``. An application may add
-options (``app.user_options``): what they do only it knows, so they are for administrators.
+Only the listed options of Celery are accepted, because its parsers turn some values into code. The
+list was read from Celery 5.7's ``celery.bin.worker`` and ``celery.bin.celery``. An application may
+add options (``app.user_options``). Cyme cannot know what those do, so only administrators may set
+them.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Celery settings that a user may give in ``extra_config``.
 
-They travel on the worker's command line, which everybody on the machine can read, so nothing
-that may hold a secret is taken. The list is closed, as that of the options. Each value is
-written with the type that it was checked for, because Celery would otherwise guess. Read from
-Celery 5.7's ``celery.app.defaults`` and ``celery.loaders.base``.
+The settings go on the worker's command line, which every user of the machine can read. So a setting
+that may contain a secret is refused, as is any setting that is not listed. Each value is written
+with its type, because Celery would otherwise guess it. The list was read from Celery 5.7's
+``celery.app.defaults`` and ``celery.loaders.base``.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What is seen of worker processes, and what is needed to start one: plain values."""
+"""The observed state of worker processes, and the values needed to start one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Keeps the workers of this branch as the records say: looks, decides, acts.
+"""Makes the workers of this branch match the records: it observes, decides and acts.
 
-``rules`` decides, and is pure; ``celery_multi`` has the worker processes and their logs.
+``rules`` decides, and is pure. ``celery_multi`` manages the worker processes and their logs.
 """

@@ -1,11 +1,12 @@
-"""Performs what was decided about instances.
+"""Performs the actions that the rules have decided.
 
-What concerns its process (start, signal, kill, discard) is done one after the other while the
-instance is left alone; what goes through remote control is done beside the reconcile loop. Both run
-in one bounded pool.
+Actions on a process (start, signal, kill, discard) run one after the other, and the loop skips the
+instance until they end. Remote control commands run concurrently with the loop. Both kinds use one
+bounded pool.
 
-An action may wait for its turn, or for a broker, while the whole process stands still. So right
-before anything is done it is asked again whether it may be; what may not is decided anew later.
+An action may wait for its turn or for a broker, and the whole branch may be suspended meanwhile. So
+each action checks again, right before it runs, whether it is still allowed. If it is not, the rules
+decide again later.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""From records to the desired state of instances: what the supervisor is to make true."""
+"""Computes the desired state of an instance from the records."""
 
 from __future__ import annotations
 

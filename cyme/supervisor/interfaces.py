@@ -1,4 +1,4 @@
-"""Ports of this machine: its worker processes, their logs, what they need."""
+"""The supervisor's interfaces to this machine: worker processes, their logs and their needs."""
 
 from __future__ import annotations
 

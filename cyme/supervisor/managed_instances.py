@@ -1,21 +1,23 @@
-"""Which instances are managed here, and why; what is desired of them follows from that.
+"""Tracks which instances this branch manages and why, which determines their desired state.
 
-An instance is managed here once its record names this branch, its worker is prepared, or its worker
-is found running at the start. It is dropped when nothing of it is left here.
+The branch manages an instance if the record names this branch, if it prepares the instance's
+worker, or if it finds that worker running at its start. It drops the instance when nothing of it is
+left here.
 
-The worker of an instance runs here before the record says so: it is a *standby worker* until the
-record names this branch, or until it is abandoned. The worker of an instance that this branch lost
-is *held* while it may come back; it is neither stopped nor restarted then. An instance that must
-not have two workers has no standby worker: it is prepared up to the start (``predecessors``).
+During a move, the worker runs here before the record names this branch. It is a *standby worker*
+until the record does, or until the move is abandoned. If this branch loses an instance that may
+come back, the worker is *held*: the branch neither stops nor restarts it. An instance that must not
+have two workers has no standby worker; the branch prepares everything but the start
+(``predecessors``).
 
 Laws:
 
-* a worker that runs is neither stopped nor restarted by being found; whose it is comes later, as
-  the records that this branch has may be old;
-* a worker of which there is no record is left alone;
-* a standby worker becomes an ordinary one, and a held one a standby worker, without a restart;
-* what a preparation came to is told once;
-* a worker that is held for want of a decision is not held for ever.
+* Finding a running worker never stops or restarts it. Its owner is settled later, because the
+  records of this branch may be out of date.
+* A worker without a record is left alone.
+* A standby worker becomes an ordinary one, and a held worker a standby worker, without a restart.
+* The result of a preparation is reported once.
+* A worker is held only for a limited time, even if no decision arrives.
 """
 
 from __future__ import annotations

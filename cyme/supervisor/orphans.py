@@ -1,9 +1,10 @@
-"""Ends the orphan workers of branches that are gone, over their brokers.
+"""Stops the orphan workers of branches that are gone, through their brokers.
 
-One branch a broker does it, the one that reads its task events. It asks for workers that may be
-there, and seldom as long as none is. One that answers is asked once more a while later, since its
-branch may be coming back, and then told to finish its tasks and end. Where its branch told of its
-process before, that must be the same: another cluster on the broker may use the same names.
+The event leader of each broker does this. It asks for the workers that may be orphans, and does so
+rarely while none answers. If one answers, the leader asks again a while later, because the worker's
+branch may be returning. It then asks the worker to finish its tasks and stop. If the branch had
+reported the worker's process, the process must match, because another cluster on the broker may use
+the same names.
 """
 
 from __future__ import annotations

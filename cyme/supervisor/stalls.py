@@ -1,16 +1,18 @@
-"""Looks for workers that answer, list their queues and take nothing from them, and mends them.
+"""Finds and repairs stalled workers, which answer and list their queues but receive no tasks.
 
-Celery's workers come to that after some reconnects (celery#8030, #8091). Queues are looked at
-first, over a connection of their own; only where messages wait at two looks in a row are the
-workers asked that consume from them.
+This happens to Celery workers after some reconnects (celery#8030, #8091). The check reads the
+queues first, over its own connection. It asks the workers of a queue only if messages wait there at
+two checks in a row.
 
 Laws:
 
-* all signs have to agree at two looks in a row: messages wait in a queue of the worker, it holds no
-  task, and has begun none in between;
-* first its consumers are added again, which interrupts nothing; a restart is the last resort;
-* a worker that never began a task is not restarted: another consumer may be preferred to it;
-* what did not help is not done for ever.
+* All signs must be present at two checks in a row: messages wait in a queue of the worker, the
+  worker has no task, and it has started none in between.
+* The first repair adds the worker's consumers again, which interrupts nothing. A restart is the
+  last resort.
+* A worker that has never started a task is not restarted, because the broker may prefer another
+  consumer.
+* A repair that does not help is repeated only a limited number of times.
 """
 
 from __future__ import annotations

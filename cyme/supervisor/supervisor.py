@@ -1,13 +1,13 @@
-"""The reconcile loop: keeps the workers of this branch running as the records say.
+"""The reconcile loop, which keeps the workers of this branch running as the records say.
 
-One greenlet reconciles the instances that something happened to: their record, process, answer or
-broker changed, or an action ended. Once a second it also looks at every process, which costs a few
-reads of ``/proc``, and decides again about those with which something is going on. The rules
-decide, and a bounded pool performs the actions. The loop never waits itself, so one slow worker,
-broker or disk delays nobody else.
+One greenlet reconciles an instance when its record, process, answer or broker changes, or when an
+action ends. Once a second it also checks every process, which costs a few reads of ``/proc``, and
+decides again about the instances that are not settled. The rules decide, and a bounded pool
+performs the actions. The loop itself never waits, so one slow worker, broker or disk delays no
+other instance.
 
-A branch of a cluster may have lost what it owned, and then does nothing about it until that is
-settled. So whether it is fenced is asked in every decision, and again before every action.
+A branch of a cluster may have lost its instances to other branches, and must not act until it
+knows. So every decision checks whether the branch is fenced, and every action checks again.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Whose turn it is to restart: of an app one instance at a time takes up a change.
+"""Restart turns, which make the instances of an app apply a change one at a time.
 
-One branch keeps the turns of an app, and the others ask it. A turn is a lease: who has it asks
-again and again, and who has gone loses it. Where branches do not agree for a moment who keeps the
-turns, two instances restart at a time, and nothing worse.
+One branch keeps the turns of an app, and the others ask it. A turn is a lease: its holder renews
+it, and loses it by disappearing. If branches briefly disagree about which of them keeps the turns,
+the worst result is that two instances restart at the same time.
 """
 
 from __future__ import annotations

@@ -158,7 +158,7 @@ def test_a_signal_during_the_start_ends_it(program):
     with socket.create_server(("127.0.0.1", 0)) as silent:
         broker = f"redis://127.0.0.1:{silent.getsockname()[1]}/0"
         program.start("-l", "debug", wait=False, broker=broker)
-        eventually(lambda: program.says("looking at the broker"))
+        eventually(lambda: program.says("checking the broker"))
         program.send(signal.SIGTERM)
         assert program.wait() == 0
     assert program.says("stopped before the branch was ready")

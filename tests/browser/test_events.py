@@ -101,7 +101,7 @@ def test_the_overview_tells_what_needs_somebody_and_what_waits(cluster, open_pag
     page.keyboard.press("g")
     page.keyboard.press("o")
     needs = page.get_by_role("region", name="Needs attention")
-    expect(needs).to_contain_text("mailer does not work as it should")
+    expect(needs).to_contain_text("mailer is not healthy")
     expect(needs).to_contain_text("it failed 5 times in a row")
     expect(page.get_by_role("link", name="Overview 2")).to_be_visible()
     expect(page.locator(".tiles")).to_contain_text("12,345")

@@ -252,7 +252,7 @@ def test_describes_what_is_not_well_with_what_to_do(cli, branch):
         assert "\n  trouble        so many\n" in out
         assert re.search(r"^  oldest +1m15s$", out, re.MULTILINE)
         assert re.search(r"^  in rate +0.50/s$", out, re.MULTILINE)
-    assert "orders is too deep: so many." in cli("status", code=Exit.FAILED).out
+    assert "orders has a backlog: so many." in cli("status", code=Exit.FAILED).out
 
 
 def test_status_tells_what_is_not_well(cli, branch):
@@ -304,7 +304,10 @@ def test_status_and_why_give_one_verdict(cli, branch):
 
 def test_a_branch_that_is_looked_at_without_running_is_not_fenced(cli, branch):
     branch.members.fenced = True
-    assert "is fenced: it is catching up" in cli("status", code=Exit.FAILED).out
+    assert (
+        "is fenced: it starts no workers until it has synchronized"
+        in cli("status", code=Exit.FAILED).out
+    )
     branch.members.change("branch1", state=BranchState.LEFT)
     assert json.loads(cli("status -o json", code=None).out)["fenced"] is False
 

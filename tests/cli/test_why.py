@@ -53,7 +53,7 @@ def test_what_could_not_be_asked_is_not_taken_for_well(cli, branch, monkeypatch)
     nothing = Diagnosis(unknown=("the state of amqp://mq// (no answer in time)",), is_whole=False)
     monkeypatch.setattr(branch.service.diagnoses, "why", lambda *_: nothing)
     lines = cli("why", code=Exit.UNREACHABLE).lines
-    assert lines[0] == "It could not be found out whether something is stuck."
+    assert lines[0] == "Cyme could not find out whether anything is stuck."
     assert lines[-1].startswith("Not known: the state of amqp://mq//")
 
 

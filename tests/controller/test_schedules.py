@@ -43,7 +43,7 @@ def test_a_schedule_is_written_down_as_the_message_that_is_sent(house):
 
 
 def test_a_queue_must_be_named_that_is_there(house):
-    with pytest.raises(InvalidRequest, match="queue: must be named"):
+    with pytest.raises(InvalidRequest, match="queue: is required"):
         put(house, {"task": "report", "every_s": 5.0})
     with pytest.raises(NotFound):
         put(house, {**EACH_MINUTE, "queue": "tsaks"})

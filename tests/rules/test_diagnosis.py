@@ -458,8 +458,8 @@ def test_the_answer_is_one_sentence():
     well = diagnose(facts(worker(), depth=0))
     assert (well.stuck, well.summary) == (False, "orders is empty.")
     assert Diagnosis().summary == "Nothing is stuck."
-    assert Diagnosis(depth=2, reserved=6).summary.endswith("2 in queues, 6 taken by workers.")
-    assert "could not be found out" in together([well, Diagnosis(is_whole=False)]).summary
+    assert Diagnosis(depth=2, reserved=6).summary.endswith("2 in queues, 6 reserved by workers.")
+    assert "could not find out" in together([well, Diagnosis(is_whole=False)]).summary
 
 
 def test_nothing_is_told_twice():

@@ -1,4 +1,4 @@
-"""A fleet file: what a cluster is to run, kept as a file, compared with it and applied to it.
+"""Fleet files, which declare what a cluster should run: read, compare and apply them.
 
     >>> from cyme import Client
     >>> from cyme.client import fleet
@@ -8,7 +8,7 @@
     >>> print(plan.text())
     >>> outcome = fleet.apply(client, plan)
 
-Reading and planning are pure; ``observe``, ``apply`` and ``export`` talk to the cluster.
+Reading and planning make no requests. ``observe``, ``apply`` and ``export`` talk to the cluster.
 """
 
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Line, Plan, Prune

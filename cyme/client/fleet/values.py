@@ -1,7 +1,7 @@
-"""Values of parameters: whether two are the same, and what of them is secret. Pure.
+"""Compares the values of parameters, and masks their secrets.
 
-URLs are masked as a branch masks them in its replies (``cyme.urls``), so that a masked reply can be
-compared with what a file holds.
+URLs are masked as in the replies of a branch (``cyme.urls``), so that a masked reply can be
+compared with the value in a file.
 """
 
 from __future__ import annotations
@@ -32,9 +32,9 @@ class Outdated(str):
 
 
 def is_same(name: str, old: Any, new: Any) -> bool:
-    """Tell whether two values of a parameter are the same.
+    """Return whether two values of a parameter are the same.
 
-    ``old`` is as a branch told it, whose secrets may be masked.
+    ``old`` comes from a branch, so its secrets may be masked.
     """
     if isinstance(old, Outdated):
         return False

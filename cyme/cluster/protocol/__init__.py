@@ -1,29 +1,27 @@
 """The cluster as a pure state machine: membership, gossip, sync and ownership.
 
-``node.Node`` is the whole of it for one branch. It has no clock, socket, greenlet, chance or
-disk: messages, ticks and the branch's own actions come in with the time, actions go out, and
-whoever drives it performs them in order. ``cyme.cluster.driver`` drives one over ZeroMQ,
-``cyme.testing.simulation`` hundreds over a network that is made of faults.
+``node.Node`` is the state machine of one branch. It uses no clock, socket, greenlet, disk or random
+numbers. Its inputs are messages, ticks and the branch's own requests, each with the time. Its
+outputs are actions, which its driver performs in order. ``cyme.cluster.driver`` drives one node
+over ZeroMQ. ``cyme.testing.simulation`` drives hundreds over a simulated, faulty network.
 
-One idea a file:
+Each file has one concept:
 
-* ``cluster_state``: what a branch knows, with ``membership``, the branches and which statement
-  about one counts, and ``item_table``, the digests of all that branches know in common, and what of
-  it can be true;
-* ``peers``: the other branches, with ``joining``, ``pings``, ``peer_selection`` (whom a branch
-  listens to), ``failure_detector`` (when silence is a failure) and ``identity`` (another branch of
-  the same id);
-* ``exchange``: how items come in, with ``gossip`` and ``sync``;
-* ``fence``: when a branch may not act, as it may have lost what it owned;
-* ``ownership``: who runs an instance, with ``takeover`` from a branch that is gone, ``migration``
-  from one that is there, and ``ownership_policy``: after how long, and who first;
-* ``calls``: a request to another branch, performed once however often it is tried.
+* ``cluster_state`` is all that a branch knows. ``membership`` has the branches and the statements
+  about them. ``item_table`` has the digests of the shared items, and checks their plausibility.
+* ``peers`` tracks the other branches, with ``joining``, ``pings``, ``peer_selection`` (which
+  branches this one listens to), ``failure_detector`` (when silence is a failure) and ``identity``
+  (another branch with the same id).
+* ``exchange`` receives items, through ``gossip`` and ``sync``.
+* ``fence`` stops a branch from acting while it may have lost its instances.
+* ``ownership`` decides which branch runs an instance, through ``takeover`` from a branch that is
+  gone and ``migration`` from a living one. ``ownership_policy`` sets the delays and the order.
+* ``calls`` performs a request to another branch once, however often it is retried.
 
 Laws:
 
-* What is published of a record was made durable first: a record comes in by ``on_applied`` alone.
-* Every item of gossip is passed on once; what was missed is found by comparing digests.
-* A member that is not present is not forgotten for three days, and tried now and then: that is
-  what heals a partition.
-* After a stall nobody is suspected, and nothing owned is acted on, before others are heard.
+* A record is durable before it is published: it enters the node only through ``on_applied``.
+* Every item of gossip is passed on once. A comparison of digests finds the missed items.
+* An absent member is remembered for three days and contacted now and then. This heals partitions.
+* After a stall, a branch suspects no other and acts on no instance until it has heard from others.
 """

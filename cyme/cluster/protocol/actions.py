@@ -1,10 +1,10 @@
-"""What a node asks of whoever drives it, to be performed in the order given.
+"""The actions that a node returns. Its driver performs them in the given order.
 
 Laws:
 
-* ``Write`` comes before every message that depends on it: the driver makes the record durable and
-  says so with ``Node.on_applied``; only then does the node publish it.
-* Whatever an action comes to is told to the node as an input of its own; none returns anything.
+* ``Write`` comes before every message that depends on it. The driver makes the record durable and
+  calls ``Node.on_applied``; only then does the node publish the record.
+* An action returns nothing. Its result reaches the node as a separate input.
 """
 
 from __future__ import annotations

@@ -1,18 +1,17 @@
-"""A request to another branch, with one action however often it is tried.
+"""Calls between branches, which take effect once however often they are retried.
 
-The caller names a call once and sends it again, under that name, while its time lasts: messages
-are lost. Whoever performs it keeps the answer, and performs no name twice, unless it only reads.
+Messages can be lost, so the caller gives a call an id and resends it until its deadline. The target
+keeps the answer, and performs no id twice, unless the call only reads.
 
 Laws:
 
-* Every call of this branch is settled exactly once: by its answer, at its deadline, or at once
-  when its target fails or begins another life. All but the first leave in doubt whether it had
-  an action.
-* A call of another branch, named by that branch and the call's id, is performed at most once in
-  ``KEPT_S``, and no caller tries for longer: its budget is ``CALL_S_MAX`` at most. What was
-  performed in an earlier life of this branch is not known to this one; a call that names the life
-  it means has no action in another.
-* All that is kept is bounded. What is too much is not taken in; whoever sent it tries again.
+* Every call of this branch is settled exactly once: by its answer, by its deadline, or at once when
+  its target fails or restarts. Without an answer, the call may or may not have taken effect.
+* A call from another branch, identified by that branch and the id, is performed at most once in
+  ``KEPT_S``. No caller retries for longer, because its budget is at most ``CALL_S_MAX``. A branch
+  does not remember the calls of its earlier lives, so a call that names a life has no effect in
+  another.
+* All state is bounded. A call beyond the bound is dropped, and its caller retries.
 """
 
 from __future__ import annotations

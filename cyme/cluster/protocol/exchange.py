@@ -1,7 +1,8 @@
-"""How items come in from other branches: by gossip, and by sync where gossip missed some.
+"""Receives items from other branches: by gossip, and by sync if gossip missed some.
 
-Heartbeats tell the digest of all that their sender knows. Where it is another one than here, and
-neither changed since the heartbeat before, gossip was lost, and the two branches sync.
+A heartbeat carries the digest of all that its sender knows. If that digest differs from this
+branch's, and neither has changed since the previous heartbeat, gossip was lost and the two branches
+sync.
 """
 
 from __future__ import annotations

@@ -1,15 +1,16 @@
-"""When silence is a failure: Lifeguard's rules for who is slow and who is dead.
+"""Decides when silence is a failure: Lifeguard's rules tell slow branches from dead ones.
 
 (Dadgar, Phillips and Currey, "Lifeguard: Local health awareness for more accurate failure
-detection", 2018.) A branch expects a heartbeat every second of those that it listens to. One that
-is silent for ``SILENCE_S`` is pinged, directly and through three others; one that is silent
-``PROBE_S`` more is suspected, and so on until it is heard.
+detection", 2018.) A branch expects a heartbeat every second from each branch that it listens to.
+After ``SILENCE_S`` of silence it pings that branch, directly and through three others. After
+``PROBE_S`` more it suspects the branch, and repeats this until it hears from it.
 
 Laws:
 
-* After a stall nobody is suspected before it could be heard again.
-* Where most are silent at once the fault is more likely here, so timeouts grow first, once.
-* A branch that hears all others suspects as soon again as healthy ones do.
+* After a stall, no branch is suspected before it has had time to be heard again.
+* If most branches fall silent at once, the fault is probably here. So the timeouts first grow,
+  once.
+* A branch that hears all others returns to the timeouts of a healthy branch.
 """
 
 from __future__ import annotations

@@ -1,12 +1,10 @@
-"""The fence: while it is up a branch acts on nothing that it owned, as it may have lost it.
+"""The fence: while it is up, a branch acts on none of its instances, because it may have lost them.
 
-It is up after a restart, and after a stall that was long enough for others to act. It comes down
-when the branch has compared what it knows with one other branch, or when nobody is there to
-compare with.
+The fence goes up after a restart, and after a stall that was long enough for others to act. It
+comes down when the branch has synced with one other branch, or when no other branch is there.
 
-How a branch knows that a comparison is complete: a connection keeps the order of what goes
-through it, so the answer to a ping that was sent behind a question comes after the answer to
-the question.
+A connection keeps the order of its messages. So the branch sends a ping after its question, and the
+answer to the ping shows that the comparison is complete.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Gossip: what waits to be told.
+"""Gossip: the items that wait to be published.
 
-What a branch says itself goes out at once while that is little, the rest every ``FLUSH_S``. Whoever
-sees an item of gossip for the first time passes it on, once. Some is lost, as where a subscriber
-stalls: the digests that go with the heartbeats tell (``exchange``).
+A branch publishes its own items at once while there are few, and the rest every ``FLUSH_S``. A
+branch that sees an item for the first time passes it on, once. Gossip can be lost, for example when
+a subscriber stalls. The digests in the heartbeats reveal that (``exchange``).
 """
 
 from __future__ import annotations

@@ -1,17 +1,17 @@
-"""A branch's own id: refuting what others say of it, and telling other branches of that id apart.
+"""A branch's own id: refutes statements about it, and resolves conflicts over the id.
 
 Laws:
 
-* Only a branch itself raises its incarnation, and only to refute or to say something new of itself.
-* Where others hold a branch of the same id to be alive elsewhere, that one is asked, each life
-  once. If it does not answer it was this branch's last life, and is outlived; and so it was if its
-  address is that of this branch now.
-* Of two living branches of one id, one that has not joined yet gives way, then one that is new
-  among others to one that is not, then the earlier life to the later.
-* Both judge by the same: each tells the other whether it has company. Where neither reaches the
-  other, the lives alone decide, and others tell whether the rival is alive.
-* Only a branch that has joined asserts itself, so that one that comes after it cannot drive it out
-  by chance.
+* Only a branch itself raises its incarnation, to refute a statement or to publish a new profile.
+* If others report a branch of the same id alive elsewhere, this branch asks that rival, once for
+  each life. A rival that does not answer, or that has this branch's address, was an earlier life of
+  this branch, and is superseded.
+* If two living branches have one id, the first of these rules that applies picks the one that gives
+  way: the branch that has not joined yet; the branch that is new to the others; the earlier life.
+* Both branches judge by the same facts, because each tells the other whether it has peers. If they
+  cannot reach each other, only their lives decide, and other branches report whether the rival is
+  alive.
+* Only a branch that has joined asserts itself, so a newcomer cannot drive it out by chance.
 """
 
 from __future__ import annotations

@@ -1,11 +1,10 @@
-"""What branches know in common, summed up so that two of them see at once where they differ.
+"""Digests of the shared items, which let two branches see quickly where they differ.
 
-Items fall into ``BUCKETS`` buckets by their key. The digest of a bucket is the exclusive or of
-the tags in it, so a change takes one step; a tag is a hash of an item's key and content together,
-so no two items have the same one by their nature. The digest of the whole is a hash of those of
-the buckets in their order, so that what differs in two buckets cannot cancel out. Kinds of items
-that older branches do not know have buckets and a digest of their own, so that these find no
-difference that they cannot mend.
+An item's key chooses one of ``BUCKETS`` buckets. An item's tag is a hash of its key and its
+content, so different items have different tags. A bucket's digest is the exclusive or of its tags,
+so a change updates it in one step. The overall digest is a hash of the bucket digests in order, so
+differences in two buckets cannot cancel out. Kinds of items that older branches do not know have
+their own buckets and digest, so those branches never see a difference that they cannot repair.
 
 Cyme 0.1 stores an app or an instance without the parameters that it does not know, under the same
 tag. So a record with such parameters has a second entry, in the buckets that 0.1 does not compare.
@@ -13,11 +12,11 @@ After its upgrade a branch lacks that entry, and receives the whole record.
 
 Laws:
 
-* The digests are a function of what is known, not of the order in which it was learnt.
-* Numbers that count what happens grow, but do not leap. One near the end of its range would be the
-  last: whoever has to count on from it says what no other branch reads. So a leap is refused,
-  wherever it comes from. The limits are far beyond what any fault or any user comes to, and far
-  too small to reach the end of the range by many leaps.
+* The digests depend only on the known items, not on the order in which they arrived.
+* Counters grow, but never leap. A counter near the end of its range could not be raised again in a
+  way that other branches can read. So the table refuses a leap from any source. The allowed step is
+  far larger than any fault or user causes, and far too small to reach the end of the range by many
+  steps.
 """
 
 from __future__ import annotations

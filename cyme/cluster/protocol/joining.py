@@ -1,13 +1,13 @@
-"""How a branch comes into the cluster: whom it greets, and when its start is over.
+"""Joining: which branches a starting branch greets, and when its start is complete.
 
 Laws:
 
-* Whoever the user named is greeted again and again: it may come up later, or under another
-  address.
-* Whoever was known in the last life is greeted until it turns up as a member, at whichever address,
-  so that a cluster that was down as a whole finds itself again.
-* Only the answer to a greeting ends the start early, so until then members are greeted, too: they
-  may have turned up by pings of their own.
+* The branch keeps greeting the addresses that the user named, because a branch there may start
+  later or have another address.
+* It greets the branches that it knew in its last life until they appear as members, at any address.
+  So a cluster that was entirely down forms again.
+* Only the answer to a greeting ends the start early. Until then the branch greets members too,
+  because they may have appeared through their own pings.
 """
 
 from __future__ import annotations

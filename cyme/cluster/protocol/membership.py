@@ -1,14 +1,14 @@
-"""The members of the cluster as one branch holds them to be, and how a statement changes that.
+"""One branch's view of the members of the cluster, and how a statement changes it.
 
 Laws:
 
-* The statement of the highest order counts; to hear it again changes nothing.
-* A member that is heard at first hand has not failed by hearsay: it is told instead, so that it
-  can refute.
-* A member is suspected until a deadline that comes sooner the more suspect it, then has failed.
-* A branch that was forgotten is not brought back by a statement that others still remember.
-* A branch that was deleted is remembered as that, until it is forgotten like others that are gone:
-  a branch that has not heard of it learns so, and does not bring it back.
+* The statement of the highest order wins. Hearing it again changes nothing.
+* If this branch hears a member directly, another branch's statement does not make it fail. The
+  member is informed instead, so that it can refute the statement.
+* A suspected member fails at a deadline. The more branches suspect it, the sooner that is.
+* A statement that others still remember does not bring back a forgotten branch.
+* A deleted branch is remembered as deleted until it is forgotten like any absent branch. So a
+  branch that missed the deletion learns of it, and does not bring the deleted branch back.
 """
 
 from __future__ import annotations

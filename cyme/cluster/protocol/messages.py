@@ -1,8 +1,8 @@
-"""What branches say to each other: one frozen value a message.
+"""The messages between branches, each a frozen value.
 
-``Heartbeat`` and ``Gossip`` are published to whoever listens; all others are sent to one branch.
-Every message begins with its ``Sender``. Numbers are checked where bytes become messages
-(``cyme.cluster.codec.wire``); what they mean is checked by who takes them.
+``Heartbeat`` and ``Gossip`` are published to all listeners; the others are sent to one branch.
+Every message begins with its ``Sender``. The decoder checks the numbers
+(``cyme.cluster.codec.wire``), and the receiver checks their meaning.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""Taking an instance from a branch that runs it: back to its home, or to where it is moved.
+"""Migration: takes an instance from a living branch, for a move or for a return to its home.
 
 Laws:
 
-* its worker runs here before the record says so (``Prepare``, then ``Write``), so that at no time
-  nobody runs it; the other branch stops its copy when it sees the higher epoch. Of an instance that
-  must not have two workers, the supervisor only checks that one could start;
-* a home takes back from whoever is not the home, never the other way round, so nothing goes to
-  and fro; where its worker does not come to run the pauses between two attempts double;
-* a home that lost an instance while its worker ran on (the others did not hear it, and somebody
-  took over) keeps the worker from that moment on, and writes itself the owner again as soon as the
-  worker is seen to run. It gives way only if the worker does not answer time after time.
+* The worker runs here before the record says so (``Prepare``, then ``Write``), so the instance is
+  never without a worker. The other branch stops its worker when it sees the higher epoch. If the
+  instance must not have two workers, the supervisor only checks that one could start.
+* A home takes an instance back from other branches, never the reverse, so instances do not bounce.
+  If the worker does not start, the pause between attempts doubles.
+* A home may lose an instance while its worker still runs, because the others could not hear it and
+  took over. The home then keeps that worker, and records itself as the owner again as soon as it
+  sees the worker run. It gives way only if the worker repeatedly fails to answer.
 """
 
 from __future__ import annotations

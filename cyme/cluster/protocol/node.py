@@ -1,4 +1,4 @@
-"""One branch of the cluster: its inputs, each with the actions that follow."""
+"""The state machine of one branch: each input returns the actions that follow from it."""
 
 from __future__ import annotations
 

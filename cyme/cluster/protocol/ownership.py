@@ -1,8 +1,8 @@
-"""Who runs an instance when its owner is gone, comes back, or gives it away.
+"""Decides which branch runs an instance when its owner is gone, returns, or gives it away.
 
-Two roads lead an instance here: ``takeover``, from a branch that is gone, and ``migration``, from
-one that runs it. Both end in a ``Write`` of a higher epoch; whoever owned it before sees that and
-stops its copy, which is the supervisor's affair: nothing has to be decided for it.
+An instance arrives here by ``takeover`` from a branch that is gone, or by ``migration`` from a
+living one. Both end in a ``Write`` with a higher epoch. The previous owner sees that record, and
+its supervisor stops its worker without any decision of this package.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""When a branch takes instances of others, how long it waits, and who takes them first.
+"""When a branch takes instances from others: how long it waits, and which branch goes first.
 
-Every branch works the order of the candidates out for itself, by the rendezvous hash of the
-instance and the branch (Thaler and Ravishankar, "Using name-based mappings to increase hit
-rates", 1998): those who know the same members agree without a word, and a branch more or less
-changes the order of no others.
+Each branch computes the order of the candidates itself, by the rendezvous hash of the instance and
+the branch (Thaler and Ravishankar, "Using name-based mappings to increase hit rates", 1998).
+Branches that know the same members agree without communicating. Adding or removing a branch does
+not change the order of the others.
 """
 
 from __future__ import annotations

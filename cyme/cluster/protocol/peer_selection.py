@@ -1,9 +1,9 @@
-"""Whom a branch listens to: its successors on rings, each a permutation of the branches by hash.
+"""Chooses the branches that this one listens to: its successors on several hash rings.
 
-Up to eleven branches all listen to all. Beyond that each listens to about ``RINGS`` others and
-is listened to by as many, however many there are: a full mesh of 200 branches took 18 s to form
-and kept its machine busy, ten rings took 1.4 s and a quarter of a percent of a processor. News
-that everybody passes on once still reaches all, as the rings form a random graph.
+With up to eleven branches, each listens to all others. In a larger cluster, each listens to about
+``RINGS`` others and has as many listeners. A full mesh of 200 branches took 18 s to form and kept
+its machine busy; ten rings took 1.4 s and a quarter of a percent of a processor. The rings form a
+random graph, so an item that each branch passes on once still reaches all branches.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The other branches: joining them, and noticing when one comes, falls silent, returns or goes."""
+"""The other branches: joins them, and notices when one arrives, falls silent, returns or leaves."""
 
 from __future__ import annotations
 

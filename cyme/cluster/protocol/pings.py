@@ -1,4 +1,4 @@
-"""Pings, and what a branch is told by them: what others hold of it, so that it can refute."""
+"""Pings. They also carry the statement about their receiver, so that it can refute it."""
 
 from __future__ import annotations
 

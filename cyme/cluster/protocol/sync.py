@@ -1,23 +1,22 @@
-"""Sync: the exchange that makes two branches know the same, as gossip may have missed some.
+"""Sync: the exchange that gives two branches the same items, because gossip may have missed some.
 
 ::
 
-    A  ── Digest ──▶  B    what I know comes to this
-    A  ◀── Buckets ─  B    it differs: these are the digests of my buckets
-    A  ─ Summaries ▶  B    these differ: so much is in mine
-    A  ◀── Items ───  B    here is what differs of mine, and these of yours I want
+    A  ── Digest ──▶  B    the digest of all my items
+    A  ◀── Buckets ─  B    mine differs: here are the digests of my buckets
+    A  ─ Summaries ▶  B    these buckets differ: here are the summaries of mine
+    A  ◀── Items ───  B    here are my items that differ; send me these of yours
     A  ── Items ───▶  B    here they are
 
-Both send what differs, as neither can tell from a tag whose word counts: the join of two items
-may be neither of them.
+Both sides send the items that differ. A tag does not show which version wins, and the merge of two
+versions may differ from both.
 
 Laws:
 
-* Every message is answered by messages of a later step only, so an exchange ends.
-* Of an exchange nothing is remembered from one message to the next: what is lost is found by the
-  next one, and what comes twice or late does no harm.
-* A step sends ``MESSAGES_MAX`` messages at most; the rest, too, is found by the next exchange, for
-  what was mended differs no more.
+* A message is answered only by messages of a later step, so every exchange ends.
+* A branch keeps no state between the messages of an exchange. The next exchange makes up for a lost
+  message, and a duplicate or late message is harmless.
+* A step sends at most ``MESSAGES_MAX`` messages. The next exchange finds the remaining differences.
 """
 
 from __future__ import annotations

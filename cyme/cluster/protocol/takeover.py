@@ -1,12 +1,15 @@
-"""Taking over the instances of a branch that is gone.
+"""Takeover: takes the instances of a branch that is gone.
 
 Laws:
 
-* nothing is taken over from a branch that is there, nor from a worker that answers on the broker,
-  unless its branch was deleted: such a worker is told to end when its instance runs elsewhere;
-* an instance of this branch's own home is not taken over but taken back (``migration``);
-* what was examined is taken over only while its owner, its epoch and the owner's fate are the same;
-* a pause after a failed attempt ends when the instance or its app changes, as that may be the fix.
+* An instance is not taken over while its branch is present. Nor is it taken over while its worker
+  answers on the broker, unless its branch was deleted; that worker is asked to stop once the
+  instance runs elsewhere.
+* An instance whose home is this branch is taken back instead (``migration``).
+* After its check, an instance is taken over only if its owner, its epoch and the owner's state are
+  unchanged.
+* The pause after a failed attempt ends when the instance or its app changes, because the change may
+  be the fix.
 """
 
 from __future__ import annotations

@@ -203,11 +203,13 @@ class Observed:
         if not _runs_beat(instance, app):
             return ""
         if self._records.has_schedules(instance.app):
-            return "its worker runs a beat (-B) beside the schedules of its app"
+            return "its worker runs beat (-B), and its app also has schedules"
         others = (each for each in self._records.instances_of(instance.app) if each != instance)
         other = next((each.name for each in others if _runs_beat(each, app)), None)
         return (
-            "" if other is None else f"its worker runs a beat (-B), and so does that of {other!r}"
+            ""
+            if other is None
+            else f"its worker runs beat (-B), and so does the worker of {other!r}"
         )
 
     def _of_branches(self) -> Iterator[Condition]:
@@ -215,7 +217,7 @@ class Observed:
             if info.state is BranchState.FAILED and self._tells_of(info.id):
                 yield Condition(
                     AlertKey(AlertKind.BRANCH_FAILED, info.id),
-                    f"nothing was heard of branch {info.id} for {info.heard_s:.0f} s",
+                    f"branch {info.id} has been silent for {info.heard_s:.0f} s",
                     info.since or None,
                     # Once it is back it speaks of itself anew, so this life fails only once.
                     occurrence=f"{info.boot}.{info.incarnation}",
@@ -238,10 +240,11 @@ class Observed:
             deep = AlertKey(AlertKind.QUEUE_DEEP, row.name, row.app)
             most = threshold * (SHALLOW_PART if self._is_open(deep) else 1)
             if threshold and row.depth > most:
-                reason = f"{waiting}, and more than {threshold} are too many"
+                reason = f"{waiting}, more than the threshold of {threshold}"
                 if row.depth <= threshold:
                     reason = (
-                        f"{waiting}, and it was more than {threshold}: it is over at {most:.0f}"
+                        f"{waiting}; the queue exceeded {threshold}, and the alert is resolved at "
+                        f"{most:.0f}"
                     )
                 yield Condition(deep, reason)
             # Redis counts no consumers; messages that go tell of workers that Cyme does not manage.

@@ -84,26 +84,26 @@ _MEANINGS: Final = {
         "Start it, or correct its URL or password. Workers reconnect by themselves.",
     ),
     AlertKind.DATABASE_LOST: _Meaning(
-        Cause.DATABASE_LOST, "The database of the branch {} takes no writes: {}.",
-        Action.DESCRIBE_BRANCH, "Check the database server, or make room on the disk.",
+        Cause.DATABASE_LOST, "The database of the branch {} cannot be written: {}.",
+        Action.DESCRIBE_BRANCH, "Check the database server, or free disk space.",
     ),
     AlertKind.APP_NOT_LOADING: _Meaning(
         Cause.APP_NOT_LOADING, "App {}: {}.", Action.DESCRIBE_APP,
-        "Correct the code, or go back to the last release. Cyme loads it again by itself.",
+        "Correct the code, or roll back to the last release. Cyme reloads the code automatically.",
     ),
     AlertKind.RELEASE_FAILED: _Meaning(
         Cause.RELEASE_FAILED, "App {}: {}.", Action.DESCRIBE_APP,
         "Correct the code or the settings, and deploy again.",
     ),
     AlertKind.INSTANCE_DISABLED: _Meaning(
-        Cause.INSTANCE_NOT_RUNNING, "{} does not work as it should: {}.", Action.LOGS
+        Cause.INSTANCE_NOT_RUNNING, "{} is not healthy: {}.", Action.LOGS
     ),
     AlertKind.SCALING_LIMITED: _Meaning(
         Cause.SCALING_LIMITED, "The scaler cannot keep the waiting time of {}: {}.",
         Action.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
     ),
     AlertKind.QUEUE_DEEP: _Meaning(
-        Cause.QUEUE_DEEP, "{} is too deep: {}.", Action.DESCRIBE_QUEUE,
+        Cause.QUEUE_DEEP, "{} has a backlog: {}.", Action.DESCRIBE_QUEUE,
         "Add workers, or raise --alert-queue-depth for this queue.",
     ),
     AlertKind.SCHEDULE_NOT_SENT: _Meaning(
@@ -118,11 +118,12 @@ _MEANINGS: Final = {
     ),
     AlertKind.BEAT_DOUBLED: _Meaning(
         Cause.BEAT_DOUBLED, "{} may send periodic tasks twice: {}.", Action.DESCRIBE_INSTANCE,
-        "Take -B out of its arguments, or delete the schedules.",
+        "Remove -B from its arguments, or delete the schedules.",
     ),
     AlertKind.MEMORY_GROWING: _Meaning(
         Cause.MEMORY_GROWING, "{} may leak memory: {}.", Action.DESCRIBE_INSTANCE,
-        "Find the leak. Until then, max_memory replaces the worker before the machine runs out.",
+        "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
+        "machine runs out of memory.",
     ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
         Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
@@ -150,7 +151,7 @@ def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
     known = [*brokers.findings, *findings]
     holding = (each for each in facts.alerts if each.holds and each.kind in _MEANINGS)
     findings += (_of_alert(each, facts.now) for each in holding if not _is_among(each, known))
-    gaps = (f"the alerts of {listed(facts.silent)}: there was no answer in time",)
+    gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",)
     cluster = Diagnosis(
         findings=tuple(findings), unknown=gaps if facts.silent else (), is_whole=not facts.silent
     )
@@ -169,7 +170,7 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
             yield Finding(
                 cause=Cause.BRANCH_FAILED,
                 reason=f"The branch {branch.id} {'has failed' if has_failed else 'is silent'}.",
-                evidence=(Evidence(f"nothing was heard of it for {duration(branch.heard_s)}"),),
+                evidence=(Evidence(f"it has been silent for {duration(branch.heard_s)}"),),
                 remedy=Remedy(Action.DESCRIBE_BRANCH, branch=branch.id),
                 advice="Start it again on its machine. If the machine is gone for good, "
                 f"'cyme delete branch {branch.id}' removes it.",
@@ -178,8 +179,10 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
     if facts.fenced:
         yield Finding(
             cause=Cause.BRANCH_FENCED,
-            reason=f"The branch {facts.fenced} is fenced: it is catching up with the cluster, and "
-            "starts nothing.",
+            reason=(
+                f"The branch {facts.fenced} is fenced: it starts no workers until it has "
+                "synchronized with the cluster."
+            ),
             remedy=Remedy(Action.DESCRIBE_BRANCH, branch=facts.fenced),
         )
 
@@ -194,7 +197,7 @@ def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) ->
             alike.setdefault(key, []).append(worker)
     for first, *others in alike.values():
         found, names = instance_down(first), [each.instance for each in others]
-        also = (Evidence(f"the same is true of {listed(names)}"),) if others else ()
+        also = (Evidence(f"the same applies to {listed(names)}"),) if others else ()
         yield replace(found, evidence=found.evidence + also, instances=(first.instance, *names))
 
 

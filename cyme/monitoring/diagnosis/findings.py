@@ -143,11 +143,12 @@ class Diagnosis:
         if self.findings:
             return self.findings[0].reason
         if not self.is_whole:
-            return "It could not be found out whether something is stuck."
+            return "Cyme could not find out whether anything is stuck."
         if self.state or not self.waiting:
             return self.state or "Nothing is stuck."
         return (
-            f"Nothing is stuck. Waiting: {self.depth} in queues, {self.reserved} taken by workers."
+            f"Nothing is stuck. Waiting: {self.depth} in queues, {self.reserved} reserved by "
+            "workers."
         )
 
 

@@ -1,1 +1,1 @@
-"""Worker processes: started through celery multi, found again, looked at, signalled, swept."""
+"""Worker processes: starts them through celery multi; finds, observes, signals and ends them."""

@@ -1,14 +1,14 @@
-"""Keeps the log of a worker whole, and small.
+"""Keeps the log of a worker complete and small.
 
-What a worker prints by itself (its banner, what it says when it dies, what libraries print) goes to
-``worker.out``, which the process has open for as long as it lives and which therefore cannot be
-rotated. Every few seconds what is new in it is added to ``worker.log``, so that one file tells all;
-``worker.out.read`` says how much of it was. A file that grew large is emptied.
+A worker's direct output (its banner, its last words, what libraries print) goes to ``worker.out``.
+The process keeps that file open, so it cannot be rotated. Every few seconds the branch appends the
+new part to ``worker.log``, so that one file has everything. ``worker.out.read`` records how much
+was copied. The branch empties ``worker.out`` when it has grown large.
 
-A large ``worker.log`` becomes ``worker.log.1``, and so on. Celery opens its log anew when the name
-leads to another file (``WatchedFileHandler``), in the children of its pool as well, so that a name
-is all that has to change. ``worker.begin`` says where the log of the present worker begins in the
-files that all of an instance share.
+A large ``worker.log`` becomes ``worker.log.1``, and so on. A rename is enough, because Celery and
+its pool processes reopen the log when its name leads to another file (``WatchedFileHandler``). All
+workers of an instance share these files; ``worker.begin`` records where the current worker's lines
+begin.
 """
 
 from __future__ import annotations

@@ -1,15 +1,15 @@
-"""Where the lines of a worker's log begin that were written since a moment.
+"""Finds the first line of a worker's log that was written since a given time.
 
-An application logs in the form and in the time zone that it likes: as JSON, without any time, in
-the zone that Django sets. So while a branch runs it notes every few seconds when a log was written
-last and how long it was then, in ``worker.log.times``: a line with the moment, the file's inode and
-its size. The first line since a moment stands between two such places. Which one it is say the
-times that lines begin with, if they do; their zone follows from when the last of them was written.
+An application chooses the format and time zone of its log: JSON, no times at all, or the zone that
+Django sets. So every few seconds a running branch appends a mark to ``worker.log.times``: the time
+of the log's last write, its inode and its size. The wanted line lies between two marks. If the
+lines begin with times, those show which line it is; their zone follows from the time at which the
+last of them was written.
 
 Laws:
 
-* what stands behind a size was written after its moment;
-* the file of sizes is bounded: the older its moments are, the further they are apart.
+* The bytes after the size of a mark were written after its time.
+* The file of marks is bounded: older marks are further apart.
 """
 
 from __future__ import annotations

@@ -1,10 +1,10 @@
-"""The log of a worker: ``worker.log``, and what it was before in ``worker.log.1`` and so on.
+"""Reads the log of a worker: ``worker.log``, and the rotated ``worker.log.1`` and so on.
 
 Laws:
 
-* reading never changes anything, and sees every line once, whatever is rotated meanwhile;
-* what is read at a time is bounded;
-* nothing here runs in the hub but the look whether there is more.
+* Reading changes nothing, and returns every line once, even if files are rotated meanwhile.
+* Each read is bounded.
+* Only the check for new lines runs in the event loop.
 """
 
 from __future__ import annotations

@@ -1,14 +1,14 @@
-"""Processes of this machine: started, told apart, looked at, signalled.
+"""Starts, identifies, observes and signals the processes of this machine.
 
-A pid is no identity, for pids are used again. A process is named by its pid, its start time and
-the machine's boot; whoever is to be signalled is compared with that name first.
+Pids are reused, so a process is identified by its pid, its start time and the machine's boot. All
+three are compared before a signal is sent.
 
-Everything is read from ``/proc`` (proc(5)), cheaply enough to look at many workers every second.
+Everything is read from ``/proc`` (proc(5)), cheaply enough to check many workers every second.
 
-``fork`` copies the tables of all our memory and holds up every greenlet meanwhile, 10 to 40 ms a
-child on a busy machine; ``posix_spawn`` takes a tenth of that. It knows no working directory,
-so a shell goes there first and then becomes the program: its pid stays the same, and what it is
-given stands behind its script, where no shell reads it.
+``fork`` copies the branch's page tables and blocks every greenlet meanwhile, 10 to 40 ms for each
+child on a busy machine. ``posix_spawn`` takes a tenth of that, but cannot set a working directory.
+So a shell changes to the directory and then executes the program, which keeps the pid. The
+arguments follow the shell's script, so the shell does not interpret them.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
-"""What is written beside a worker, for this branch and for the one that comes after it.
+"""The files that a branch writes beside a worker, for itself and for its next start.
 
-``worker.json`` says who the worker is, whether it was told to stop, which queues it was told to
-consume from (what else it consumes from is its application's choice), and how long its start took,
-as the next one has that much time at least. ``leaving.json`` names earlier workers, which finish
-their tasks. Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.tasks.finishing``).
+``worker.json`` identifies the worker. It records whether the worker was asked to stop, which queues
+Cyme gave it (the application chooses any others), and how long its start took. The next start is
+allowed at least that long. ``leaving.json`` names the earlier workers, which finish their tasks.
+Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.tasks.finishing``).
 """
 
 from __future__ import annotations

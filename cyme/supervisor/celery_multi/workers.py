@@ -1,21 +1,20 @@
 """Worker processes of this machine: ``cyme.supervisor.interfaces.Workers`` on celery multi.
 
-Every instance has a directory of its own with ``worker.pid``, ``worker.log``, ``worker.state``
-(all three Celery's), ``worker.out`` (what the worker printed), and what ``worker_files`` has there.
-Every worker carries the path of its directory in the variable ``CYME_WORKER``, which all its
-descendants inherit: by it a worker is found again whose files are lost, and what it left behind is
-found at all.
+Every instance has its own directory. It contains Celery's ``worker.pid``, ``worker.log`` and
+``worker.state``, the worker's output in ``worker.out``, and the files of ``worker_files``. Every
+worker has the path of its directory in the variable ``CYME_WORKER``, and its descendants inherit
+it. The branch uses that variable to find a worker whose files are lost, and the processes that a
+worker left behind.
 
-A ``python`` may be a script that sets things and runs the interpreter as its child. A signal to the
-script does not reach the worker, and the end of the one is not that of the other. Celery writes the
-pid of the worker's main process into ``worker.pid`` before it consumes anything, which settles it.
+A ``python`` may be a wrapper script that runs the interpreter as its child. A signal to the script
+does not reach the worker, and either can end without the other. So the branch uses the pid in
+``worker.pid``, which Celery writes before it consumes anything.
 
 Laws:
 
-* a process is signalled only if it is the one that is meant, by pid, start time and boot;
-* two workers of one instance never run from one directory, unless the earlier one only finishes
-  its tasks;
-* what takes long (a look at all processes) is done beside the hub.
+* A process is signalled only if its pid, start time and boot all match.
+* Two workers never run from one directory, unless the earlier one only finishes its tasks.
+* Slow work, such as a scan of all processes, runs outside the event loop.
 """
 
 from __future__ import annotations

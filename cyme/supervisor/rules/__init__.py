@@ -1,9 +1,9 @@
-"""The pure core: it decides, and does nothing else.
+"""The pure core of the supervisor: it only decides.
 
-Laws of this package, held by import-linter, ruff and the tests:
+import-linter, ruff and the tests enforce these laws:
 
-* it imports the standard library only, and of that nothing that touches the world: no clock,
-  socket, thread, process, random, logging or os;
-* time comes in as an argument, in seconds; whatever should happen goes out as a value;
-* the same inputs give the same outputs.
+* The package imports only the standard library, and no clock, socket, thread, process, random,
+  logging or os.
+* The time is an argument, in seconds. Every effect is returned as a value.
+* The same inputs give the same outputs.
 """

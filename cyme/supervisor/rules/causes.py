@@ -1,10 +1,10 @@
-"""Why a worker ended or does not start, as the last lines of its log tell it.
+"""Finds the reason why a worker ended or does not start in the last lines of its log.
 
 Laws:
 
-* the cause is what the program says itself: the last line of its last traceback, or the words of
-  Celery's command; never Celery's banner, nor what it says of every end;
-* a cause that passes by itself (a full disk, a server that is away) is no fault of the instance.
+* The cause is the program's own message: the last line of its last traceback, or the error of
+  Celery's command. It is never Celery's banner, nor a line that Celery logs at every exit.
+* A temporary cause, such as a full disk or an unreachable server, is not the instance's fault.
 """
 
 from __future__ import annotations

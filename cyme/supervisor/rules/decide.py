@@ -1,24 +1,25 @@
-"""What to do about one instance, given the desired state, remembered and seen.
+"""Decides what to do about one instance, from its desired state, its observed state and the memory.
 
-``decide`` is the whole of it: it knows no clock, no process and no broker, so every rule can be
-read, and tested, as a table.
+``decide`` is the only entry point. It uses no clock, process or broker, so every rule can be read
+and tested as a table.
 
 Laws:
 
-* A missed answer restarts nothing. A worker is held to be hung only when it has been silent
-  for long on a broker that works, and its process is paused or uses no processor time at all;
-  or when it has been silent for many times as long. Busy is not dead.
-* While a broker is away nothing is started or restarted on it, and after it is back its
-  workers have time to come back too.
-* A worker that runs is not stopped for a restart while its successor could not start.
-* A worker is stopped as ``stopping`` says; a hung one is given little time, a paused one none.
-* Whatever a dead worker left behind is killed before a new one starts.
-* What fails again and again is given pauses, and in the end left alone with the reason.
-* While nothing may be done about an instance it is only observed: nothing is started, stopped,
-  signalled or told. No patience runs out, as it may be this branch that stood still, and what is
-  decided afterwards is what would have been decided without the pause.
-* A change of state is told by the first event of its decision, whatever else that tells.
-* What is settled (``Memory.is_settled``) is decided again only when something happened.
+* A missed answer restarts nothing. A worker counts as hung only if it has been silent for long on a
+  working broker, and its process is paused or uses no processor time. A busy worker counts as hung
+  only after a silence that is several times as long.
+* No worker is started or restarted while its broker is unreachable. When the broker is back, its
+  workers get time to reconnect.
+* A running worker is not stopped for a restart if its successor could not start.
+* ``stopping`` defines how a worker is stopped. A hung worker gets little time, a paused one none.
+* The processes that a dead worker left behind are killed before a new worker starts.
+* A worker that keeps failing is restarted after pauses. In the end its instance is disabled, with
+  the reason.
+* A fenced instance is only observed: nothing is started, stopped, signalled or commanded. No
+  timeout expires, because this branch may be the one that was suspended. Afterwards the rules
+  decide as they would have without the pause.
+* The first event of a decision reports its change of state, whatever else it reports.
+* A settled instance (``Memory.is_settled``) is decided again only after something has happened.
 """
 
 from __future__ import annotations

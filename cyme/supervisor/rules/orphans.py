@@ -1,13 +1,13 @@
-"""Orphan workers: they run on although their branch is gone and their instance is not theirs.
+"""Selects orphan workers: their branch is gone, and it no longer owns their instance.
 
-A branch that is alive ends such workers itself. One that never starts again cannot, so another
-branch tells them over their broker to finish their tasks and end. Which ones may be there follows
-from the records; whether they are is asked of the broker.
+A living branch stops such workers itself. A branch that never returns cannot, so another branch
+asks them through their broker to finish their tasks and stop. The records show which workers may be
+orphans, and the broker shows which of them still run.
 
 Laws:
 
-* a worker whose instance belongs to its branch is none, whatever became of the branch;
-* a worker of a branch that is there is none: that branch sees to it.
+* A worker is not an orphan while its branch owns its instance, whatever happened to the branch.
+* A worker is not an orphan while its branch is present, because that branch stops it.
 """
 
 from __future__ import annotations

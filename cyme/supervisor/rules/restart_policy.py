@@ -1,20 +1,21 @@
-"""Why, how soon and how often a worker is started again.
+"""Decides why, how soon and how often a worker is restarted.
 
-One that runs is when somebody asks for it, or when it cannot be told what changed. One that failed
-is by the restart policy: the first failure is mended at once. Those that follow, while the worker
-has not run well for a whole period in between, wait longer each time, and after ``failures_max`` of
-them Cyme gives up until somebody changes the instance or asks for a restart. The idea is the
-restart intensity of Erlang/OTP's supervisors (OTP Design Principles, "Maximum Restart Intensity"),
-the waiting is exponential backoff with jitter, so that a fleet that fell together does not rise
+A running worker is restarted on request, or after a change that remote control cannot apply.
+
+A failed worker follows the restart policy. After the first failure it restarts at once. After each
+further failure it waits longer, unless it ran well for a whole period in between. After
+``failures_max`` failures, Cyme gives up until a user changes or restarts the instance. This is the
+restart intensity of Erlang/OTP's supervisors (OTP Design Principles, "Maximum Restart Intensity").
+The waits are exponential backoff with jitter, so workers that failed together do not restart
 together.
 
-A failure whose cause passes by itself (a full disk, a broker that is away, an import that takes
-long) uses up nothing: it is tried again, with short pauses, as long as it takes. So does a
-failure beside the earlier worker, which may own what its successor needs.
+A temporary error (a full disk, an unreachable broker, a slow import) does not count as a failure.
+The worker is retried after short pauses for as long as it takes. The same applies to a failure
+while an earlier worker still runs, because that worker may own a resource that its successor needs.
 
-A worker that uses more than ``max_memory`` is replaced, unless it has used more since its start:
-its successor would do the same. Workers that go over the limit soon after their start, again and
-again, are replaced once a minute at most.
+A worker that uses more than ``max_memory`` is replaced, unless it has exceeded the limit since its
+start: its successor would do the same. Workers that repeatedly exceed the limit soon after their
+start are replaced at most once a minute.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
-"""What to do about a worker that is alive and should be.
+"""Decides what to do about a worker that runs and should run.
 
-It is compared with the desired state, and mended where remote control can mend it; its silence is
-weighed against what its process does. The laws stand in ``cyme.supervisor.rules.decide``.
+The rules compare the worker with the desired state, and correct it by remote control where they
+can. They judge its silence by the activity of its process. ``cyme.supervisor.rules.decide`` has the
+laws.
 """
 
 from __future__ import annotations

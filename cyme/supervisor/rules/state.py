@@ -1,7 +1,7 @@
-"""The words in which the supervisor thinks: desired state, observed state, memory, action, event.
+"""The supervisor's values: desired state, observed state, memory, action and event.
 
 ``decide`` turns a desired state, an observed state and a memory into a new memory, actions and
-events. Moments are monotonic seconds.
+events. Times are monotonic seconds.
 """
 
 from __future__ import annotations

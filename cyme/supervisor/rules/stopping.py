@@ -1,15 +1,15 @@
-"""How a worker is stopped, and when it may finish its tasks beside its successor.
+"""Decides how a worker is stopped, and when it may finish its tasks beside its successor.
 
 Laws:
 
-* a stop is graceful first: TERM, and the tasks that run have all the time that they take, unless a
-  limit is set for this stop, for the instance or its app, or for the branch;
-* after the limit QUIT drops the tasks; after another deadline KILL ends every process;
-* what cannot finish is not waited for: a paused worker, and one that has nothing to finish, does
-  nothing and does not end;
-* a worker that is to run again, and has given up its queues and its name on the broker, is no
-  longer in the way: its successor starts while it finishes its tasks, unless the restart order
-  is ``stop-first`` (``cyme.models.restart_order``).
+* A stop begins gracefully, with TERM. Running tasks may take as long as they need, unless a limit
+  is set for this stop, the instance, its app or the branch.
+* After the limit, QUIT drops the tasks. After another deadline, KILL ends every process.
+* The supervisor does not wait for a worker that cannot finish: one that is paused, or one that is
+  idle without tasks and still does not end.
+* During a restart, the successor starts as soon as the old worker has released its queues and its
+  node name. The old worker finishes its tasks meanwhile. With the restart order ``stop-first``, the
+  successor waits instead (``cyme.models.restart_order``).
 """
 
 from __future__ import annotations

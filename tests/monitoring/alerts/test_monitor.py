@@ -67,7 +67,7 @@ TROUBLE = {
         lambda it: setattr(it, "clock_fault", ""),
         ("clock-differs", "b1", "the clock of b1 is 3.0 s behind"),
     ),
-    "the database takes no writes": (
+    "the database cannot be written": (
         lambda it: setattr(it.house.store, "failure", StorageUnavailable("It is read-only.")),
         lambda it: setattr(it.house.store, "failure", None),
         ("database-lost", "b1", "It is read-only."),
@@ -165,7 +165,7 @@ def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_
     alerts = [alert for _, alert in told]
     assert [(each.kind, each.subject) for each in alerts] == [("branch-failed", "b4")] * 3
     assert len({alert.id for alert in alerts}) == 1
-    assert alerts[0].reason == "nothing was heard of branch b4 for 12 s"
+    assert alerts[0].reason == "branch b4 has been silent for 12 s"
 
 
 def test_who_does_not_tell_of_a_failed_branch_any_more_says_nothing(lookout):
@@ -201,11 +201,13 @@ def test_a_deep_queue_is_told_of_until_it_is_well_below(lookout):
     assert lookout.wait(5) == [AlertKind.QUEUE_DEEP]
     (alert,) = lookout.watch.firing()
     assert (alert.subject, alert.app) == ("tasks", "shop")
-    assert alert.reason == "101 messages wait, and more than 100 are too many"
+    assert alert.reason == "101 messages wait, more than the threshold of 100"
     lookout.rows[0] = row(81)
     assert lookout.wait(300) == [AlertKind.QUEUE_DEEP]
     (alert,) = lookout.watch.firing()
-    assert alert.reason == "81 messages wait, and it was more than 100: it is over at 80"
+    assert (
+        alert.reason == "81 messages wait; the queue exceeded 100, and the alert is resolved at 80"
+    )
     lookout.rows[0] = row(80)
     assert lookout.wait(300) == []
 
