@@ -87,7 +87,7 @@ def test_it_is_not_called_calm_what_could_not_be_looked_at(page):
     why = {"findings": [], "ruled_out": [], "unknown": ["redis:// is away"]}
     unsure = {**why, "is_whole": False, "summary": "It could not be found out."}
     kind, text = ask(page, "diagnosis", f"await {view}", unsure)
-    assert (kind, "could not find out" in text, "is away" in text) == ("warn", True, True)
+    assert (kind, "could not be found out" in text, "is away" in text) == ("warn", True, True)
     calm = {**why, "is_whole": True, "summary": "orders is empty."}
     kind, text = ask(page, "diagnosis", f"await {view}", calm)
     assert (kind, "orders is empty" in text) == ("ok", True)
