@@ -7,7 +7,7 @@ later ones read how far it is. A branch that restarts begins that work again.
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import field, replace
 from typing import TYPE_CHECKING
@@ -16,12 +16,12 @@ from uuid import uuid4
 import gevent
 from gevent.pool import Pool
 
-from cyme.application.launch import broker_of, direct_queue_of, source_of, told_spec
+from cyme.application.launch import broker_of, direct_queue_of, pool_of, source_of, told_spec
 from cyme.application.places import redirected_spec
 from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
 from cyme.controller.use_cases import UseCases, remote
-from cyme.errors import Conflict, CymeError
+from cyme.errors import Conflict, CymeError, DeadlineExceeded
 from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text
 from cyme.models import releases
@@ -29,7 +29,6 @@ from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
 from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec
 from cyme.models.releases import Places
-from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
 from cyme.supervisor.rules.rollout import (
@@ -58,9 +57,6 @@ GATE_POLL_S = 0.5
 GATE_AGAIN_S = 10.0
 GATES_MAX = 3
 
-#: A hung worker that keeps its successor from starting is ended after this long, in seconds.
-HUNG_STOP_S = 2.0
-
 ERROR_CHARS_MAX = 1000
 _UNFORESEEN = "internal error in the branch; see its log"
 
@@ -77,7 +73,6 @@ class _Work:
     retry_s: float = RETRY_S[0]
     gate_on: str = ""  # the instance that the gate was sent to
     gate: GateRun = field(default_factory=GateRun)
-    is_hung_stopped: bool = False
     #: When the first worker of each instance with the release answered, and its ``started_at``.
     trials: dict[str, tuple[float, float | None]] = field(default_factory=dict)
 
@@ -144,8 +139,8 @@ class ReleaseChecks(UseCases):
             if is_due and worker.is_current:
                 work.gate_on, work.gate = instance.name, GateRun()
                 self._pool.spawn(self._run_gate, app, release, instance, work)
-            if instance.name == release.hung:
-                self._stop_hung(instance.name, work)
+            if instance.name == release.hung and worker.blocking_pid is not None:
+                self._supervisor.end_earlier_worker(instance.name, worker.blocking_pid)
         return BranchReport(check=self._check(app, release, work), workers=workers, gate=work.gate)
 
     def _progress(self, release: Release, instance: str, work: _Work) -> WorkerProgress:
@@ -170,12 +165,19 @@ class ReleaseChecks(UseCases):
     def forget(self, app: str) -> None:
         self._works.pop(app, None)
 
-    def _stop_hung(self, instance: str, work: _Work) -> None:
-        status = self._supervisor.status(instance)
-        waits_s = self._clock.wall() - status.since
-        is_blocking = status.state is InstanceState.STOPPING and waits_s >= HUNG_STOP_S
-        if is_blocking and not work.is_hung_stopped:
-            work.is_hung_stopped = self._supervisor.limit_stop(instance, 0.0)
+    @remote(writes=False)
+    def tasks_hang_here(self, instance: str, task: str, *, timeout_s: float) -> bool | None:
+        """Ask a worker whether it runs tasks of a name and has ended none; None if it is silent."""
+        record = self._find.owned(instance)
+        control, each_s = self._brokers.control(self._find.broker_of(record)), timeout_s / 3
+        try:
+            stats = control.stats(record.node, timeout_s=each_s)
+        except DeadlineExceeded:
+            # Silence is the only sign that some pools give while a task runs.
+            return None if pool_of(self._find.effective(record)).answers_when_busy else True
+        counted_at = self._clock.wall()
+        active = control.ask([record.node], "active", {}, timeout_s=each_s).get(record.node)
+        return None if active is None else has_ended_none(stats, active, task, counted_at)
 
     # --- loading the new code -------------------------------------------------------------------
 
@@ -316,6 +318,19 @@ class ReleaseChecks(UseCases):
             if outcome.state.is_final:
                 return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
         return state, ""
+
+
+def has_ended_none(stats: Mapping[str, object], active: object, task: str, at: float) -> bool:
+    """Return whether a worker still runs all tasks of a name that it had begun at some moment."""
+    total = stats.get("total")
+    begun = total.get(task) if isinstance(total, Mapping) else None
+    running = sum(
+        each.get("name") == task and isinstance(start := each.get("time_start"), float | int)
+        and start <= at
+        for each in (active if isinstance(active, list) else ())
+        if isinstance(each, Mapping)
+    )  # fmt: skip
+    return isinstance(begun, int) and 0 < begun <= running
 
 
 def _awaits_gate(release: Release, instance: str) -> bool:

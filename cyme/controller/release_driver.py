@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import field, replace
 from typing import TYPE_CHECKING
 
 from gevent.pool import Pool
@@ -53,6 +53,9 @@ COMPARED_MAX = 200
 ASK_S = 1.5
 WRITE_S = 10.0
 
+#: A branch has this long to ask its worker whether tasks hang, in seconds.
+CONFIRM_S = 6.0
+
 #: This many apps are looked at, and this many branches asked for one, at a time.
 AT_A_TIME = 32
 
@@ -71,6 +74,7 @@ class _Attention:
     greenlet: gevent.Greenlet | None = None
     is_overtaken: bool = False  # whether the last look found a change without a release
     earlier: tuple[str, Sequence[TaskRun]] = ("", ())  # the tasks before a release, by its name
+    known_to_end: set[str] = field(default_factory=set)  # tasks that a new worker has ended
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
 
 
@@ -278,11 +282,33 @@ class ReleaseDriver(UseCases):
         now = self._clock.monotonic()
         of_step, at, _ = attention.compared
         if of_step != release or now - at >= COMPARE_S:
-            attention.compared = release, now, self._compare(release, fleet, attention)
+            compared = self._confirmed(fleet, self._compare(release, fleet, attention), attention)
+            attention.compared = release, self._clock.monotonic(), compared
         return attention.compared[2]
+
+    def _confirmed(self, fleet: Fleet, tasks: Comparison, attention: _Attention) -> Comparison:
+        """Accept that tasks hang only if their worker says so. Until then they are undecided."""
+        if not tasks.hung:
+            return tasks
+        hangs = None
+        owner = next(each.owner for each in fleet.instances if each.name == tasks.hung)
+        with suppress(CymeError):
+            hangs = self._owners.at(
+                owner,
+                self._controller.release_checks.tasks_hang_here,
+                instance=tasks.hung,
+                task=tasks.hung_task,
+                timeout_s=CONFIRM_S,
+            )
+        if hangs is False:
+            attention.known_to_end.add(tasks.hung_task)
+        return tasks if hangs else replace(tasks, fault="", hung="", hung_task="")
 
     def _compare(self, release: Release, fleet: Fleet, attention: _Attention) -> Comparison:
         if attention.earlier[0] != release.name:
+            attention.known_to_end.clear()
+        # A list is also empty if the branch that has the tasks did not answer in time.
+        if attention.earlier[0] != release.name or not attention.earlier[1]:
             began = release.created_at
             wanted = TaskFilter(since=began - EARLIER_S, until=began, limit=LIMIT_MAX)
             runs = self._runs(release, self._seen(release, wanted))
@@ -312,6 +338,7 @@ class ReleaseDriver(UseCases):
             self._runs(release, of_old),
             attention.earlier[1],
             is_strict=release.kind is ReleaseKind.DEPLOY,
+            known_to_end=attention.known_to_end,
         )
 
     def _lately(self, release: Release, instances: Iterable[str]) -> list[TaskSighting]:

@@ -352,6 +352,9 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
     """Return the records that take a release to its next step; the release is last."""
     records: list[Record] = []
     if step.is_declared != release.is_declared:
+        if app.stamp < release.app_stamp:
+            # The release came here before its app. That record would undo the step on arrival.
+            app = replace(app, spec=_expected(release).spec, stamp=release.app_stamp)
         old, new = step.before.spec, step.after.spec
         if not step.is_declared:
             old, new = new, old

@@ -1,16 +1,18 @@
 """Releases across branches: who drives, what each branch checks, and what old branches mean."""
 
 from dataclasses import replace
+from functools import partial
 
 import gevent
 import pytest
 
 from cyme.controller import release_checks
-from cyme.errors import NotSupported
+from cyme.errors import DeadlineExceeded, NotSupported
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodePlace, RolloutOptions
+from cyme.monitoring.vitals import TaskSighting
 from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town
@@ -184,3 +186,60 @@ def test_a_stranded_worker_is_shut_down_unless_it_is_older_than_the_release(
     assert release.state is ReleaseState.REVERTED
     assert ended == ([f"{name}@{gone}"] if note else [])
     assert release.reason.endswith(f"{name} {note}" if note else "follow later")
+
+
+def silent(*_, **__):
+    raise DeadlineExceeded("It did not answer.")
+
+
+@pytest.mark.parametrize(
+    ("stats", "state"),
+    [
+        (lambda *_, **__: {"total": {"shop.charge": 2}}, ReleaseState.REVERTING),
+        (lambda *_, **__: {"total": {"shop.charge": 122}}, ReleaseState.RUNNING),
+        (silent, ReleaseState.FIRST),
+    ],
+)
+def test_tasks_hang_only_if_their_worker_confirms_the_events(town, monkeypatch, stats, state):
+    house, first = on_trial(town)
+    name, now = house.records.release("shop").first, house.clock.wall()
+    tasks = {
+        "STARTED": [("shop.charge", name, now, None)] * 2,
+        "SUCCESS": [("shop.charge", "w0", now - 9, 0.1)] * 30,
+    }
+
+    def recent(wanted, **_):
+        is_earlier = wanted.instances is None
+        kind = "SUCCESS" if is_earlier else "STARTED"
+        return [
+            TaskSighting(
+                uuid=str(n), name=task, instance=by, state=kind, at=at, started_at=at, runtime_s=s
+            )
+            for n, (task, by, at, s) in enumerate(tasks[kind])
+            if is_earlier or by in wanted.instances
+        ]
+
+    first.supervisor.progress = lambda each: WorkerProgress(
+        instance=each, is_current=True, up_s=60.0, started_at=now
+    )
+    active = [{"name": "shop.charge", "time_start": now}] * 2
+    monkeypatch.setattr(house.service.task_reports, "recent", recent)
+    monkeypatch.setattr(FakeControl, "stats", stats)
+    monkeypatch.setattr(FakeControl, "ask", lambda _, nodes, *a, **k: {nodes[0]: active})
+    house.clock.advance(40.0)
+    if driven(house, 1).state is ReleaseState.FIRST:  # the worker's word counts from the next look
+        house.clock.advance(2.0)
+        driven(house, 1)
+    assert house.records.release("shop").state is state
+
+
+def test_going_back_ends_only_the_hung_worker_and_only_if_it_blocks_its_successor(town):
+    house, first = on_trial(town)
+    app, release = house.records.app("shop"), house.records.release("shop")
+    back = replace(release, state=ReleaseState.REVERTING, hung=release.first, first="", version=9)
+    for pid in (None, 77):
+        first.supervisor.progress = partial(
+            lambda pid, w: WorkerProgress(instance=w, blocking_pid=pid), pid
+        )
+        first.service.release_checks.release_report_here(app, back)
+    assert (first.supervisor.ended, first.supervisor.limited) == ([(release.first, 77)], [])

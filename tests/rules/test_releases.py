@@ -226,6 +226,13 @@ def test_a_change_without_a_release_is_still_noticed_after_the_release_was_taken
     assert releases.is_overtaken(app, step)
 
 
+def test_a_step_outlasts_the_record_of_the_app_that_is_still_on_its_way():
+    late, release = change()
+    written, step = releases.stepping(APP, release, releases.going_back(release, "bad"), WRITER)
+    assert (written.spec, step.app_stamp) == (OLD, written.stamp)
+    assert written.stamp > late.stamp
+
+
 def test_the_limits_of_another_pool_wait_for_its_release():
     app, done = change(replace(NEW, max_concurrency=4), state=ReleaseState.DONE)
     overtaken = replace(app, spec=replace(NEW, pool="gevent", max_concurrency=1000))

@@ -76,6 +76,7 @@ class WorkerProgress:
     is_idle: bool = False  # whether that worker is starting, and uses no processor time
     started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
     start_took_s: float = 0.0  # how long its last complete start took
+    blocking_pid: int | None = None  # of a stopping worker that keeps its successor from starting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -7,13 +7,14 @@ Laws:
   likely than ``CHANCE_MAX``. The threshold is strict because the test is repeated every second.
 * An outage does not fail a release: failures do not count while the old workers have them too.
 * A long task is not a hung task. Tasks hang only if none of their name has ended on a new worker,
-  and the other workers needed far less time.
+  and the other workers needed far less time. Events may be late or lost, so the driver also asks
+  the worker before it accepts that verdict.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from math import comb
 
 from cyme.lazy_dataclasses import dataclass
@@ -58,6 +59,7 @@ class Comparison:
     is_undecided: bool = False  # whether some tasks may turn out to hang
     fault: str = ""  # why they are worse, as it reads after 'release 43'; empty if they are not
     hung: str = ""  # the instance whose tasks hang
+    hung_task: str = ""  # their name
 
 
 def compare(
@@ -66,10 +68,12 @@ def compare(
     earlier: Sequence[TaskRun],
     *,
     is_strict: bool,
+    known_to_end: Collection[str] = (),
 ) -> Comparison:
     """Compare the tasks of new workers with those of old workers, now and before the release.
 
-    With ``is_strict``, a task that has no history is expected to succeed.
+    With ``is_strict``, a task that has no history is expected to succeed. Tasks whose names are
+    ``known_to_end`` do not hang, even if no event shows an end.
     """
     new_by, beside_by, old_by = _by_name(new), _by_name(beside), _by_name([*beside, *earlier])
     groups = [[name] for name in sorted(new_by)]
@@ -81,13 +85,14 @@ def compare(
         )
         for names in groups
     )
-    fault, hung = next(filter(None, faults), ""), ""
-    slow = [runs for name, runs in sorted(new_by.items()) if _is_slow(runs, old_by[name])]
+    fault, hung, hung_task = next(filter(None, faults), ""), "", ""
+    doubtful = sorted(new_by.keys() - set(known_to_end))
+    slow = [new_by[name] for name in doubtful if _is_slow(new_by[name], old_by[name])]
     for runs in slow:
         longest = max(runs, key=lambda run: run.runtime_s)
         if not fault and longest.runtime_s >= HUNG_S:
             usual_s = max(run.runtime_s for run in old_by[longest.name])
-            hung = longest.instance
+            hung, hung_task = longest.instance, longest.name
             fault = (
                 f"hangs in {longest.name}: none of {len(runs)} has ended after "
                 f"{longest.runtime_s:.0f} s on {hung} (before: at most {usual_s:.1f} s)"
@@ -100,6 +105,7 @@ def compare(
         is_undecided=bool(slow),
         fault=fault,
         hung=hung,
+        hung_task=hung_task,
     )
 
 
