@@ -62,6 +62,10 @@ class Remedy:
         return self.text
 
 
+#: The request did nothing, so a client may send it again even if it is not idempotent.
+REPEAT = Remedy("repeat", text="try again")
+
+
 def worded(message: str, remedies: Iterable[Remedy], words: Mapping[str, str]) -> str:
     """Return a message with other words for its remedies; ``words`` has a template an action."""
     for each in remedies:

@@ -76,6 +76,7 @@ class MoveReply(msgspec.Struct, frozen=True, kw_only=True):
     source: str
     target: str | None
     reason: str
+    pinned: bool
 
 
 def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None) -> BranchReply:

@@ -25,7 +25,7 @@ from cyme.models.access import Clearance
 from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
-from cyme.models.status import InstanceState
+from cyme.models.status import ChangeState, InstanceState, change_in
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
@@ -114,6 +114,7 @@ class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[mis
     scaling: MarkReply | None
     state: InstanceState
     reason: str
+    change: ChangeState
     since: datetime
     pids: Sequence[int]
     restarts: int
@@ -144,6 +145,7 @@ def instance_reply(
         scaling=None if mark.is_blank else mark,
         state=status.state,
         reason=status.reason,
+        change=status.change or change_in(status.reason),
         since=status.since or instance.created_at,
         pids=status.pids,
         restarts=status.restarts,

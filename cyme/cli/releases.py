@@ -12,7 +12,7 @@ from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.options import COUNT_MAX
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
-from cyme.models.status import IN_TURN
+from cyme.models.status import ChangeState
 
 if TYPE_CHECKING:
     from cyme.cli.session import Session
@@ -101,8 +101,8 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
 
 def _explain_delay(session: Session, release: Row) -> None:
     for row in session.get(release["app"], "instances", details=True):
-        is_usual = row["state"] == "stopped" or row["reason"].endswith(IN_TURN)
-        if not is_usual and (row["state"], row["reason"]) != ("running", "it answers"):
+        is_held_up = waiting.change_of(row) not in (ChangeState.NONE, ChangeState.QUEUED)
+        if is_held_up or row["state"] not in ("running", "stopped"):
             session.say(f"{row['name']}: {row['state']}: {row['reason']}")
     if release["state"] == "first" and release["kind"] == "deploy":
         session.say(

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.session import AWAY, Session
 from cyme.client.errors import NotFound
-from cyme.models.status import IN_TURN, LOADING, NOT_TAKEN_UP, WAITS_FOR_BROKER
+from cyme.models.status import ChangeState, change_in
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -82,14 +82,17 @@ def is_running(name: str, row: Row | None) -> bool:
             f"worker's log, 'cyme start {name}' tries again."
         )
     check_taken_up(name, row)
-    # One whose turn to take up a change has not come runs, but not with what it is to run with.
-    is_pending = str(row.get("reason")).endswith((IN_TURN, LOADING, WAITS_FOR_BROKER))
-    return row.get("state") == "running" and not is_pending
+    return row.get("state") == "running" and change_of(row) == ChangeState.NONE
+
+
+def change_of(row: Row) -> str:
+    """Return the ``ChangeState`` of an instance, also if an earlier branch answered."""
+    return str(row.get("change") or change_in(str(row.get("reason"))))
 
 
 def check_taken_up(name: str, row: Row) -> None:
     """Raise an error where a worker runs on, as nothing runs with what it was changed to."""
-    if row.get("state") == "running" and NOT_TAKEN_UP in str(row.get("reason")):
+    if row.get("state") == "running" and change_of(row) == ChangeState.BLOCKED:
         raise CommandFailed(f"The instance {name} keeps running unchanged: {row['reason']}")
 
 

@@ -19,7 +19,7 @@ from cyme.client.errors import (
 )
 from cyme.client.info import Info, plain
 from cyme.client.messages import Deadline, Opened, Reply, Request, Transport, query_of
-from cyme.errors import STILL_LOADING
+from cyme.errors import REPEAT
 
 logger = logging.getLogger(__name__)
 
@@ -139,7 +139,7 @@ class Calls:
                     wait_s = pause_s
                 else:
                     wait_s = math.inf if exc.retry_after_s is None else exc.retry_after_s
-                    is_safe = request.is_idempotent or STILL_LOADING in exc.detail
+                    is_safe = request.is_idempotent or REPEAT in exc.remedies
                     may_repeat = is_safe and wait_s <= self._retry_after_s_max
                 left_s = math.inf if deadline.timeout_s is None else deadline.left_s() or 0.0
                 if not may_repeat or attempt == self._retries or wait_s >= left_s:

@@ -73,6 +73,10 @@ class Instance(RunsWorkers):
     branch: Field[str] = Field("The branch that owns it.")
     state: Field[str] = Field("``running``, ``stopped``, ``starting``, ...")
     reason: Field[str] = Field("Why it is in that state.")
+    change: Field[str] = Field(
+        "Whether a change still has to restart its worker: ``none``, ``queued``, ``delayed`` or "
+        "``blocked``."
+    )
     since: Field[datetime | None] = Field("When it entered that state.", moment)
     pids: Field[tuple[int, ...]] = Field("Its processes, the main one first.", tuple)
     restarts: Field[int] = Field("How often its worker was restarted.")

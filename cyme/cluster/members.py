@@ -102,6 +102,7 @@ class ClusterMembers:
             reason=status_update.reason,
             pids=status_update.pids,
             restarts=status_update.restarts,
+            change=status_update.change,
             since=status_update.since,
         )
         return status, age_s

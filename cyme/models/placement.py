@@ -212,6 +212,7 @@ class PlannedMove:
     source: BranchId
     target: BranchId | None  # the branch that is to own it, None if there is none
     reason: str = ""  # why there is none
+    pinned: bool = False
 
 
 def rebalance(
@@ -287,7 +288,7 @@ def evacuate(instances: Sequence[Instance], candidates: Sequence[Candidate]) -> 
         able = [branch for branch in fitting[_kind_of(each)] if others[branch].free]
         if each.pinned or not able:
             reason = _why_it_stays(each, list(others.values()))
-            moves.append(PlannedMove(each.name, each.owner, None, reason))
+            moves.append(PlannedMove(each.name, each.owner, None, reason, each.pinned))
             continue
         target = min(able, key=lambda branch: (-left[branch], branch))
         others[target] = others[target].with_more(1)

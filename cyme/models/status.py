@@ -6,20 +6,29 @@ from enum import StrEnum
 
 from cyme.lazy_dataclasses import dataclass
 
-#: What the reason ends with where a worker runs on as it was until it is its turn to restart.
+#: Cyme 0.1 has no ``ChangeState``. Its command searches a reason for these two phrases, and its
+#: branches report nothing else, so their wording has to stay.
 IN_TURN = "runs anew, one after the other"
-
-#: What the reason says before why a worker runs on as it was, as nothing runs with the change.
 NOT_TAKEN_UP = "what it was changed to cannot be taken up"
 
-#: What the reason ends with while a worker waits for its application to load before it restarts.
-LOADING = "its application is being loaded"
-
-#: What the reason ends with while a restart is put off because the broker does not answer.
-WAITS_FOR_BROKER = "it restarts when its broker answers"
-
-#: What stands before the lack of this machine for which a restart is put off.
+#: Precedes the reason why this machine cannot start a worker's successor.
 NO_SUCCESSOR = "the next worker could not start"
+
+
+class ChangeState(StrEnum):
+    """Whether a change still has to restart the worker of an instance, and what it waits for."""
+
+    NONE = "none"
+    QUEUED = "queued"  # it waits for its turn, or for its release
+    DELAYED = "delayed"  # it waits for its application to load, or for its broker
+    BLOCKED = "blocked"  # no worker could start with the change
+
+
+def change_in(reason: str) -> ChangeState:
+    """Return the state of a change from the reason that a branch of Cyme 0.1 reports."""
+    if NOT_TAKEN_UP in reason:
+        return ChangeState.BLOCKED
+    return ChangeState.QUEUED if reason.endswith(IN_TURN) else ChangeState.NONE
 
 
 class InstanceState(StrEnum):
@@ -51,6 +60,7 @@ class InstanceStatus:
     pids: tuple[int, ...] = ()
     restarts: int = 0  # how often it was restarted since its branch started
     since: float = 0.0
+    change: ChangeState | None = None  # None unless a supervisor of this version reported it
 
 
 UNSEEN = InstanceStatus(state=InstanceState.PENDING, reason="the supervisor has not checked it yet")

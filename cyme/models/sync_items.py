@@ -23,7 +23,7 @@ from cyme.models.records import (
     Schedule,
     merged,
 )
-from cyme.models.status import InstanceState
+from cyme.models.status import ChangeState, InstanceState
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -41,6 +41,7 @@ class StatusUpdate:
     pids: tuple[int, ...] = ()
     restarts: int = 0
     since: float = 0.0
+    change: ChangeState | None = None
 
     @property
     def order(self) -> tuple[int, str, int, int]:

@@ -55,11 +55,15 @@ class UnsentRuns:
         self._remember(run.schedule, reason, run.due)
         if key_of(run.schedule) in self._unsent:
             self._refused_at[key_of(run.schedule)] = self._clock.monotonic()
-        self._record(run.schedule, "schedule.refused", f"was not sent: {reason}", due=run.due)
+        self._record(
+            run.schedule, "schedule.refused", f"was not sent: {reason}", due=run.due, why=reason
+        )
 
     def skipped(self, run: Run, reason: str) -> None:
         """Record a run that was left out on purpose."""
-        self._record(run.schedule, "schedule.skipped", f"was not sent: {reason}", due=run.due)
+        self._record(
+            run.schedule, "schedule.skipped", f"was not sent: {reason}", due=run.due, why=reason
+        )
 
     def unusable(self, schedule: Schedule, reason: str) -> None:
         """Record a schedule whose times this branch cannot work out."""

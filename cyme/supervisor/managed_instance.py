@@ -15,10 +15,9 @@ from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import (
-    LOADING,
     NO_SUCCESSOR,
     NOT_TAKEN_UP,
-    WAITS_FOR_BROKER,
+    ChangeState,
     InstanceState,
     InstanceStatus,
 )
@@ -294,13 +293,9 @@ class ManagedInstance:
         pids: tuple[int, ...] = ()
         if self.process_status is not None and self.memory.process is not None:
             pids = self.process_status.pids
-        reason = self.memory.reason
-        if self.waits_for_code:
-            reason += f"; {NOT_TAKEN_UP}: {self.load_error}" if self.load_error else f"; {LOADING}"
-        elif self.obstacle and self.memory.state is not InstanceState.STOPPING:
-            reason += f"; {NOT_TAKEN_UP}: {NO_SUCCESSOR}: {self.obstacle}"
-        elif self.waits_for_broker and self.memory.state is not InstanceState.STOPPING:
-            reason += f"; {WAITS_FOR_BROKER}"
+        reason, (change, why) = self.memory.reason, self._change()
+        if why:
+            reason += f"; {why}"
         elif reason == ANSWERS and (count := len(self.memory.leaving)):
             workers = (
                 "an earlier worker finishes" if count == 1 else f"{count} earlier workers finish"
@@ -314,7 +309,22 @@ class ManagedInstance:
             pids=(*pids, *(pid for each in self.leaving.values() for pid in each.pids[:1])),
             restarts=self.memory.restarts,
             since=self.since_wall,
+            change=change,
         )
+
+    def _change(self) -> tuple[ChangeState, str]:
+        """Return what a restart waits for, and the words that the rules' reason lacks for that."""
+        if self.waits_for_code and self.load_error:
+            return ChangeState.BLOCKED, f"{NOT_TAKEN_UP}: {self.load_error}"
+        if self.waits_for_code:
+            return ChangeState.DELAYED, "its application is being loaded"
+        if self.memory.state is InstanceState.STOPPING:
+            return ChangeState.NONE, ""
+        if self.obstacle:
+            return ChangeState.BLOCKED, f"{NOT_TAKEN_UP}: {NO_SUCCESSOR}: {self.obstacle}"
+        if self.waits_for_broker:
+            return ChangeState.DELAYED, "it restarts when its broker answers"
+        return ChangeState.QUEUED if self.waits_for else ChangeState.NONE, ""
 
     def vitals(self) -> InstanceVitals:
         status, limits = self.process_status, self.memory.limits

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from cyme.models import releases
 from cyme.models.records import Release
-from cyme.models.status import IN_TURN, NOT_TAKEN_UP, InstanceState
+from cyme.models.status import IN_TURN, NOT_TAKEN_UP, ChangeState, InstanceState
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 
@@ -14,6 +16,11 @@ PASSING_FAILURES_FREE = 3
 
 #: A worker is idle while it uses less than this share of one processor.
 IDLE_CPU_MAX = 0.005
+
+#: A stopping worker blocks its successor after ``BLOCKS_S`` if they may not overlap, or if it never
+#: answered. Any other has ``HAND_OVER_S`` to give up its queues. Both in seconds.
+BLOCKS_S = 2.0
+HAND_OVER_S = 30.0
 
 _FAILING = frozenset({InstanceState.BACKOFF, InstanceState.DISABLED, InstanceState.UNKNOWN})
 
@@ -45,18 +52,27 @@ def progress_of(
         is_idle=is_idle and memory.state is InstanceState.STARTING,
         started_at=wall - status.age_s if is_new and status is not None else None,
         start_took_s=memory.start_took_s,
+        blocking_pid=_blocking_pid(managed, now),
     )
 
 
-def why_held(managed: ManagedInstance, release: Release | None) -> str:
-    """Return why a worker does not run with its app's settings yet; empty if it does.
+def _blocking_pid(managed: ManagedInstance, now: float) -> int | None:
+    memory, desired, status = managed.memory, managed.desired, managed.process_status
+    if memory.stop is None or status is None or not status.pids:
+        return None
+    if not desired.may_overlap or (desired.answers_when_busy and memory.answered_since is None):
+        limit_s = BLOCKS_S
+    else:
+        limit_s = inf if status.has_let_go else HAND_OVER_S
+    return status.pids[0] if now - memory.stop.since >= limit_s else None
 
-    Commands of earlier versions read the wording, to know that they have to wait.
-    """
+
+def held_change(managed: ManagedInstance, release: Release | None) -> tuple[ChangeState, str]:
+    """Return whether a release keeps the app's settings from a worker, and why."""
     if release is None or not releases.is_pending(release, managed.name):
-        return ""
+        return ChangeState.NONE, ""
     if not releases.affects(release, managed.record.spec):
-        return ""
+        return ChangeState.NONE, ""
     if releases.is_blocked(release):
-        return f"{NOT_TAKEN_UP}: {release.reason}"
-    return f"release {release.number} has not reached it: each worker {IN_TURN}"
+        return ChangeState.BLOCKED, f"{NOT_TAKEN_UP}: {release.reason}"
+    return ChangeState.QUEUED, f"release {release.number} has not reached it: each worker {IN_TURN}"

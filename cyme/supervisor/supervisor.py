@@ -25,7 +25,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
-from cyme.models.status import NO_SUCCESSOR, UNSEEN, InstanceState, InstanceStatus
+from cyme.models.status import NO_SUCCESSOR, UNSEEN, ChangeState, InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
@@ -34,7 +34,7 @@ from cyme.supervisor.desired_state import concerned
 from cyme.supervisor.earlier_workers import earlier_workers, task_holders
 from cyme.supervisor.managed_instance import ManagedAs, ManagedInstance, watched
 from cyme.supervisor.managed_instances import ManagedInstances
-from cyme.supervisor.release_progress import progress_of, why_held
+from cyme.supervisor.release_progress import held_change, progress_of
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.memory_growth import steady_growth
 from cyme.supervisor.rules.restart_policy import (
@@ -382,13 +382,15 @@ class Supervisor:
         if status.state is not InstanceState.RUNNING:
             return status
         desired, memory = managed.desired, managed.memory
+        held, why_held = held_change(managed, self._instances.records.release(managed.app))
         remarks = (
             status.reason,
-            why_held(managed, self._instances.records.release(managed.app)),
+            why_held,
             "it uses more than max_memory" if is_too_large(desired, memory) else "",
             why_limit_too_low(desired, memory),
         )
-        return replace(status, reason="; ".join(filter(None, remarks)))
+        change = max(status.change or held, held, key=list(ChangeState).index)
+        return replace(status, reason="; ".join(filter(None, remarks)), change=change)
 
     def progress(self, instance: str) -> WorkerProgress:
         managed = self._managed.get(instance)

@@ -9,6 +9,7 @@ from cyme.cli import actions
 from cyme.cli.commands.wait import SEEN_S
 from cyme.cli.exits import Exit
 from cyme.cli.session import Session
+from cyme.cli.waiting import is_running
 from cyme.client.errors import ConnectionFailed, NotFound
 from cyme.client.tasks import Task
 from cyme.errors import Conflict
@@ -284,3 +285,16 @@ def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restar
     on_restart["w1"] = lambda: soon(lambda: branch.supervisor.runs("w1", 2), 0.1)
     on_restart["w2"] = lambda: branch.supervisor.runs("w2", 2)
     assert "2 instances were restarted." in cli("restart w1 w2 --at-a-time 1").err
+
+
+@pytest.mark.parametrize(
+    ("row", "runs"),
+    [
+        ({"reason": "any words", "change": "delayed"}, False),
+        ({"reason": "any words", "change": "a later state"}, False),
+        ({"reason": "w2 runs anew, one after the other", "change": "none"}, True),
+        ({"reason": "it restarts when w2 runs anew, one after the other"}, False),  # Cyme 0.1
+    ],
+)
+def test_a_pending_change_is_read_from_the_reason_only_if_the_branch_sends_no_data(row, runs):
+    assert is_running("w1", {"state": "running", **row}) is runs

@@ -87,7 +87,7 @@ ORDER = {
     ),
     "Policy": "app name content app_created_at stamp version created_at updated_at deleted",
     "Revision": "spec code links",
-    "StatusUpdate": "instance branch epoch boot seq state reason pids restarts since",
+    "StatusUpdate": "instance branch epoch boot seq state reason pids restarts since change",
     "Statement": "branch boot incarnation state by profile",
     "Profile": (
         "calls_at heartbeats_at nonce protocol url port loglevel logfile numc "
@@ -248,7 +248,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     ("message", "path", "appended"),
     [
         (BEAT, (), 3),
-        (items(STATUS_UPDATE), (1, 0, 1), 0),
+        (items(STATUS_UPDATE), (1, 0, 1), 1),
         (items(STATEMENT), (1, 0, 1, 5), 0),
         (items(records.app()), SPEC_PATH, 5),
     ],

@@ -198,7 +198,8 @@ def test_runs_that_are_not_sent_are_told_with_the_reason(ground):
     assert "could not be asked" in refused["unwritten"]
     assert "of_a_later_version" in refused["later"]
     [skipped] = ground.events("schedule.skipped")
-    assert skipped.data == {"schedule": "s", "due": WALL_S + 1.0}
+    why = "the previous run has not ended"
+    assert skipped.data == {"schedule": "s", "due": WALL_S + 1.0, "why": why}
     assert ground.broker.runs == ground.told == []
 
 

@@ -89,7 +89,7 @@ export class UnsentRuns {
       const state = kind.replace("schedule.", "").toUpperCase();
       this.#reasons.set(keyOf(app, data.schedule, data.due), {
         state,
-        exception: reason.replace(/^.* was not sent: /, ""),
+        exception: data.why ?? reason,
       });
     }
     return mine.length > 0;

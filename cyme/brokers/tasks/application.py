@@ -25,7 +25,7 @@ from gevent.subprocess import DEVNULL, PIPE, Popen
 
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
-from cyme.errors import STILL_LOADING, BrokerUnavailable, InvalidRequest, NotSupported
+from cyme.errors import REPEAT, STILL_LOADING, BrokerUnavailable, InvalidRequest, NotSupported
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
@@ -315,5 +315,6 @@ class ApplicationTasks:
 
 def _unavailable(what: str, reason: object) -> BrokerUnavailable:
     told = str(reason).rstrip(".")
-    retry_after_s = 1.0 if told == STILL_LOADING else 5.0
-    return BrokerUnavailable(f"{what}: {told}.", retry_after_s, reason=told)
+    if told == STILL_LOADING:
+        return BrokerUnavailable(f"{what}: {told}.", 1.0, reason=told).suggesting(REPEAT)
+    return BrokerUnavailable(f"{what}: {told}.", reason=told)

@@ -212,7 +212,7 @@ def _plan(
         for fault in faults:
             session.warn(str(fault))
         count = len(faults)
-        hint = _UNSET if any("which is not set" in each.detail for each in faults) else ""
+        hint = _UNSET if any(each.is_unset for each in faults) else ""
         raise CommandFailed(
             f"The file has {'a fault' if count == 1 else f'{count} faults'}; nothing was "
             f"changed.{hint}",

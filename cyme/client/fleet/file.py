@@ -274,6 +274,7 @@ class _Reader:
                 table,
                 key,
                 f"refers to the variable {name}, which is not set (write $$ for a plain $)",
+                is_unset=True,
             )
         if missing:
             return None
@@ -303,8 +304,8 @@ class _Reader:
                         "unique in a cluster",
                     )
 
-    def _fault(self, table: str, key: str, detail: str) -> None:
-        self.faults.append(FleetFault(self._file, table, key, detail))
+    def _fault(self, table: str, key: str, detail: str, *, is_unset: bool = False) -> None:
+        self.faults.append(FleetFault(self._file, table, key, detail, is_unset=is_unset))
 
 
 def _is_reference(value: Any) -> bool:

@@ -108,6 +108,7 @@ class FleetFault:
     key: str  # the key in that; empty for the table as a whole
     detail: str  # what is wrong, and what would be right
     is_forbidden: bool = False  # whether it is right, and takes another role
+    is_unset: bool = False  # whether a variable of the environment is missing
 
     def __str__(self) -> str:
         where = " ".join(each for each in (self.table and f"[{self.table}]", self.key) if each)

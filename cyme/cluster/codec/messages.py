@@ -84,7 +84,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
-from cyme.models.status import InstanceState
+from cyme.models.status import ChangeState, InstanceState
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
@@ -147,6 +147,7 @@ _OWN_TYPES: Mapping[object, Any] = {
     Broker: _field,
     BranchState: BranchState,
     InstanceState: InstanceState,
+    ChangeState: ChangeState,
     ReleaseKind: ReleaseKind,
     ReleaseState: ReleaseState,
 }
@@ -197,7 +198,9 @@ RELEASE = RowFormat(
     tried=listed(_branch, PAIRS_MAX),
 )
 POLICY = RowFormat(Policy, name=_name())
-STATUS_UPDATE = RowFormat(StatusUpdate, reason=_words, pids=listed(TYPES[int], PIDS_MAX))
+STATUS_UPDATE = RowFormat(
+    StatusUpdate, appended=1, reason=_words, pids=listed(TYPES[int], PIDS_MAX)
+)
 PROFILE = RowFormat(
     Profile,
     calls_at=_endpoint,

@@ -263,6 +263,7 @@ class StatusUpdates:
             pids=status.pids[:PIDS_MAX],
             restarts=status.restarts,
             since=status.since,
+            change=status.change,
         )
         self._cluster.table.put(update)
         self._outbox.tell(update)
