@@ -83,4 +83,4 @@ def _take(
             )
         return anew(name, row)
 
-    waiting.wait_for(session, turn, goal, "running anew")
+    waiting.wait_for(session, turn, goal, "running again")

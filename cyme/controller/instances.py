@@ -295,7 +295,7 @@ class Instances(UseCases):
                 f"The worker of {name!r} keeps running unchanged, because {NO_SUCCESSOR}: "
                 f"{obstacle}."
             )
-        restart, action = partial(self._supervisor.restart, name), "restart asked"
+        restart, action = partial(self._supervisor.restart, name), "restart requested"
         if self._supervisor.status(name).pids:
             told = next_spec(self._records, instance)
             if name in self._loading:  # it may hang, and have been mended

@@ -268,7 +268,7 @@ def test_a_restart_is_passed_on_and_recorded_unless_the_instance_is_to_be_stoppe
     restart = house.operator.instances.restart
     _put(house)
     restart("w1", "shop")
-    assert house.last_event().reason == "restart asked by otto"
+    assert house.last_event().reason == "restart requested by otto"
     _put(house, changes={"is_enabled": False})
     with pytest.raises(Conflict, match="is_enabled is false"):
         restart("w1", "shop")

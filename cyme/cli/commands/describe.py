@@ -74,6 +74,8 @@ _TOLD_BELOW = frozenset(
 )
 #: Moments, which are shown with how long ago they were.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
+#: Labels for the members whose names in the API do not explain them.
+_LABELS = {"told": "set explicitly", "own": "set explicitly", "proportional_bytes": "memory (PSS)"}
 #: How numbers are written.
 _MEASURES: Mapping[str, Callable[[float], str]] = {
     "cpu": lambda cores: f"{cores:.2f} cores",
@@ -162,10 +164,9 @@ def _members(
     session: Session, row: Mapping[str, Any], leave_out: Set[str] = frozenset()
 ) -> Iterator[str]:
     shown = {name: value for name, value in row.items() if name not in leave_out}
-    width = max((len(name) for name in shown), default=0)
+    width = max((len(_label(name)) for name in shown), default=0)
     for name, value in shown.items():
-        word = name.removesuffix("_bytes").removesuffix("_s").replace("_", " ")
-        title = f"  {word:{width}}"
+        title = f"  {_label(name):{width}}"
         if isinstance(value, str) and "\n" in value:
             yield title
             yield from (f"    {one_line(line)}" for line in value.split("\n"))
@@ -173,6 +174,10 @@ def _members(
         text = one_line(_text(name, value)) or figures.NOTHING
         paint = state_paint(text) if name == "state" else None
         yield f"{title}  {session.painted(text, paint)}"
+
+
+def _label(name: str) -> str:
+    return _LABELS.get(name) or name.removesuffix("_bytes").removesuffix("_s").replace("_", " ")
 
 
 def _text(name: str, value: object) -> str:

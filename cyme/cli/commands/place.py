@@ -13,6 +13,7 @@ from cyme.cli.options import BRANCH, INSTANCE, LISTED, NOWAIT, OUTPUT, YES, comm
 from cyme.cli.printing import print_rows, print_written
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session
+from cyme.cli.text.figures import counted
 from cyme.cli.waiting import wait_until_empty
 
 _MOVES = ResourceKind("moves", "instance", (), "instance", (
@@ -61,7 +62,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
         if dry_run:
             return code
     session.confirm(
-        f"Move the {found['instances']} instances of the branch {branch} elsewhere",
+        f"Move {counted(found['instances'], 'instance')} off the branch {branch}",
         int(found["instances"]),
     )
     moves = session.post("branches", branch, "drain")
@@ -92,7 +93,7 @@ def rebalance(session: Session, dry_run: bool) -> int:
     if dry_run or not planned:
         return show_moves(session, planned)
     moving = [each for each in planned if each.get("target")]
-    session.confirm(f"Move {len(moving)} instances", len(moving))
+    session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
     return show_moves(session, session.post("cluster", "rebalance"))
 
 

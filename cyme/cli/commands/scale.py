@@ -29,6 +29,7 @@ from cyme.cli.printing import print_data, print_rows
 from cyme.cli.reading import Wanted, instance
 from cyme.cli.scaling import clock_time, policy_text, wanted_lines
 from cyme.cli.session import Session, present
+from cyme.cli.text.figures import counted
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
 from cyme.models.worker_options import without_beat
@@ -217,7 +218,7 @@ def _scale_to(
         goal, what = waiting.is_gone, "gone"
     code = actions.each_of(session, names, act)
     if not names:
-        session.say(f"The app {app_name} has {count} instances already.")
+        session.say(f"The app {app_name} has {counted(count, 'instance')} already.")
     elif for_s and not code:
         until = instance(session, names[0])["scaling"]["until"]
         session.say(f"At {clock_time(until)} the new instances finish their tasks and are deleted.")
