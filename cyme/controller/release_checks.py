@@ -73,6 +73,7 @@ class _Work:
     retry_s: float = RETRY_S[0]
     gate_on: str = ""  # the instance that the gate was sent to
     gate: GateRun = field(default_factory=GateRun)
+    starts_took_s: dict[str, float] = field(default_factory=dict)  # complete starts, by instance
     #: When the first worker of each instance with the release answered, and its ``started_at``.
     trials: dict[str, tuple[float, float | None]] = field(default_factory=dict)
 
@@ -150,6 +151,11 @@ class ReleaseChecks(UseCases):
         the trial, which would otherwise never end.
         """
         worker = self._supervisor.progress(instance)
+        # A start that hangs until it is given up must not lengthen the time limit of the next.
+        took_s = work.starts_took_s.setdefault(instance, worker.start_took_s)
+        if worker.is_current:
+            took_s = work.starts_took_s[instance] = worker.start_took_s
+        worker = replace(worker, start_took_s=took_s)
         if not releases.is_admitted(release, instance):
             work.trials.pop(instance, None)
             return worker

@@ -36,6 +36,9 @@ EVER_S = 1e9
 #: Processor time is counted in hundredths of a second, so it is compared no more often, in seconds.
 CPU_WINDOW_S_MIN = 0.9
 
+#: A worker has worked when it has used this much more processor time, in seconds.
+WORK_CPU_S = 0.05
+
 #: A long traceback, or two that belong together, have room in so many lines.
 LOG_LINES_READ = 400
 
@@ -131,6 +134,8 @@ class ManagedInstance:
     slots: int | None = None  # how many tasks its worker said that it can do at a time
     #: Its workers, earlier ones included, and when they had used how much processor time.
     cpu_time: tuple[tuple[Process, ...], float, float] | None = None
+    #: Its present worker, that worker's processor time, and when the time last grew.
+    worked: tuple[Process, float, float] | None = None
     cpu: float | None = None  # processors that it used lately, once that is known
     last_sample: MemorySample | None = None  # it may be that of an earlier worker
 
@@ -209,6 +214,9 @@ class ManagedInstance:
             self.leaving = {each: workers.observe(each) for each in earlier}
         if status is None or process is None:
             return before is not None
+        worked = self.worked
+        if worked is None or worked[0] != process or status.cpu_s >= worked[1] + WORK_CPU_S:
+            self.worked = process, status.cpu_s, now
         self._measure({process: status, **self.leaving}, now)
         return (
             before is None

@@ -14,8 +14,8 @@ from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 #: of them do not count against a release.
 PASSING_FAILURES_FREE = 3
 
-#: A worker is idle while it uses less than this share of one processor.
-IDLE_CPU_MAX = 0.005
+#: A worker is idle when it has used next to no processor time for this long, in seconds.
+IDLE_S = 5.0
 
 #: A stopping worker blocks its successor after ``BLOCKS_S`` if they may not overlap, or if it never
 #: answered. Any other has ``HAND_OVER_S`` to give up its queues. Both in seconds.
@@ -40,7 +40,7 @@ def progress_of(
     if memory.state is InstanceState.STARTING:
         silent_since = memory.since
     status = managed.process_status
-    is_idle = managed.cpu is not None and managed.cpu < IDLE_CPU_MAX
+    is_idle = managed.worked is not None and now - managed.worked[2] >= IDLE_S
     return WorkerProgress(
         instance=managed.name,
         is_current=is_new and is_running,

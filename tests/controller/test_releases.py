@@ -188,6 +188,14 @@ def test_a_stranded_worker_is_shut_down_unless_it_is_older_than_the_release(
     assert release.reason.endswith(f"{name} {note}" if note else "follow later")
 
 
+def test_a_start_that_was_given_up_does_not_lengthen_the_time_limit(town):
+    house, first = on_trial(town)
+    first.supervisor.progress = lambda name: WorkerProgress(
+        instance=name, silent_s=40.0, start_took_s=60.0
+    )
+    assert driven(house, 1).state is ReleaseState.REVERTING
+
+
 def silent(*_, **__):
     raise DeadlineExceeded("It did not answer.")
 

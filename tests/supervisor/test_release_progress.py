@@ -30,6 +30,18 @@ def test_a_worker_that_waits_behind_three_earlier_ones_is_not_blocking(world):
     assert ["QUIT" in each.signals for each in workers] == [False, False, False, True]
 
 
+def test_a_starting_worker_is_idle_once_it_has_stopped_computing(world):
+    world.workers.boot_s = 1000
+    world.put("w1")
+    world.pass_time(2)
+    for _ in range(10):
+        world.workers.of("w1").cpu_s += 0.1
+        world.pass_time(1)
+    assert not world.supervisor.progress("w1").is_idle
+    world.pass_time(7)
+    assert world.supervisor.progress("w1").is_idle
+
+
 def test_an_instance_that_waits_for_its_turn_says_so_as_data(world):
     running(world, "w1", "w2")
     assert world.status("w1").change is ChangeState.NONE
