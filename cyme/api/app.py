@@ -1,4 +1,4 @@
-"""The HTTP API as a WSGI application: routes, guards and errors put together."""
+"""The HTTP API as a WSGI application: combines the routes, the guards and the error handlers."""
 
 from __future__ import annotations
 

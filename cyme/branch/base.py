@@ -1,4 +1,4 @@
-"""What all parts of a branch stand on: its directory, tokens, records, journal and broker."""
+"""The base that all parts of a branch use: its directory, tokens, records, journal and broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Runs a branch from its first breath to its last."""
+"""Runs a branch from its start to its stop."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
-"""Builds a branch and starts it in order; the only place that knows everybody.
+"""Builds a branch and starts its parts in order. Only this module knows all the parts.
 
-The order: what can be refused is refused before anything runs, and nothing is promised over
-HTTP before it can be kept. The address is bound first, so that clients wait for a branch that
-starts instead of being turned away, and served last.
+Everything that can fail is checked before anything runs, and the branch answers no request before
+it can carry it out. It binds its address first, so that clients wait for a starting branch instead
+of being refused, and it begins to serve last.
 """
 
 from __future__ import annotations

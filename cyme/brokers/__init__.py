@@ -1,5 +1,5 @@
-"""All that talks to a message broker.
+"""All access to message brokers.
 
-Every method that waits has a deadline, given in seconds, and raises an error of ``cyme.errors``;
-none lets a foreign exception through. A method may switch greenlets but never blocks the process.
+Every method that waits has a deadline in seconds, and raises only errors of ``cyme.errors``. A
+method may switch greenlets but never blocks the process.
 """

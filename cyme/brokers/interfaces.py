@@ -1,4 +1,4 @@
-"""Ports of a broker, as it is looked after: remote control of its workers, looks at its queues."""
+"""The interfaces for supervising a broker: remote control of its workers, and its queues."""
 
 from __future__ import annotations
 

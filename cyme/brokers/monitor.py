@@ -1,11 +1,11 @@
 """The brokers in use, each with one greenlet and one connection for remote control.
 
-One greenlet a broker polls its workers, so that a hung broker delays nobody but itself. What others
-ask of the workers has its turn between two polls, in order.
+Each broker has its own greenlet that polls its workers, so a hung broker delays no other. Other
+commands to the workers run between two polls, in order.
 
-A question reaches every worker on the broker, whomever it is meant for. Where many branches share
-a broker the time between two full polls is stretched, lest the workers drown in questions; but
-who missed a question is asked again, and the broker is seen to answer, at the usual interval.
+A broadcast reaches every worker on the broker, whichever it is meant for. So if many branches share
+a broker, they make full polls less often, to spare the workers. A branch still checks the broker,
+and asks again a worker that missed a poll, at the usual interval.
 """
 
 from __future__ import annotations

@@ -148,7 +148,7 @@ class Instance(RunsWorkers):
         return self.refresh()
 
     def restart(self, stop_timeout: float | None = None) -> None:
-        """Restart the worker, even if it was given up after too many failures.
+        """Restart the worker, even if the instance was disabled after too many failures.
 
         Its tasks have ``stop_timeout`` seconds to finish. None uses the configured limit; by
         default there is no limit.

@@ -1,4 +1,4 @@
-"""What takes its time, done in greenlets of its own, and bounded: the node waits for none of it."""
+"""Runs slow work in a bounded number of greenlets, so that the node never waits for it."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
-"""By how much the clocks of other branches differ from that of this one.
+"""Estimates how far the clocks of other branches are from this branch's.
 
-Heartbeats tell the time of their sender. They take a while to come, and longer on a busy machine,
-so the one that came quickest counts, of those that came lately.
+A heartbeat carries the time of its sender. It takes a while to arrive, and longer on a busy
+machine, so the estimate uses the fastest of the recent heartbeats.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Drives the node of this branch: brings it what happens, and performs what it decides.
+"""Drives the node of this branch: feeds it its inputs, and performs its actions.
 
 Laws:
 
-* The node is called from many greenlets, but no call of it switches, so one is over before the
-  next begins. Actions are performed in the order in which they were decided.
-* Performing an action never waits. What takes its time (the disk, a broker, a worker, a call)
-  goes to a bounded pool or queue, and what it comes to returns to the node as an input.
+* Many greenlets call the node, but no call switches greenlets, so calls never overlap. Actions are
+  performed in the order in which they were decided.
+* Performing an action never waits. Slow work (the disk, a broker, a worker, a call) goes to a
+  bounded pool or queue, and its result returns to the node as an input.
 * After a stall the sockets are drained before the node sees the time.
 """
 

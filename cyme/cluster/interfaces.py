@@ -1,4 +1,4 @@
-"""Ports of the cluster: its branches, and the sockets between them."""
+"""The interfaces of the cluster: its branches, and the sockets between them."""
 
 from __future__ import annotations
 

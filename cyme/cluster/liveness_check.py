@@ -1,8 +1,8 @@
-"""Finding out whether this branch may run an instance whose owner is gone.
+"""Checks whether this branch may take over an instance whose owner is gone.
 
-The broker is the witness: a worker that answers on it is alive, whatever became of its branch,
-and is left alone. A worker that is silent is held to be gone only if the broker has been there
-for long enough that the worker could have come back to it.
+The check asks through the broker. A worker that answers is alive, whatever happened to its branch,
+and is not taken over. A silent worker counts as gone only if the broker has been up for long enough
+that the worker could have reconnected.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The ``Members`` port over the node: who is there, what is elsewhere, calls to others."""
+"""Implements ``Members`` with the node: the branches, their instances, and calls to them."""
 
 from __future__ import annotations
 

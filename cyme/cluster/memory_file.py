@@ -1,7 +1,7 @@
-"""What a branch remembers of its cluster from one start to the next, in a file of its directory.
+"""Saves a branch's knowledge of its cluster between starts, in a file of its directory.
 
-The file is replaced as a whole. A branch that cannot read it starts all the same, as one that was
-never in a cluster would: others tell it what it has forgotten.
+The file is replaced as a whole. A branch that cannot read it starts like one that was never in a
+cluster, and learns the rest from the other branches.
 """
 
 from __future__ import annotations

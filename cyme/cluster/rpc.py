@@ -1,4 +1,4 @@
-"""Performs the calls of other branches, so many at a time: bytes in, bytes out."""
+"""Performs the calls of other branches, a limited number at a time: bytes in, bytes out."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """The secret of a cluster: a file that its branches share.
 
-Whoever can read it can join, and what a member says chooses what code runs on the machines of the
-others. So the file has to be private, and another is refused.
+Anyone who can read it can join, and a member can run code on the machines of the others. So the
+branch refuses a file that is not private.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Carries releases on: gathers reports, asks the rules for the next step, and writes it.
+"""Drives releases: gathers reports, asks the rules for the next step, and writes it.
 
-The branches are ranked for each app by a rendezvous hash. A branch drives when no branch before it
-answers, so the next one takes over within seconds and without an election. Two drivers at once are
-harmless; ``cyme.models.releases`` says why.
+A rendezvous hash ranks the branches for each app. A branch drives when no branch before it answers,
+so the next one takes over within seconds and without an election. Two drivers at once are harmless;
+``cyme.models.releases`` explains why.
 """
 
 from __future__ import annotations

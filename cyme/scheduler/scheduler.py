@@ -1,8 +1,8 @@
-"""Asks for the leases of the brokers that carry runs of schedules.
+"""Asks for the leases of the brokers that carry scheduled runs.
 
-Every branch may have any lease, so no branch is needed for it. They ask in an order that all of
-them work out alike, the first one most often: that spares the brokers, and decides nothing, since
-the broker does.
+Any branch may hold any lease, so no particular branch is needed. All branches compute the same
+order, and the first one asks most often. The order only reduces the load on the brokers; the broker
+decides which branch gets the lease.
 """
 
 from __future__ import annotations

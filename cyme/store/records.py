@@ -2,14 +2,13 @@
 
 Laws:
 
-* a record is applied here only after the store has made it durable or, where another branch
-  answered with it, after that one has (``learn``);
-* what is applied is what ``cyme.models.records.merged`` makes of what is known and what came, so
-  that neither a change made here nor one that arrives undoes the other;
-* no two writes of one record are under way at the same time: what one of them is merged with is
-  what the other left. What is learned waits for none, so a write is merged again when it is over;
-* nothing here switches greenlets but writing, and that only while it waits for its turn and
-  while the store writes.
+* A record is applied here only after it is durable: in this store or, if another branch answered
+  with it, in that branch's (``learn``).
+* The applied record is the merge of the known and the new one (``cyme.models.records.merged``), so
+  a local change and an arriving one never undo each other.
+* Two writes of one record never overlap, so each merges with the result of the other. ``learn``
+  does not wait for writes, so a write merges again when it ends.
+* Only a write switches greenlets, and only while it waits for its turn or for the store.
 """
 
 from __future__ import annotations
