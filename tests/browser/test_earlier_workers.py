@@ -1,5 +1,7 @@
 """An earlier worker is shown with its task, and ended from the page."""
 
+import re
+
 from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, told
@@ -33,14 +35,17 @@ def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path
 
     workshop.post("/slow/instances/slow1/restart/")
     expect(panel).to_contain_text(f"slow1, process {old} on branch1", timeout=WORKER_MS)
-    expect(panel.get_by_role("link", name="slow.hang")).to_be_visible()
+    expect(panel.get_by_role("link", name="slow.hang")).to_have_attribute(
+        "href", re.compile("^/admin/tasks/slow/."), timeout=WORKER_MS
+    )
     expect(page.locator("#main")).to_contain_text("with 1 earlier worker", timeout=WORKER_MS)
+    workshop.running("slow", "slow1")
     assert not violations(page, axe)
 
     press(panel, "End now")
     press(dialog(page, f"End process {old}?"), "End it")
     told(page, "The earlier worker of slow1 is ending")
     eventually(lambda: not lives(old), 30)
-    expect(panel).to_be_hidden()
-    assert workshop.instance("slow", "slow1")["state"] == "running"
+    expect(panel).to_be_hidden(timeout=WORKER_MS)
+    assert workshop.running("slow", "slow1")["pids"][0] != old
     workshop.put("/slow/instances/slow1/", is_enabled=False)

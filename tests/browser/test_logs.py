@@ -63,7 +63,7 @@ def test_a_log_is_followed_paused_searched_and_taken_home(workshop, open_page):
     press(page, "Wrap")
     expect(page).to_have_url(re.compile("wrap=0"))
     assert "log-wraps" not in (view.get_attribute("class") or "")
-    page.get_by_label("Show").select_option("3600")
+    page.get_by_role("combobox", name="Show").select_option("3600")
     expect(view).to_contain_text("ready.")
     expect(view.get_by_text("succeeded")).to_have_count(4)
     press(page, "Clear")

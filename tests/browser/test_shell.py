@@ -168,7 +168,7 @@ def test_the_menu_of_who_is_there_goes_when_something_else_is_pressed(cluster, o
     page.get_by_role("heading", name="Overview").click()
     expect(menu).to_be_hidden()
     page.get_by_label("Local operator, operator").click()
-    page.get_by_role("button", name="Keyboard shortcuts", exact=True).click()
+    page.get_by_role("button", name="Shortcuts", exact=True).click()
     expect(page.get_by_role("dialog", name="Keyboard shortcuts")).to_be_visible()
     page.keyboard.press("Escape")
     expect(menu).to_be_hidden()

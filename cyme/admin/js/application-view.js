@@ -40,7 +40,7 @@ function view(told, load) {
       ...told.settings
         .filter(({ value }) => value !== null)
         .map(({ name, value, origin }) => [
-          name,
+          breakable(name),
           h(
             "span",
             { class: "setting-value" },

@@ -145,7 +145,15 @@ export function check(faults) {
   if (errors.length) throw new Problem({ errors });
 }
 
-export async function confirm({ title, body, action = "Continue", danger = false, typed = "", size = "small" }) {
+export async function confirm({
+  title,
+  body,
+  action = "Continue",
+  dismiss = "Cancel",
+  danger = false,
+  typed = "",
+  size = "small",
+}) {
   const input = h("input", {
     type: "text",
     class: "input",
@@ -161,7 +169,7 @@ export async function confirm({ title, body, action = "Continue", danger = false
       : say,
     size,
     actions: [
-      { label: "Cancel" },
+      { label: dismiss },
       { label: action, kind: danger ? "danger" : "primary", run: () => true, disabled: Boolean(typed) },
     ],
   });

@@ -43,7 +43,9 @@ export function subjectOf(event, href) {
   if (app) return link(app, href("apps", app), { class: "strong" });
   const branch = named(data, "branch") || (OF_BRANCH.test(event.kind) ? event.branch : "");
   if (branch && !NAMED.test(event.kind)) return link(branch, href("branches", branch), { class: "strong" });
-  const name = event.kind.startsWith("session.") ? whoDid(event) : (data.token ?? data.name ?? data.broker ?? "");
+  const name = event.kind.startsWith("session.")
+    ? whoDid(event)
+    : (data.token ?? data.name ?? data.broker ?? data.subject ?? "");
   return typeof name === "string" && name ? h("span", { class: "strong" }, name) : "";
 }
 

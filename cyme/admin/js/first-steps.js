@@ -11,14 +11,14 @@ export function firstSteps({ live, href, session }, place) {
   place.append(panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list));
   return {
     update: () => {
-      const steps = stepsOf(live, href, session);
+      const steps = stepsOf(live, href);
       const at = steps.findIndex((step) => !step.isDone);
       refill(list, steps, () => steps.map((step, index) => stepRow(step, index, index === at, session)));
     },
   };
 }
 
-function stepsOf(live, href, session) {
+function stepsOf(live, href) {
   const app = appNames(live)[0] ?? "shop";
   return [
     {
@@ -32,7 +32,7 @@ function stepsOf(live, href, session) {
     },
     {
       title: "Start a worker",
-      words: `An instance is a Celery worker that Cyme keeps running. This one runs on ${session.branch}.`,
+      words: "An instance is a Celery worker that Cyme keeps running.",
       command: `cyme scale ${app} 1 --wait`,
       isDone: live.instances.size > 0,
       place: ["Start an instance", href("instances", { create: 1 })],

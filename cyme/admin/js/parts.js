@@ -20,7 +20,7 @@
    select({ label, value, options, run })       -> label and select in one; options as of optionNodes
    copyButton(() => text, label)
    code(text, { copy: true }) a block of code
-   breakable(text)            a text that may break after an @, as in the URL of a broker
+   breakable(text)            a text that may break after @ or _, such as a broker's URL
    time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two keep themselves fresh,
                               and have the clock time beside them
    tabs({ label, value, options: [[value, label]], run })      .mark(value) shows another one
@@ -349,11 +349,17 @@ async function copy(text) {
 }
 
 export function code(text, { copy: canCopy = false } = {}) {
-  return h("div", { class: "code" }, h("pre", { tabindex: "0" }, h("code", {}, text)), canCopy && copyButton(text));
+  const isLong = String(text).includes("\n");
+  return h(
+    "div",
+    { class: isLong ? "code long" : "code" },
+    h("pre", { tabindex: "0" }, h("code", {}, text)),
+    canCopy && copyButton(text),
+  );
 }
 
 export function breakable(text) {
-  return text.split(/(?<=@)/).map((part, index) => [index > 0 && h("wbr"), part]);
+  return text.split(/(?<=[@_])/).map((part, index) => [index > 0 && h("wbr"), part]);
 }
 
 const times = new Set();

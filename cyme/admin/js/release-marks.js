@@ -10,7 +10,7 @@ export async function releaseMarks({ api, signal }, { app = "", since }) {
   const releases = await api.get("/cluster/releases/", { query: { app, since }, signal }).catch(() => []);
   return releases.map((each) => ({
     at: millis(each.created_at) / 1000,
-    label: app ? String(each.number) : `${each.app} ${each.number}`,
+    label: `${app ? "release" : each.app} #${each.number}`,
     text: `Release ${each.number} of ${each.app}: ${each.state}`,
     tone: toneOf(each),
   }));

@@ -35,7 +35,7 @@ export function runBadge(run) {
   if (!isSent(run)) return badge(run.state.toLowerCase(), UNSENT[run.state], run.exception);
   return run.state
     ? taskBadge(run.state)
-    : badge("unknown", "idle", "No branch has heard of its task: it was not sent, or it was too long ago.");
+    : badge("unknown", "idle", "The task is not in the history: it was not sent, or it is too old.");
 }
 
 export function delayOf(run, now = present()) {

@@ -93,7 +93,7 @@ export class Shell {
           "span",
           {
             class: "where-branch",
-            title: "The branch that serves this page; new instances are placed on it by default",
+            title: "The branch that serves this page",
           },
           session.branch,
         ),

@@ -73,6 +73,7 @@ export async function cancelTask({ api }, task) {
       ? "The task is running. Cyme ends it at once, even in the middle of its work."
       : "Workers discard the task when they receive it.",
     action: "Cancel the task",
+    dismiss: "Keep it",
     danger: true,
   });
   return isSure && cancel(api, task);

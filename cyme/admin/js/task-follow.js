@@ -156,7 +156,7 @@ export class TaskFollow {
           ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
           : null,
         seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
-        seen.siblings ? ["Group", progress(seen.siblings)] : null,
+        seen.siblings?.total > 1 ? [seen.group ? "Group" : "Sibling tasks", progress(seen.siblings)] : null,
         seen.root && seen.workflow.total > 1 ? ["Workflow", progress(seen.workflow)] : null,
         seen.children?.length
           ? [

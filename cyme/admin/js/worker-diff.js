@@ -113,5 +113,7 @@ function fate(diffs, instance) {
   const enabling = diffs.find((diff) => diff.field.name === "is_enabled");
   if (enabling) return enabling.to.startsWith("no") && !enabling.to.startsWith("not") ? "stopping" : "starting";
   if (!instance.is_enabled) return "waiting";
-  return diffs.some((diff) => diff.effect === "restart") ? "restarting" : "adjusting";
+  // An instance may have another pool than its app. A change of the pool itself restarts it anyway.
+  const restarts = ({ field, effect }) => (field.effect === "pool" ? !canGrow(instance.pool) : effect === "restart");
+  return diffs.some(restarts) ? "restarting" : "adjusting";
 }

@@ -89,6 +89,7 @@ export function shownValue(field, value) {
         .join("\n") || "none"
     );
   if (field.kind === "flag") return value ? "yes" : "no";
+  if (field.kind === "duration") return `${value} s`;
   if (field.isSecret) return maskedUrl(textOf(field, value));
   return textOf(field, value) || "none";
 }

@@ -36,10 +36,16 @@ export class WorkerForm {
     this.#before = before;
     this.#app = app;
     this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
+    // A new app begins with the user's own Celery application.
+    const isNewApp = noun === "app" && !before.name;
+    const groups = isNewApp ? ["Code", ...GROUPS.filter((group) => group !== "Code")] : GROUPS;
     this.element = h(
       "div",
       { class: "worker-form" },
-      GROUPS.map((group) => this.#group(group, group === "Work" ? lead : [], role)),
+      isNewApp && h("div", { class: "form-grid" }, lead),
+      groups.map((group) =>
+        this.#group(group, group === "Work" && !isNewApp ? lead : [], role, isNewApp && group === "Code"),
+      ),
     );
     for (const part of BROKER_PARTS) this.fields[part] = this.fields.broker;
   }
@@ -57,7 +63,7 @@ export class WorkerForm {
     return { values, faults };
   }
 
-  #group(group, lead, role) {
+  #group(group, lead, role, isOpen) {
     const fields = fieldsOf(this.#noun).filter((each) => each.group === group);
     const isLocked = fields.every((each) => each.role === "admin") && role !== "admin";
     const body = h(
@@ -69,7 +75,12 @@ export class WorkerForm {
       fields.map((each) => this.fields[each.name].node),
     );
     if (group === "Work") return body;
-    return h("details", { open: fields.some((each) => this.#text(each)) }, h("summary", {}, TITLES[group]), body);
+    return h(
+      "details",
+      { open: isOpen || fields.some((each) => this.#text(each)) },
+      h("summary", {}, TITLES[group]),
+      body,
+    );
   }
 
   #field(spec, queues) {

@@ -36,14 +36,9 @@ export function mount(root, { session, href }) {
             ["Version", `Cyme ${session.version}`],
             ["Served by", link(session.branch, href("branches", session.branch))],
             ["Cluster", session.cluster],
-            ["You", session.isLoggedIn ? `${session.name}, ${session.role}` : "local operator"],
+            ["You", session.isLoggedIn ? `${session.name} (role: ${session.role})` : "local operator"],
           ]),
-          h(
-            "p",
-            { class: "footnote" },
-            `This is the page of ${session.branch}. New instances are placed on it unless you choose another ` +
-              "branch; the page shows the whole cluster. Every branch serves the same page.",
-          ),
+          h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),
         ),
         panel(
           { title: "Other interfaces" },

@@ -62,7 +62,7 @@ class AlertsScreen {
     const { api, signal } = this.#context;
     try {
       const targets = await api.get(api.path(...PATH), { signal });
-      refill(this.#targets, targets, () =>
+      refill(this.#targets, [targets, targets.map((each) => this.#isFailing(each))], () =>
         targets.length
           ? h(
               "ul",
@@ -80,6 +80,14 @@ class AlertsScreen {
     }
   }
 
+  /** Another branch may fail to reach a target that this one has not tried. */
+  #isFailing({ name, error }) {
+    const alerts = this.#context.live.vitals.get()?.alerts ?? [];
+    return (
+      Boolean(error) || alerts.some((each) => each.kind === "alert-undelivered" && each.subject === name && each.holds)
+    );
+  }
+
   #row(target) {
     const { session } = this.#context;
     const refusal = roleRefusal(session);
@@ -90,7 +98,7 @@ class AlertsScreen {
       h(
         "div",
         { class: "split-text" },
-        h("p", {}, h("strong", {}, target.name), " ", target.error && badge("failing", "bad")),
+        h("p", {}, h("strong", {}, target.name), " ", this.#isFailing(target) && badge("failing", "bad")),
         h("p", { class: "quiet" }, `${target.origin} · ${target.is_fixed ? "from --alert-url · " : ""}${sent}`),
         target.error && h("p", { class: "problem-text" }, `The last delivery failed: ${target.error}`),
       ),

@@ -151,12 +151,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
     h("div", { class: "toolbar" }, search, many.node),
     alone,
     table.node,
-    h(
-      "p",
-      { class: "footnote" },
-      `${session.branch} serves this page. New instances are placed on it unless you choose another ` +
-        "branch. The page shows the whole cluster.",
-    ),
+    h("p", { class: "footnote" }, "Every branch serves the same page, which shows the whole cluster."),
   );
   if (query.get("q")) narrow(query.get("q"));
   if (live.branches.loaded) show();
@@ -360,7 +355,7 @@ async function drain(branch, api, live) {
     size: "large",
     body: h(
       "div",
-      {},
+      { class: "form" },
       moving
         ? h(
             "p",

@@ -91,8 +91,8 @@ function tiles({ points, queues: [deepest] }, events, releases, tasks) {
       deepest?.depth ?? 0,
       deepest ? `${deepest.name}, ${shortly(deepest.at)}` : "no message waited",
     ),
-    tile("Restarts", restarts.length, plural(crashes, "failure of a worker", "failures of workers"), null, crashes > 0),
-    tile("Late schedules", events.filter(isLate).length, "times late, skipped or not sent"),
+    tile("Restarts", restarts.length, plural(crashes, "worker failure"), null, crashes > 0),
+    tile("Late schedules", events.filter(isLate).length, "late, skipped or not sent"),
   );
 }
 
@@ -111,7 +111,7 @@ function chart({ points, since, until, step_s: step }, marks, title, note, serie
 function rowsPanel(title, rows, nothing) {
   const row = ([name, figure]) => h("li", {}, name, h("span", { class: "row-end" }, figure));
   const list = h("ul", { class: "row-list" }, rows.slice(0, ROWS_SHOWN).map(row));
-  return panel({ title }, rows.length ? list : h("p", { class: "quiet" }, nothing));
+  return panel({ title, flush: rows.length > 0 }, rows.length ? list : h("p", { class: "quiet" }, nothing));
 }
 
 function failures(names, tasks) {

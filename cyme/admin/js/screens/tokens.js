@@ -8,9 +8,9 @@ import { tally } from "../table-bars.js";
 import { toast } from "../toast.js";
 
 const ROLES = [
-  ["viewer", "viewer: reads, and sees no secrets"],
+  ["viewer", "viewer: read-only"],
   ["operator", "operator: also makes changes"],
-  ["admin", "admin: also chooses code and creates tokens"],
+  ["admin", "admin: also code and tokens"],
 ];
 const RANK = { viewer: 1, operator: 2, admin: 3 };
 const TONES = { viewer: "idle", operator: "info", admin: "warn" };

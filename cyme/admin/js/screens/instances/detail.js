@@ -3,7 +3,7 @@
 import { actionButton } from "../../action-dialogs.js";
 import { field } from "../../dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
-import { bytes, count, duration, figure, NOTHING, plural } from "../../format.js";
+import { bytes, count, duration, figure, millis, NOTHING, plural, shortly } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import {
   breakable,
@@ -179,6 +179,7 @@ class InstanceScreen {
         ? `Allow the instance to move away from ${row.branch}`
         : `Keep the instance on ${row.branch}`;
     this.usage = {
+      started: h("span"),
       uptime: h("span"),
       cpu: h("span"),
       memory: h("span"),
@@ -190,10 +191,13 @@ class InstanceScreen {
       facts([
         ["App", link(row.app, href("apps", row.app))],
         ["Branch", h("span", {}, link(row.branch, href("branches", row.branch)), row.pinned ? " (pinned)" : "")],
-        [
-          `${row.state[0].toUpperCase()}${row.state.slice(1)} since`,
-          this.#since(row) ? time(this.#since(row)) : NOTHING,
-        ],
+        // The state is as old as the branch's process, and the worker may be older.
+        row.state === "running"
+          ? ["Started", this.usage.started]
+          : [
+              `${row.state[0].toUpperCase()}${row.state.slice(1)} since`,
+              this.#since(row) ? time(this.#since(row)) : NOTHING,
+            ],
         ["Uptime", this.usage.uptime],
         ["Restarts", h("span", {}, count(row.restarts))],
         ["CPU", this.usage.cpu],
@@ -223,6 +227,8 @@ class InstanceScreen {
     const { row } = this;
     if (!row || !this.usage) return;
     const vitals = row.pids.length ? this.context.live.usage(this.name) : undefined;
+    const startedAt = millis(this.context.live.vitals.get()?.as_of) / 1000 - (vitals?.uptime_s ?? NaN);
+    write(this.usage.started, Number.isNaN(startedAt) ? NOTHING : shortly(startedAt));
     write(this.usage.uptime, duration(vitals?.uptime_s));
     write(
       this.usage.cpu,

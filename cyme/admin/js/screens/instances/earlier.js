@@ -76,7 +76,7 @@ function row(context, worker, reload) {
     `. It uses ${bytes(worker.memory_bytes)} and ${worker.task_count === null ? "does not report" : "has"} `,
     `${tasksOf(worker)}.`,
   ];
-  const tasks = worker.tasks.slice(0, TASKS_SHOWN_MAX).map((task) => taskItem(context, task));
+  const tasks = worker.tasks.slice(0, TASKS_SHOWN_MAX).map((task) => taskItem(context, worker, task));
   return notice({
     title: `${worker.instance}, process ${worker.pid} on ${worker.branch}`,
     body: h("div", {}, h("p", {}, summary), tasks.length ? h("ul", {}, tasks) : null),
@@ -84,8 +84,9 @@ function row(context, worker, reload) {
   });
 }
 
-function taskItem({ href }, { uuid, name, began_at }) {
-  return h("li", {}, link(name, href("tasks", uuid)), began_at ? [", began ", time(began_at)] : ", waits for a slot");
+function taskItem({ href, live }, { instance }, { uuid, name, began_at }) {
+  const address = href("tasks", live.instances.get(instance)?.app ?? "-", uuid);
+  return h("li", {}, link(name, address), began_at ? [", began ", time(began_at)] : ", waits for a slot");
 }
 
 function tasksOf({ task_count }) {

@@ -312,7 +312,7 @@ function nextCell(row) {
   const there = dayIn(next.at, row.timezone);
   return [
     time(next.at, "until"),
-    h("span", { class: "reason", title: here === there ? "" : `${there} in ${row.timezone}` }, here),
+    here !== there && h("span", { class: "reason" }, `${there} in ${row.timezone}`),
     next.note && h("span", { class: "reason" }, next.note),
   ];
 }

@@ -48,7 +48,7 @@ const STEPS_MIN = { 1: 1, 6: 5, 24: 15 };
 const FILTERS = ["q", "state", "app", "queue", "name", "instance", "failure"];
 const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
-const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
+const QUEUE_NOTE = "The queue filter finds a task only if its sender sets task_send_sent_event.";
 
 export async function mount(root, context) {
   fill(root, screenHead({ title: "Tasks" }), waiting());
@@ -192,7 +192,10 @@ class TaskList {
       });
     const isSearch = Boolean(this.filters.q) && !TASK_ID.test(this.filters.q);
     const hidden = privateApps(live, this.filters.app);
-    refill(this.privacy, [isSearch, hidden], () => isSearch && privateArguments(this.context, hidden));
+    refill(this.privacy, [isSearch, hidden, this.filters.queue], () => [
+      isSearch && privateArguments(this.context, hidden),
+      Boolean(this.filters.queue) && h("p", { class: "quiet-note" }, QUEUE_NOTE),
+    ]);
     // With a filter the list comes first. It is the figures that move, so a focus in the list stays.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
