@@ -29,7 +29,7 @@ def test_a_branch_is_drained_and_undrained(cluster, open_page):
     expect(page.get_by_text("This branch is drained")).to_be_visible()
     assert cluster[0].member("/branches/branch2/", "drained") is True
     page.get_by_role("button", name="Undrain").click()
-    told(page, "branch2 takes instances again")
+    told(page, "branch2 accepts instances again")
     expect(page.get_by_text("This branch is drained")).to_have_count(0)
     assert cluster[0].member("/branches/branch2/", "drained") is False
 
