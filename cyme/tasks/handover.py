@@ -45,6 +45,7 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
         """Give back the tasks that the worker has not begun; called first as it stops."""
         if getattr(worker.consumer, "task_consumer", None) is None:
             return  # it has not reached its broker, so it has no tasks
+        _keep_sent_jobs(worker.pool)
         try:
             waiting = list(_waiting())
             published = _subscriptions(worker.consumer.task_consumer.channel)
@@ -82,6 +83,18 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
         except Exception:  # another worker starts when this one has ended
             logger.exception("No other worker can start beside this one")
         report.send_events_at_once()
+
+
+def _keep_sent_jobs(pool: Any) -> None:
+    """Keep track of the tasks that a prefork process has been sent and has not yet confirmed.
+
+    Celery forgets them as it stops. The process would run such a task, nothing would acknowledge
+    it, and the next worker would run it again.
+    """
+    jobs = getattr(getattr(pool, "_pool", None), "_cache", {})
+    for job in tuple(jobs.values()):
+        if getattr(job, "_write_to", None) is not None:
+            job.discard = lambda: None
 
 
 def _subscriptions(channel: Any) -> set[str]:

@@ -1,5 +1,7 @@
 """A real worker finishes its tasks beside its successor."""
 
+import os
+import signal
 from dataclasses import replace
 
 import pytest
@@ -60,3 +62,20 @@ def test_a_worker_that_finishes_tasks_can_be_killed_alone(ground, tmp_path):
     ground.multi.signal(instance, old, "KILL")
     eventually(lambda: ground.multi.observe(old).state is ProcessState.GONE)
     assert is_alive(new)
+
+
+def test_a_task_that_is_on_its_way_to_a_pool_process_is_acknowledged(ground):
+    options = (("--include", "cyme.tasks"), ("--loglevel", "DEBUG"))
+    instance, worker = ground.start_ready(launch(ground.broker_url, options=options))
+    child = ground.multi.observe(worker).pids[1]
+    os.kill(child, signal.SIGSTOP)
+    ground.send(instance, "say", "once")
+    eventually(lambda: "TaskPool: Apply" in ground.log(instance), 20)
+    assert ground.app.control.ping([f"{instance}@test"], timeout=20)  # the loop has turned since
+    ground.multi.signal(instance, worker, "TERM")
+    eventually(lambda: ground.multi.observe(worker).has_let_go, 20)
+    os.kill(child, signal.SIGCONT)
+    eventually(lambda: not is_alive(worker), 30)
+    assert "said once" in ground.log(instance)
+    with ground.app.connection() as connection:
+        assert connection.default_channel.client.llen(f"dq.{instance}") == 0
