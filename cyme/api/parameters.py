@@ -117,7 +117,8 @@ class Rule:
     def __init__(self, field: msgspec.structs.FieldInfo) -> None:
         self.name = field.encode_name
         self.wanted = _description(field.type)
-        self._type = field.type
+        # msgspec analyses the type of a struct's field once, and any other type at each call.
+        self._box = msgspec.defstruct("Box", [("value", field.type)], array_like=True)
         info = schema.type_info(field.type)
         options = info.types if isinstance(info, schema.UnionType) else (info,)
         kinds = {type(_unwrapped(option)) for option in options}
@@ -136,15 +137,15 @@ class Rule:
         if isinstance(value, str):
             value = self._from_text(value)
         try:
-            converted: object = msgspec.convert(value, self._type, strict=False)
+            box: Any = msgspec.convert((value,), self._box, strict=False)
         except (msgspec.ValidationError, ValueError):
             if isinstance(value, str) and _PLUS_LOST.search(value):
                 return self.convert(_PLUS_LOST.sub(r"\1+\2", value))
             if isinstance(value, str) and value.strip() not in {"", value}:
                 return self.convert(value.strip())  # as a line of a file from Windows ends
             raise _Wrong(f"must be {self.wanted}") from None
-        _check_whole(converted)
-        return converted
+        _check_whole(box.value)
+        return box.value
 
     def _from_text(self, text: str) -> object:
         if self._read is not None:

@@ -10,8 +10,11 @@ The laws:
 from __future__ import annotations
 
 import logging
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
-from typing import Any
+from itertools import groupby
+from operator import itemgetter
+from typing import Any, Self
 
 import peewee
 
@@ -28,6 +31,22 @@ logger = logging.getLogger(__name__)
 
 #: What is done in a transaction; what it returns goes to whoever asked for it.
 Work = Callable[["DatabaseSession"], object]
+
+#: One statement inserts so many rows. The widest table stays within 999 parameters, the limit of
+#: SQLite before 3.32.
+_ROWS_PER_STATEMENT = (16, 4, 1)
+
+
+class CombinableWork(ABC):
+    """Work without a result. Neighbours of one class in a transaction are done in one go."""
+
+    @classmethod
+    @abstractmethod
+    def do_all(cls, session: DatabaseSession, works: Sequence[Self]) -> None:
+        """Have the effect of all works, in their order."""
+
+    def __call__(self, session: DatabaseSession) -> None:
+        self.do_all(session, [self])
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +67,7 @@ class DatabaseSession:
         self._branch_id = branch_id
         self._migrations = migrations
         self._db: peewee.Database | None = None
-        self._inserts: dict[tuple[type[BaseTable], bool], str] = {}
+        self._inserts: dict[tuple[type[BaseTable], bool, int], str] = {}
 
     def open(self) -> None:
         """Connect, make sure that the database is ours and sound, and migrate it."""
@@ -81,24 +100,32 @@ class DatabaseSession:
     def rows(self, table: type[BaseTable]) -> list[Row]:
         return list(table.select().dicts().execute(self.db))
 
-    def insert(self, table: type[BaseTable], rows: Sequence[Row], *, replace: bool = True) -> int:
-        """Insert rows, and return how many were written.
+    def insert(self, table: type[BaseTable], rows: Sequence[Row], *, replace: bool = True) -> bool:
+        """Insert rows, and return whether any was written.
 
-        Building a statement takes ten times as long as running it, and the thread that runs it
-        keeps the hub from the interpreter meanwhile: what peewee builds once is used for every row.
+        A row replaces the row of its key, or is left out if there is one and ``replace`` is false.
 
-        They take the place of rows of the same key, or are left out where there are such.
+        Each statement makes this thread and the event loop hand the interpreter to each other, so a
+        statement takes many rows. peewee builds it once, because that takes longer than running it.
         """
         if not rows:
-            return 0
-        statement = self._inserts.get((table, replace))
-        if statement is None:
-            statement = _insert_statement(self.db, table, replace=replace)
-            self._inserts[table, replace] = statement
-        fields = table.field_names()
+            return False
+        key_of, values_of = itemgetter(*table.key_names()), itemgetter(*table.field_names())
+        # PostgreSQL refuses a statement that has one key twice.
+        left = list({key_of(row): values_of(row) for row in rows}.values())
         cursor = self.db.cursor()  # type: ignore[no-untyped-call]  # peewee's gap
-        cursor.executemany(statement, [[row[name] for name in fields] for row in rows])
-        return int(cursor.rowcount)
+        written = 0
+        for count in _ROWS_PER_STATEMENT:
+            while len(left) >= count:
+                shape = (table, replace, count)
+                if shape not in self._inserts:
+                    self._inserts[shape] = _insert_statement(self.db, table, count, replace=replace)
+                cursor.execute(
+                    self._inserts[shape], [each for row in left[-count:] for each in row]
+                )
+                del left[-count:]
+                written += cursor.rowcount
+        return written > 0
 
     # --- how work is done ----------------------------------------------------------------------
 
@@ -123,7 +150,7 @@ class DatabaseSession:
             if self._db is None:
                 self._db = self._backend.connect()
             self.db.begin()
-            results = [work(self) for work in works]
+            results = self._do(works)
             self.db.commit()
         except CymeError as exc:
             self._drop_connection()
@@ -138,6 +165,17 @@ class DatabaseSession:
             # Without its frames, which would keep cursors and so a closed connection alive.
             error.__cause__ = cause_of(exc).with_traceback(None)
             return Failed(fault, error)
+        return results
+
+    def _do(self, works: Sequence[Work]) -> list[object]:
+        results: list[object] = []
+        for kind, group in groupby(works, type):
+            neighbours: list[Any] = list(group)
+            if issubclass(kind, CombinableWork):
+                kind.do_all(self, neighbours)
+                results += [None] * len(neighbours)
+            else:
+                results += [work(self) for work in neighbours]
         return results
 
     def _roll_back(self, fault: FaultKind) -> None:
@@ -214,9 +252,11 @@ class DatabaseSession:
         self.db.commit()
 
 
-def _insert_statement(db: peewee.Database, table: type[BaseTable], *, replace: bool) -> str:
+def _insert_statement(
+    db: peewee.Database, table: type[BaseTable], rows: int, *, replace: bool
+) -> str:
     fields, keys = table.field_names(), table.key_names()
-    query: Any = table.insert(dict.fromkeys(fields))
+    query: Any = table.insert_many([dict.fromkeys(fields)] * rows)
     if replace:
         # MySQL looks at every unique key of the table and lets none be named.
         target = {} if isinstance(db, peewee.MySQLDatabase) else {"conflict_target": keys}

@@ -5,17 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
-from typing import cast
+from typing import Self, cast
 from urllib.parse import urlsplit
 
 from cyme.errors import DatabaseUnusable, DeadlineExceeded, SettingsError, StorageUnavailable
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, Schedule
 from cyme.store.database import models, results
 from cyme.store.database.backend import Backend
 from cyme.store.database.migrations import MIGRATIONS, Migration
 from cyme.store.database.records import Row, broker_row, record_of, row_of
 from cyme.store.database.servers import Mysql, Postgres
-from cyme.store.database.session import DatabaseSession
+from cyme.store.database.session import CombinableWork, DatabaseSession
 from cyme.store.database.sqlite import Sqlite
 from cyme.store.database.writer import Writer
 from cyme.urls import masked
@@ -98,7 +99,7 @@ class Database(Writer):
         specs = [record.spec for record in records if isinstance(record, App | Instance)]
         brokers = {spec.broker.url: spec.broker for spec in specs if spec.broker}
         broker_rows = [broker_row(broker) for broker in brokers.values()]
-        self.do(partial(_write, brokers=broker_rows, rows=rows), timeout_s)
+        self.do(_Write(broker_rows, rows), timeout_s)
 
     def forget(self, records: Sequence[Record]) -> None:
         if records:
@@ -155,17 +156,22 @@ def _load(session: DatabaseSession) -> Sequence[Record]:
     ]
 
 
-def _write(
-    session: DatabaseSession,
-    brokers: Sequence[Row],
-    rows: Mapping[type[models.BaseTable], Sequence[Row]],
-) -> None:
-    fresh = session.insert(models.BrokerTable, brokers, replace=False)
-    for table, its_rows in rows.items():
-        session.insert(table, its_rows)
-    if fresh:
-        # Only a change to another broker leaves one behind that nothing refers to.
-        session.execute(_DELETE_UNUSED_BROKERS)
+@dataclass(slots=True)
+class _Write(CombinableWork):
+    """Stores the rows of records, and the brokers that they refer to."""
+
+    brokers: Sequence[Row]
+    rows: Mapping[type[models.BaseTable], Sequence[Row]]
+
+    @classmethod
+    def do_all(cls, session: DatabaseSession, works: Sequence[Self]) -> None:
+        brokers = [row for work in works for row in work.brokers]
+        has_new_broker = session.insert(models.BrokerTable, brokers, replace=False)
+        for table in _TABLES.values():
+            session.insert(table, [row for work in works for row in work.rows.get(table, ())])
+        if has_new_broker:
+            # Only a change to another broker leaves one behind that nothing refers to.
+            session.execute(_DELETE_UNUSED_BROKERS)
 
 
 def _forget(session: DatabaseSession, records: Sequence[Record]) -> None:

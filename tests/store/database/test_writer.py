@@ -1,6 +1,7 @@
 import os
 import time
 from contextlib import contextmanager
+from dataclasses import replace
 
 import gevent
 import pytest
@@ -46,6 +47,18 @@ def test_what_waits_is_done_in_one_commit(sqlite_url, database):
         "the one that held, and all others"
     )
     assert len(store.load()) == 64
+
+
+@pytest.mark.parametrize("count", [2, 4, 21, 70])
+def test_combined_writes_store_every_record_and_the_last_of_a_key(url, database, count):
+    store = database(url)
+    with held(store):
+        writing = _write_all(store, count)
+        writing.append(gevent.spawn(store.write, [replace(app("a0"), version=2)], timeout_s=T))
+        gevent.idle()
+    gevent.joinall(writing, raise_error=True)
+    expected = {f"a{number}": 1 for number in range(count)} | {"a0": 2}
+    assert {record.name: record.version for record in store.load()} == expected
 
 
 def test_each_of_a_group_gets_its_own_verdict(url, database):
