@@ -329,7 +329,7 @@ def parameters_of_kind(*kinds: Kind) -> frozenset[str]:
 Record = App | Queue | Schedule | Instance | Release | Policy
 
 #: The parameters that Cyme 0.2 added. Branches compare by this list, so later versions keep it.
-_LATER_PARAMETERS = ("restart_order", "max_memory")
+_LATER_PARAMETERS = ("restart_order", "max_memory", "preload")
 
 
 def merged(mine: Record | None, theirs: Record) -> Record:
