@@ -10,7 +10,7 @@ from typing import Annotated
 from msgspec import Meta, Struct
 
 from cyme.api.conditions import CONDITIONS, tag_of
-from cyme.api.inputs import Concurrency, Text, Until, moment_ahead, whole
+from cyme.api.inputs import Concurrency, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, in_turns, reply
 from cyme.durations import seconds_in
@@ -42,6 +42,12 @@ class ScalingParameters(Struct, kw_only=True):
     max_concurrency: Concurrency | None = None
     calm: Span | None = None
     until: Until | None = None
+
+
+class PoliciesParameters(Struct, kw_only=True):
+    """The apps whose policies are listed; all by default."""
+
+    app: Texts | None = None
 
 
 class WantedParameters(Struct, kw_only=True):
@@ -106,9 +112,12 @@ class WantedReply(Struct, frozen=True, kw_only=True):
 
 
 class ScalingResource(Resource):
-    @operation("List the scaling policies of all apps", "GET /cluster/scaling")
+    @operation(
+        "List the scaling policies of all apps", "GET /cluster/scaling", takes=PoliciesParameters
+    )
     def list_scaling(self, req: ApiRequest) -> Sequence[ScalingReply]:
-        found = map(self._service.scaling.find, in_turns(self._service.apps.names()))
+        apps = req.given.get("app") or self._service.apps.names()
+        found = map(self._service.scaling.find, in_turns(apps))
         return [_scaling_reply(*each) for each in found if each is not None]
 
     @operation("Show the scaling policy of an app", "GET /{app}/scaling")

@@ -1,20 +1,24 @@
 /* More or fewer workers for a queue, as "cyme scale --like" makes them.
 
    await consumersOf(context, { app, name })   the instances that are set to consume from a queue
-   await addWorker(context, queue)             -> the new instance
-   await removeWorker(context, queue)          -> true if one was deleted; it asks first
+   await addWorker(context, queue, until)      -> the new instance; with until ("1h") it is temporary
+   await removeWorker(context, queue, until)   -> true if one was deleted, or stopped until then; it asks first
    await copyInstance(context, model)          -> the new instance
-   workerStepper(context, queue)               − and + with the number between them; .refresh() */
+   scalingBadge(row)                           what the scaler does with an instance, or null
+   workerStepper(context, queue)               − and + with the number between them; .refresh()
+   workerStepper(context, queue, { isTimed: true })      the same with the choice "for an hour" */
 
 import { confirm } from "./dialog.js";
 import { h, write } from "./dom.js";
-import { plural } from "./format.js";
+import { plural, shortly } from "./format.js";
 import { roleRefusal } from "./instance-actions.js";
-import { iconButton } from "./parts.js";
+import { badge, iconButton } from "./parts.js";
 import { toast } from "./toast.js";
 
 /** Two beats would send each periodic task twice. */
 const BEAT = /(^|\s)(-B|--beat)(?=\s|$)/g;
+
+const HOUR = "1h";
 
 const byAge = (a, b) => Date.parse(a.created_at) - Date.parse(b.created_at);
 
@@ -33,7 +37,7 @@ function usualQueues(api, app) {
 }
 
 export async function consumersOf({ api, live }, { app, name }) {
-  const enabled = () => live.instances.ofApp(app).filter((row) => row.is_enabled);
+  const enabled = () => live.instances.ofApp(app).filter((row) => row.is_enabled && !row.scaling?.is_retiring);
   const follows = (row) => !row.queues.length && row.celery_app && row.celery_app === live.apps.get(app)?.celery_app;
   const usual = enabled().some(follows) ? await usualQueues(api, app) : [];
   return enabled()
@@ -42,18 +46,23 @@ export async function consumersOf({ api, live }, { app, name }) {
     .sort(byAge);
 }
 
-export async function addWorker(context, queue) {
+export async function addWorker(context, queue, until = "") {
   const consumers = await consumersOf(context, queue);
   const model = consumers.find((row) => row.consumed.length === 1) ?? consumers[0];
-  const row = await (model ? copyInstance(context, model) : create(context, queue.app, { queues: [queue.name] }));
-  toast(`${row.name} starts on ${row.branch}`, { detail: model ? `It has the settings of ${model.name}.` : "" });
+  const row = await copyInstance(context, model ?? { app: queue.app, own: [], queues: [queue.name] }, until);
+  const details = [
+    model && `It has the settings of ${model.name}.`,
+    until && `At ${shortly(row.scaling.until)} it finishes its tasks and is deleted.`,
+  ];
+  toast(`${row.name} starts on ${row.branch}`, { detail: details.filter(Boolean).join(" ") });
   return row;
 }
 
-export function copyInstance(context, model) {
+export function copyInstance(context, model, until = "") {
   const { is_enabled: _, ...settings } = Object.fromEntries(model.own.map((name) => [name, model[name]]));
   if (settings.arguments) settings.arguments = settings.arguments.replace(BEAT, "").trim() || null;
   if (model.queues.length) settings.queues = model.queues;
+  if (until) settings.until = until;
   return create(context, model.app, settings);
 }
 
@@ -66,32 +75,54 @@ async function create({ api, live }, app, settings) {
   return row;
 }
 
-export async function removeWorker({ api, live }, queue) {
+export async function removeWorker({ api, live }, queue, until = "") {
   const consumers = await consumersOf({ api, live }, queue);
   const youngest = consumers.toReversed();
-  const row = youngest.find((each) => each.state !== "running") ?? youngest[0];
+  const row =
+    youngest.find((each) => each.state !== "running") ?? youngest.find((each) => each.scaling?.until) ?? youngest[0];
   if (!row) return false;
+  // A temporary instance would have expired before it started again.
+  const isPause = Boolean(until) && !row.scaling?.until;
   const others = row.consumed.filter((name) => name !== queue.name);
   const body = [
-    "The worker finishes its tasks, and its instance is deleted.",
+    `The worker finishes its tasks, and ${isPause ? "starts again in an hour" : "its instance is deleted"}.`,
+    row.scaling?.is_added && !isPause && "The app's scaling policy adds a worker again if tasks wait.",
     others.length > 0 && `It also consumes from ${others.join(", ")}.`,
     consumers.length === 1 && `No worker is left for ${queue.name}.`,
   ];
-  const title = `Remove ${row.name}?`;
-  if (!(await confirm({ title, body: body.filter(Boolean).join(" "), action: "Remove", danger: true }))) return false;
+  const [title, action] = isPause ? [`Stop ${row.name} for an hour?`, "Stop"] : [`Remove ${row.name}?`, "Remove"];
+  if (!(await confirm({ title, body: body.filter(Boolean).join(" "), action, danger: true }))) return false;
+  if (isPause) {
+    await api.post(api.path(row.app, "instances", row.name, "stop"), { query: { until } });
+    toast(`${row.name} stops for an hour`);
+    return true;
+  }
   await api.delete(api.path(row.app, "instances", row.name));
   live.instances.drop(row.name);
   toast(`${row.name} was removed`);
   return true;
 }
 
-export function workerStepper(context, queue) {
+export function scalingBadge({ scaling }) {
+  if (scaling?.is_retiring) return badge("retiring", "info", "It finishes its tasks, and is then deleted.");
+  if (scaling?.stopped_until) return badge(`until ${shortly(scaling.stopped_until)}`, "info", "It starts again then.");
+  if (scaling?.until)
+    return badge(`until ${shortly(scaling.until)}`, "info", "It finishes its tasks then, and is deleted.");
+  return scaling?.is_added ? badge("scaled", "info", "The scaling policy added it, and will remove it.") : null;
+}
+
+export function workerStepper(context, queue, { isTimed = false } = {}) {
   const refusal = roleRefusal(context.session);
   const guarded = refusal ? { disabled: true, title: refusal } : {};
-  const fewer = iconButton(`Remove a worker from ${queue.name}`, "minus", () => removeWorker(context, queue), guarded);
-  const more = iconButton(`Add a worker to ${queue.name}`, "plus", () => addWorker(context, queue), guarded);
+  const forAnHour = h("input", { type: "checkbox", ...guarded });
+  const step = (change) => () => change(context, queue, forAnHour.checked ? HOUR : "");
+  const fewer = iconButton(`Remove a worker from ${queue.name}`, "minus", step(removeWorker), guarded);
+  const more = iconButton(`Add a worker to ${queue.name}`, "plus", step(addWorker), guarded);
   const words = h("span", { class: "stepper-count" });
-  const node = h("span", { class: "stepper" }, fewer, words, more);
+  const stepper = h("span", { class: "stepper" }, fewer, words, more);
+  const node = isTimed
+    ? h("span", { class: "scaling-actions" }, h("label", {}, forAnHour, "for an hour"), stepper)
+    : stepper;
   node.refresh = async () => {
     const consumers = await consumersOf(context, queue).catch(() => null);
     write(words, consumers ? plural(consumers.length, "worker") : "workers");

@@ -31,6 +31,7 @@ class Kind(StrEnum):
     QUEUE = "queue"
     INSTANCE = "instance"
     SCHEDULE = "schedule"
+    SCALING = "scaling"
 
 
 class Prune(StrEnum):
@@ -89,7 +90,7 @@ class Change:
         """What is done to what: ``update instance shop/w1``."""
         if self.action == Action.TAKE_OVER:
             return f"take over the periodic tasks of {self.app} from beat"
-        what = self.name if self.kind == Kind.APP else f"{self.app}/{self.name}"
+        what = self.name if self.kind in (Kind.APP, Kind.SCALING) else f"{self.app}/{self.name}"
         return f"{self.action} {self.kind} {what}"
 
     def lines(self) -> Iterator[Line]:

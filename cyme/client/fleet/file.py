@@ -15,6 +15,9 @@ from typing import Any
 
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
+    SCALING,
+    SCALING_DEFAULTS,
+    SCALING_PARAMETERS,
     SECTIONS,
     WORKER_PARAMETERS,
     Fleet,
@@ -105,9 +108,10 @@ class _Reader:
     def _app(self, name: str, table: Mapping[str, Any]) -> FleetApp:
         where = f"apps.{_key(name)}"
         own = {key: value for key, value in table.items() if key not in SECTIONS}
+        scaling = self._scaling(where, own.pop(SCALING)) if SCALING in own else None
         if own.pop(FOLLOWS_BEAT, True) is not True:
             self._fault(where, FOLLOWS_BEAT, "must be true, or be left out")
-        known = [*WORKER_PARAMETERS, *SECTIONS, FOLLOWS_BEAT]
+        known = [*WORKER_PARAMETERS, *SECTIONS, SCALING, FOLLOWS_BEAT]
         parameters = self._parameters(where, own, WORKER_PARAMETERS, known)
         sections = {
             section: {
@@ -120,7 +124,22 @@ class _Reader:
         if "schedules" in sections:
             said = sections["schedules"].items()
             sections["schedules"] = {each: without_defaults(found) for each, found in said}
-        return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, **sections)
+        return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, scaling=scaling, **sections)
+
+    def _scaling(self, app: str, table: Any) -> Parameters | None:
+        if not isinstance(table, dict):
+            self._fault(app, SCALING, "must be a table")
+            return None
+        where = f"{app}.{SCALING}"
+        found = self._parameters(where, table, SCALING_PARAMETERS)
+        for key, value in found.items():
+            if value < (least := 0 if key == "min" else 1):
+                self._fault(where, key, f"must be at least {least}")
+        if table and "max" not in table:
+            self._fault(where, "max", "is missing; it limits the number of workers")
+        elif 0 < found.get("max", 0) < found.get("min", SCALING_DEFAULTS["min"]):
+            self._fault(where, "min", "must not be over max")
+        return found
 
     def _tables(self, table: str, key: str, value: Any) -> Mapping[str, Mapping[str, Any]]:
         """Return the tables in a table, by their names."""

@@ -43,6 +43,13 @@ SECTIONS: Mapping[str, Mapping[str, type]] = {
     "schedules": SCHEDULE_PARAMETERS,
 }
 
+#: An app has one table of this name, and not a table of tables.
+SCALING = "scaling"
+SCALING_PARAMETERS: Mapping[str, type] = {
+    "wait_under": float, "min": int, "max": int, "max_concurrency": int, "calm": float,
+}  # fmt: skip
+SCALING_DEFAULTS: Parameters = {"wait_under": 30.0, "min": 1, "calm": 600.0}
+
 FOLLOWS_BEAT = "follows_beat"
 
 _SCHEDULE_DEFAULTS: Parameters = {
@@ -89,6 +96,8 @@ class FleetApp:
     schedules: Mapping[str, Parameters] | None = field(default=None, repr=False)
     #: Whether Cyme sends the entries of its application's beat. A plan never turns that off.
     follows_beat: bool = field(default=False, kw_only=True)
+    #: Its scaling policy; empty if it has none, and None if the fleet does not say.
+    scaling: Parameters | None = field(default=None, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

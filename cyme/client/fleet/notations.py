@@ -29,4 +29,4 @@ _BY_KIND = {
 #: The notations by the names of their parameters.
 NOTATIONS: Mapping[str, Notation] = {
     name: notation for kind, notation in _BY_KIND.items() for name in parameters_of_kind(kind)
-}
+} | dict.fromkeys(("wait_under", "calm"), _BY_KIND[Kind.DURATION])

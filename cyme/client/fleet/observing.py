@@ -9,6 +9,7 @@ from urllib.parse import quote
 
 from cyme.client.client import Client
 from cyme.client.errors import NotFound, NotSupported
+from cyme.client.fleet import scaling
 from cyme.client.fleet.masks import compared
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
@@ -33,14 +34,15 @@ def observe(client: Client, wanted: Fleet | None = None) -> Fleet:
     With ``wanted`` the branch also compares the secrets that it masks, so that a plan has the
     passwords that changed.
     """
-    current = _observed(client)
+    current = _observed(client, wanted)
     return current if wanted is None else compared(client, current, wanted)
 
 
-def _observed(client: Client) -> Fleet:
+def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     apps = client.apps.all()
     queues = _by_app(client.all_queues(), queue_parameters)
-    instances = _by_app(client.instances.all(), instance_parameters)
+    own = [each for each in client.instances.all() if scaling.is_in_fleet(each, wanted)]
+    instances, policies = _by_app(own, instance_parameters), scaling.policies(client)
     schedules: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # an older branch has none
         # Those that an application says itself stand in no fleet file.
@@ -54,6 +56,7 @@ def _observed(client: Client) -> Fleet:
                 instances.get(app.name, {}),
                 schedules.get(app.name, {}),
                 follows_beat=bool(app.info.get(FOLLOWS_BEAT)),
+                scaling=policies.get(app.name),
             )
             for app in apps
         }
@@ -102,6 +105,8 @@ def instance_parameters(info: Info) -> Parameters:
     Its app's parameters and the defaults stand in that too.
     """
     found = {name: value for name in info["own"] if (value := _of(info, name)) is not None}
+    if (info.get("scaling") or {}).get("stopped_until"):
+        found.pop("is_enabled", None)  # the stop ends by itself
     if info.get("queues"):
         found["queues"] = sorted(info["queues"])
     if info.get("pinned"):

@@ -28,6 +28,7 @@ from cyme.client.errors import (
     TooLarge,
     remedies_in,
 )
+from cyme.client.fleet import scaling
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan
 from cyme.client.fleet.model import FleetFault, Parameters, value_of
 from cyme.client.fleet.observing import (
@@ -140,6 +141,9 @@ def _queues_of(change: Change) -> tuple[str, ...]:
 
 
 def _perform(client: Client, change: Change) -> None:
+    if change.kind == Kind.SCALING:
+        scaling.perform(client, change)
+        return
     section = _section(client, change)
     match change.action:
         case Action.CREATE:
@@ -212,7 +216,11 @@ def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[F
     Room on the branches, and what else the moment decides, is not known beforehand. A branch that
     cannot try changes, or not so many, refuses nothing here.
     """
-    tried = [_tried(each) for each in plan.changes if each.action != Action.TAKE_OVER]
+    tried = [
+        _tried(each)
+        for each in plan.changes
+        if each.action != Action.TAKE_OVER and each.kind != Kind.SCALING
+    ]
     members = {"changes": tried}
     try:
         refused = client.calls.value("POST", "/cluster/trial/", members=members, is_idempotent=True)

@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from cyme.client.fleet import scaling
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan, Prune
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
@@ -47,7 +48,7 @@ STARTED_WITH = tuple(
 #: Pools whose limits cannot change while they run.
 _FIXED_POOLS = frozenset(name for name, pool in POOLS.items() if not pool.can_autoscale)
 
-_ORDER = tuple(Kind)
+_ORDER = tuple(each for each in Kind if each != Kind.SCALING)
 
 #: Everything in a fleet, by its kind, its app and its name, which is the app's again for an app.
 _Things = dict[tuple[Kind, str, str], Parameters]
@@ -78,16 +79,27 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
     }
     first = [each for each in deletions if each.kind == Kind.INSTANCE and each.name in created]
     last = [each for each in deletions if each not in first]
-    done = Plan((*first, *changes, *last))
+    done = Plan(
+        (
+            *first,
+            *changes,
+            *scaling.changes(current, wanted),
+            *scaling.deletions(current, wanted, prune),
+            *last,
+        )
+    )
     return replace(done, restarts=_restarted(current, applied(current, done)))
 
 
 def applied(fleet: Fleet, plan: Plan) -> Fleet:
     """Return what a fleet is once a plan has been performed."""
     things = _things(fleet)
+    policies = {name: app.scaling for name, app in fleet.apps.items()}
     for change in plan.changes:
         key = (change.kind, change.app, change.name)
-        if change.action == Action.DELETE:
+        if change.kind == Kind.SCALING:
+            policies[change.app] = _written({}, change.parameters) or None
+        elif change.action == Action.DELETE:
             things.pop(key, None)
         else:
             things[key] = _written(things.get(key, {}), change.parameters)
@@ -101,7 +113,9 @@ def applied(fleet: Fleet, plan: Plan) -> Fleet:
     for kind, app, name in things:
         if kind != Kind.APP:
             apps[app].setdefault(f"{kind}s", {})[name] = things[kind, app, name]
-    return Fleet({name: FleetApp(**fields) for name, fields in apps.items()})
+    return Fleet(
+        {name: FleetApp(**fields, scaling=policies.get(name)) for name, fields in apps.items()}
+    )
 
 
 def _things(fleet: Fleet) -> _Things:

@@ -15,7 +15,19 @@ const LISTED = 1_000;
 /** Celery's own events may come by the thousand; so many are kept beside the others. */
 const TASKS_KEPT_MAX = 500;
 
-const KINDS = ["instance", "app", "queue", "schedule", "branch", "broker", "session", "token", "alert", "cluster"];
+const KINDS = [
+  "instance",
+  "app",
+  "queue",
+  "scaling",
+  "schedule",
+  "branch",
+  "broker",
+  "session",
+  "token",
+  "alert",
+  "cluster",
+];
 const SINCE = [
   ["", "All recorded events"],
   ["3600", "The last hour"],

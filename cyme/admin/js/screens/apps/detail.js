@@ -23,6 +23,8 @@ import {
 } from "../../parts.js";
 import { deployButton } from "../../release-form.js";
 import { releaseList } from "../../release-list.js";
+import { scalingBadge } from "../../scaling.js";
+import { scalingPanel } from "../../scaling-policy.js";
 import { whenTold } from "../../schedule-words.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -52,6 +54,7 @@ class AppScreen {
     const { live } = context;
     this.unsubscribe = [
       () => this.releases?.close(),
+      () => this.scaling?.close(),
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
       live.instances.subscribe(() => this.panels && this.#drawInstances()),
       live.queues.subscribe(() => this.panels && this.#drawQueues()),
@@ -95,6 +98,7 @@ class AppScreen {
     this.panels = null;
     this.releases?.close();
     this.releases = null;
+    this.scaling?.close();
     const error = context.live.failures.apps;
     fill(
       this.root,
@@ -119,6 +123,7 @@ class AppScreen {
     const guarded = { disabled: Boolean(refusal), title: refusal };
     this.panels = { settings: h("div"), instances: h("div"), queues: h("div"), schedules: h("div") };
     this.releases = releaseList(context, name);
+    this.scaling = scalingPanel(context, name);
     fill(
       this.root,
       screenHead({
@@ -146,6 +151,7 @@ class AppScreen {
             },
             this.panels.instances,
           ),
+          this.scaling.node,
           panel(
             {
               title: "Releases",
@@ -194,7 +200,7 @@ class AppScreen {
 
   #drawInstances() {
     const rows = this.context.live.instances.ofApp(this.name);
-    const mark = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues]);
+    const mark = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues, row.scaling]);
     refill(this.panels.instances, mark, () => this.#instancesTold(rows));
   }
 
@@ -222,6 +228,7 @@ class AppScreen {
               {},
               link(row.name, href("instances", row.name)),
               stateBadge(row.state, row.reason),
+              scalingBadge(row),
               h("span", { class: "row-note" }, row.state === "running" ? queuesTold(row) : row.reason),
               h("span", { class: "row-end" }, link(row.branch, href("branches", row.branch))),
             ),

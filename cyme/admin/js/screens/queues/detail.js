@@ -152,7 +152,7 @@ class QueueScreen {
     const guarded = (this.guarded = { disabled: Boolean(refusal), title: refusal });
     const row = { app: this.app, name: this.name };
     this.figures = FIGURES.map(([label, words]) => ({ label, words, node: h("dd", {}) }));
-    this.stepper = workerStepper(context, row);
+    this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guarded });
     this.panels = {
       paused: h("div"),
