@@ -9,12 +9,12 @@ from typing import Any
 
 import msgspec
 
+from cyme.api import inputs
 from cyme.api.conditions import CONDITIONS, preferred_wait_s, tag_of
 from cyme.api.inputs import (
     Concurrency,
     Delay,
     DeletionParameters,
-    InstanceParameters,
     ListParameters,
     Name,
     Until,
@@ -50,13 +50,13 @@ _BROKER_STATS_SECRET = frozenset({"alternates", "login_method", "uri_prefix"})
 _ONE = "/{app}/instances/{name}"
 
 
-class TimedInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[misc, call-arg]
+class InstanceParameters(inputs.InstanceParameters, kw_only=True):  # type: ignore[misc, call-arg]
     """The parameters of an instance. After ``until``, it finishes its tasks and is deleted."""
 
     until: Until | None = None
 
 
-class NewInstanceParameters(TimedInstanceParameters, kw_only=True):  # type: ignore[call-arg]
+class NewInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[call-arg]
     """The same, and the name; without one the instance is named by a UUID."""
 
     name: Name | None = None
@@ -135,7 +135,7 @@ class InstancesResource(Resource):
         "Create or change an instance",
         "PUT /{app}/instances[/!]/{name}",
         "PUT /instances[/!]/{name}",
-        takes=TimedInstanceParameters,
+        takes=InstanceParameters,
         statuses=(200, 201),
         headers=CONDITIONS | _PREFER,
     )

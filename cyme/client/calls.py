@@ -81,7 +81,7 @@ class Calls:
         """
         fields = dict(headers or {})
         if members is not None:
-            body = json.dumps(plain(members)).encode()
+            body = json.dumps(plain(members), default=_moment_text).encode()
             fields["Content-Type"] = "application/json"
         if is_idempotent is None:
             is_idempotent = method in _IDEMPOTENT and not _is_conditional(fields)
@@ -195,6 +195,12 @@ def list_of(reply: Reply) -> list[Any]:
 def _no_branch(reply: Reply, said: str) -> BadReply:
     detail = f"{reply.url} answered with {said}. Is it the URL of a branch?"
     return BadReply(detail, status=reply.status, url=reply.url)
+
+
+def _moment_text(value: Any) -> str:
+    if not hasattr(value, "isoformat"):
+        raise TypeError(f"A {type(value).__name__} cannot be sent as JSON.")
+    return str(value.isoformat())
 
 
 def _is_conditional(headers: Mapping[str, str]) -> bool:

@@ -101,6 +101,7 @@ class Scalings(UseCases):
 
         An instance that the scaler has added is the caller's from then on.
         """
+        require(caller, Role.OPERATOR, "create or change instances")
         written = put(*arguments, caller=caller, timeout_s=timeout_s, **options)
         instance = written.record
         changes = {"until": until, "is_added": False, "is_retiring": False}

@@ -36,7 +36,7 @@ def arguments_of(method):
 )
 def test_the_client_has_typed_arguments_for_all_parameters(record, model, section):
     declared = PARAMETERS[record].keys() | BROKER_PARTS
-    assert arguments_of(model.update) - {"self", "if_match"} == declared
+    assert arguments_of(model.update) - {"self", "if_match", "until"} == declared
     assert arguments_of(section.add) >= declared
     assert [name for name in PARAMETERS[record] if not hasattr(model, name)] == []
 

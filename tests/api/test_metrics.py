@@ -62,6 +62,8 @@ def filled(branch, ledger):
     """A client of a branch that has something to tell of everything."""
     branch.client.put("/shop/instances/w1/")
     branch.supervisor.runs("w1")
+    branch.client.put("/shop/queues/mails/")
+    branch.client.get("/shop/wanted/")
     worker = InstanceVitals(name="w1", cpu=0.5, memory_bytes=100_000_000, processes=2)
     branch.supervisor.told = [worker]
     branch.watching.told = (

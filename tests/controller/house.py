@@ -33,6 +33,7 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
+from cyme.testing.scaling import FakeLoadProbe
 from cyme.testing.surveys import FakeBrowser, FakeSurveys
 
 BROKER = Broker("redis://:hush@127.0.0.1:7000/0")
@@ -118,6 +119,7 @@ class House:
         self.logs = FakeWorkerLogs()
         self.machine = FakeMachine()
         self.inspections = FakeInspections()
+        self.load = FakeLoadProbe()
         self.surveys = FakeSurveys()
         self.browser = FakeBrowser()
         self.stacks = FakeStacks()
@@ -154,6 +156,7 @@ class House:
             cancelled_tasks=self.cancelled,
             learning=self.known,
             inspections=self.inspections,
+            load_probe_of=lambda _broker: self.load,
             surveys=self.surveys,
             browser=self.browser,
             read_stacks=self.stacks.read,

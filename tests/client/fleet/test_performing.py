@@ -80,7 +80,8 @@ def test_applying_twice_changes_nothing_the_second_time(client, way, wanted):
     assert seen == [(each.title, None) for each in planned.changes]
     way.asked.clear()
     assert observe(client).apps["shop"] == wanted.apps["shop"]
-    assert way.asked == ["GET /", "GET /queues/", "GET /instances/", "GET /cluster/schedules/"]
+    lists = ["/", "/queues/", "/instances/", "/cluster/scaling/", "/cluster/schedules/"]
+    assert way.asked == [f"GET {each}" for each in lists]
     assert not steps(client, wanted, Prune.ALL)
     shown = client.get("shop").instances["w2"]
     assert (shown.max_concurrency, shown.min_concurrency, shown.pinned) == (4, 2, True)
