@@ -235,15 +235,16 @@ class Adoptions(UseCases):
         now, twin = self._clock.wall(), self._twin(before)
         assert self._foreign is not None, "only a branch with workers has adoptions"
         is_alive = self._foreign.is_alive(before.process)
+        # A user who goes back stops or deletes the twin, and starts the old worker on purpose.
+        is_off = twin is None or not self._find.effective(twin).is_enabled
+        is_given_up = is_off and before.state is not AdoptionState.FAILED
         if before.state is AdoptionState.STARTING:
             after = after_start(before, twin and self._controller.statuses.of(twin).status, now)
             if is_alive:  # a worker that appears after its end may be its successor
                 after = replace(after, others=tuple(each.process for each in workers))
         elif before.state is AdoptionState.STOPPING and is_alive:
             after = before
-        elif now - before.since > KEPT_S or (
-            twin is None and before.state is not AdoptionState.FAILED
-        ):
+        elif now - before.since > KEPT_S or is_given_up:
             self._file.remove(before)
             return
         elif before.state is AdoptionState.FAILED:
@@ -276,7 +277,8 @@ class Adoptions(UseCases):
     def _hand_beat_over(self, adoption: Adoption, twin: Instance) -> None:
         """Give the twin ``-B`` when the old beat is gone, and take it back when that returns."""
         now = twin.spec.arguments or ""
-        if adoption.state is AdoptionState.DONE and not runs_beat(now):
+        is_sent = runs_beat(now) or self._find.app(twin.app).follows_beat
+        if adoption.state is AdoptionState.DONE and not is_sent:
             options = dict(read_arguments(f"{adoption.beat_arguments} {now}").options)
             arguments = arguments_of({**options, BEAT: None})
         elif adoption.state is AdoptionState.RETURNED and runs_beat(now):
@@ -309,7 +311,7 @@ class Adoptions(UseCases):
         line = adoption.manager.line
         is_line_due = line and adoption.state in {AdoptionState.DONE, AdoptionState.RETURNED}
         self._journal.record(
-            _EVENTS[adoption.state],
+            EVENTS[adoption.state],
             f"{adoption.node}: {adoption.reason}" + (f"; run: {line}" if is_line_due else ""),
             app=adoption.app,
             instance=adoption.instance,
@@ -327,7 +329,7 @@ class Adoptions(UseCases):
         return min(periods, default=None)
 
 
-_EVENTS: Final[Mapping[AdoptionState, str]] = {
+EVENTS: Final[Mapping[AdoptionState, str]] = {
     AdoptionState.STARTING: "adoption.started",
     AdoptionState.STOPPING: "adoption.stopping",
     AdoptionState.STOPPED: "adoption.stopped",

@@ -218,7 +218,7 @@ def _parameters(
     if unknown == ["env"] and not has_code:
         raise _refusal(
             worker,
-            "Its environment cannot be read, because setproctitle has overwritten it. Give its "
+            "Its environment cannot be read; the package setproctitle overwrites it. Give its "
             "variables (--env-file), or name an app that has them.",
         )
     if unknown and not has_code:

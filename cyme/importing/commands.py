@@ -115,9 +115,10 @@ class _Reader:
                 self._load(following, call)
         if name == "pipenv":
             self._load(".env", call)
-        if name not in _PLAIN_WRAPPERS:
-            instead = f"; {_INSTEAD[name]}" if name in _INSTEAD else ""
-            self._note(f"The wrapper {name} is left out: Cyme starts Celery itself{instead}.")
+        for each in dict.fromkeys([name, *(it for it in map(_name, wrapper) if it in _INSTEAD)]):
+            if each not in _PLAIN_WRAPPERS:
+                instead = f"; {_INSTEAD[each]}" if each in _INSTEAD else ""
+                self._note(f"The wrapper {each} is left out: Cyme starts Celery itself{instead}.")
         yield from self.command(["sh", "-c", *inner] if " " in inner[0] else inner, call, depth + 1)
 
     def _load(self, path: str, call: Call) -> None:

@@ -33,6 +33,9 @@ _OF_THE_COMMAND: Final = re.compile(
     r"(NODES|OPTS|MULTI|CHDIR|USER|GROUP|(PID|LOG)_FILE|LOG_LEVEL)"
 )
 _ENVIRONMENTS: Final = (".venv", "venv", "env", "../.venv", "../venv", "../env")
+_READABLE_SCHEDULER: Final = re.compile(
+    r"django|(django_celery_beat\.schedulers|celery\.beat)\.\w+"
+)
 _UNSET: Final = "Its command line needs {}, which no file sets."
 _SHEBANG_BYTES_MAX: Final = 512
 
@@ -60,12 +63,14 @@ def processes_of(service: Service, sources: Sources, given: Mapping[str, str]) -
     try:
         found = [(call, each) for call in calls for each in _commands(service, call)]
     except InvalidRequest as exc:
-        raise Unreadable(exc.detail + _missing(calls)) from None
+        names = _names(" ".join(word for call in calls for word in call.words))
+        raise Unreadable(f"its command line lacks {names}" if names else exc.detail) from None
     running = [(call, each) for call, each in found if each.action in {WORKER, BEAT_COMMAND}]
     if not running:
         raise Unreadable(_why_nothing(service, [each for _, each in found]) + _missing(calls))
     processes = []
     for call, command in running:
+        _settle_beat(service, command)
         parameters = _parameters(service, call, command, given)
         node = usable_name(UNKNOWN.sub("", command.node).partition("@")[0])
         is_several = sum(each.action == WORKER for _, each in running) > 1
@@ -74,6 +79,25 @@ def processes_of(service: Service, sources: Sources, given: Mapping[str, str]) -
             Process(service=service, name=name, command=command, parameters=parameters)
         )
     return processes
+
+
+def _settle_beat(service: Service, command: CeleryCommand) -> None:
+    """Leave a beat running whose entries Cyme cannot read, and find its file on this machine."""
+    options = command.beat_options
+    if (file := options.get("-s") or "").startswith("/"):
+        options["-s"] = on_this_machine(service, file)
+        if options["-s"] is None:
+            del options["-s"]
+            service.notes.append("Beat's file stays in the container, so intervals count anew.")
+    scheduler = (options.get("--scheduler") or "django").replace(":", ".")
+    if _READABLE_SCHEDULER.fullmatch(scheduler):
+        return
+    why = "Cyme cannot read the entries of its scheduler"
+    if command.action == BEAT_COMMAND:
+        raise Unreadable(f"{why}, so keep this beat running")
+    service.notes.append(f"It keeps -B, because {why}. Never run two such workers.")
+    command.options |= options
+    options.clear()
 
 
 def _commands(service: Service, call: Call) -> Iterator[CeleryCommand]:
@@ -155,11 +179,11 @@ def _environment(service: Service, env: Mapping[str, str], notes: list[str]) -> 
             notes.append(f"{name} is left out: it is the output of a command.")
         elif name == "PATH" and service.mounts is not None:
             notes.append("PATH is left out: it is that of the container.")
-        elif name == "PYTHONPATH" and service.mounts is not None:
-            parts = [on_this_machine(service, each) or each for each in value.split(":")]
-            found[name] = ":".join(parts)
         elif not _OF_THE_COMMAND.fullmatch(name):
             found[name] = value
+    paths = [name for name, value in found.items() if value.startswith("/")]
+    if paths and service.mounts is not None:
+        notes.append(f"Check {', '.join(sorted(paths))}: a path there is one of the container.")
     return found
 
 

@@ -267,7 +267,7 @@ def _take_value(command: CeleryCommand, name: str, value: str) -> None:
         try:
             command.options[name] = checked_value("", name, value, _WORKER_OPTIONS[name])
         except InvalidRequest:
-            command.notes.append(f"{name} is left out: Celery 5 does not take its value.")
+            command.notes.append(f"{name} is left out: it has no valid value.")
 
 
 def _take_pool(command: CeleryCommand, options: Mapping[str, str | None]) -> None:

@@ -4,8 +4,9 @@ import pytest
 from playwright.sync_api import expect
 
 from tests.brokers.tasks.ground import Worker, celery_app, queue, running, unique
-from tests.browser.actions import WORKER_MS
+from tests.browser.actions import WORKER_MS, log_in
 from tests.browser.chromium import violations
+from tests.system.by_hand import started_by_hand
 from tests.waiting import eventually
 
 
@@ -28,5 +29,29 @@ def test_a_worker_started_by_hand_is_shown_with_its_problems(
         expect(panel).to_contain_text(f"{worker.name}@test", timeout=WORKER_MS)
         expect(panel).to_contain_text(f"It consumes from {name}, like the app hand.")
         expect(panel).to_contain_text("(NotRegistered).")
+        expect(panel.get_by_role("button")).to_have_count(0)  # only an administrator adopts
         assert violations(page, axe) == []
     workshop.ask("DELETE", "/hand/")
+
+
+@pytest.mark.redis
+@pytest.mark.timeout(240)
+def test_an_administrator_adopts_a_worker(workshop, open_page, axe, redis_url, tmp_path):
+    workshop.put("/adopting/", broker=redis_url)
+    workshop.put("/adopting/queues/orders/")
+    (tmp_path / "twin-may-start").touch()
+    with started_by_hand(tmp_path, redis_url) as old:
+        eventually(lambda: workshop.get("/cluster/unmanaged-workers/"), 60)
+        page = open_page(workshop, "/admin/instances", alone=True)
+        log_in(page, workshop, "admin")
+        panel = page.locator(".unmanaged-workers")
+        panel.get_by_role("button", name="Adopt").click(timeout=WORKER_MS)
+        dialog = page.get_by_role("dialog")
+        expect(dialog).to_contain_text(str(tmp_path), timeout=WORKER_MS)
+        expect(dialog).to_contain_text("SHOP_SECRET")
+        assert violations(page, axe) == []
+        dialog.get_by_role("button", name="Adopt").click()
+        expect(panel).to_contain_text("the twin has replaced the old worker", timeout=2 * WORKER_MS)
+        assert old.poll() == 0
+    workshop.ask("DELETE", "/shop/?force=1")
+    workshop.ask("DELETE", "/adopting/")

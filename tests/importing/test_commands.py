@@ -19,7 +19,7 @@ WORKER = "celery -A shop worker -Q orders"
         (f"bash -lc 'set -e; exec {WORKER}' &", None),
         (f"while true; do {WORKER}; sleep 1; done", None),
         (f"newrelic-admin run-program {WORKER}", "newrelic.agent.initialize()"),
-        (f"ddtrace-run {WORKER}", "import ddtrace.auto"),
+        (f"poetry run ddtrace-run {WORKER}", "import ddtrace.auto"),
         (f"gosu celery {WORKER}", "The wrapper gosu"),
         (f"watchfiles --filter python '{WORKER}'", "--autoreload"),
         (f"./wait-for-it.sh db:5432 -- sh -c '{WORKER}'", "The wrapper wait-for-it.sh"),
@@ -67,6 +67,7 @@ def test_a_script_is_read_and_not_run(imported, tmp_path):
         (f'if [ "$A" ]; then {WORKER}; fi', "decides at run time"),
         ("celery -A shop flower", "Flower is no worker"),
         ("celery -A shop inspect ping", "starts no worker"),
+        ("celery -A shop beat -S redbeat.RedBeatScheduler", "keep this beat running"),
         ("celery worker", "names no application"),
         ("celery -A shop worker -Q $UNSET", "its queues need $UNSET"),
         ("celery -A shop -b sqs:// worker", "no remote control"),
@@ -127,3 +128,16 @@ def test_the_way_out_gives_the_same_workers(imported):
     procfile = as_procfile(written(first.imported.fleet))
     assert "$x" not in procfile.text
     assert imported({"Procfile": procfile.text}, environ=procfile.variables).apps == first.apps
+
+
+def test_a_worker_keeps_a_beat_whose_entries_cyme_cannot_read(imported):
+    result = imported({"Procfile": "w: celery -A shop worker -B --scheduler my.Scheduler"})
+    assert result.workers["w"]["arguments"] == "-B --scheduler=my.Scheduler"
+    assert not result.apps["shop"].follows_beat
+
+
+def test_paths_of_a_container_are_not_taken_for_those_of_the_machine(imported):
+    service = "{command: celery -A shop worker -B -s /beat/file, environment: [DATA=/data]}"
+    result = imported({"compose.yml": f"services: {{w: {service}}}"})
+    assert "extra_config" not in result.workers["w"]
+    assert "Check DATA: a path" in result.notes

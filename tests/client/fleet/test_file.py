@@ -242,3 +242,9 @@ def test_a_number_or_a_flag_may_stand_in_quotes_and_a_pool_in_capitals():
     typed = '[apps.x]\npool = "Prefork"\nmax_concurrency = "$MOST"\nis_enabled = "False"\n'
     plain = '[apps.x]\npool = "prefork"\nmax_concurrency = 4\nis_enabled = false\n'
     assert parse(typed, environ={"MOST": "4"}) == parse(plain, environ={})
+
+
+def test_follows_beat_is_true_or_left_out():
+    assert parse("[apps.a]\nfollows_beat = true", environ={}).apps["a"].follows_beat
+    with pytest.raises(InvalidFleet, match="must be true, or be left out"):
+        parse("[apps.a]\nfollows_beat = false", environ={})

@@ -1,32 +1,51 @@
-/* The workers on the cluster's brokers that no branch has started; hidden while there are none.
+/* The workers on the cluster's brokers that no branch has started, and their adoptions; hidden while there are none.
 
    const { node, close } = unmanagedWorkers(context) */
 
+import { adopt, adoptionNotice } from "../../adoption.js";
 import { fill, h } from "../../dom.js";
 import { plural } from "../../format.js";
-import { notice, panel } from "../../parts.js";
+import { button, notice, panel } from "../../parts.js";
+import { session } from "../../session.js";
 
 const POLL_MS = 15_000;
+const ADOPTING_POLL_MS = 2000;
+/** An adoption that has ended is shown for an hour. */
+const SHOWN_MS = 3_600_000;
+const UNDER_WAY = ["starting", "stopping", "stopped"];
 
-export function unmanagedWorkers({ api }) {
+export function unmanagedWorkers(context) {
+  const { api } = context;
   const node = h("div", { class: "unmanaged-workers", hidden: true });
   let timer = 0;
   let isClosed = false;
+  let shown = "";
   const look = async () => {
     // If the branch is away the screen says so already, and the last list stays.
-    const workers = document.hidden ? null : await api.get(api.path("cluster", "unmanaged-workers")).catch(() => null);
+    const lists = ["unmanaged-workers", "adoptions"];
+    const [workers, adoptions] = await Promise.all(
+      lists.map((name) => (document.hidden ? null : api.get(api.path("cluster", name)).catch(() => null))),
+    );
     if (isClosed) return;
-    if (workers) {
-      node.hidden = !workers.length;
-      const note = "They use a broker of this cluster, and no branch started them.";
-      fill(
-        node,
-        workers.length
-          ? panel({ title: "Workers that Cyme does not manage", note }, h("div", { class: "stack" }, workers.map(row)))
-          : [],
-      );
-    }
-    timer = setTimeout(look, POLL_MS);
+    if (workers && adoptions) show(workers, adoptions.filter(isCurrent));
+    clearTimeout(timer);
+    timer = setTimeout(look, adoptions?.some(isUnderWay) ? ADOPTING_POLL_MS : POLL_MS);
+  };
+  const show = (workers, adoptions) => {
+    const onAdopt = async (worker) => (await adopt(context, worker)) && look();
+    const isAdopted = (worker) => adoptions.some((each) => isUnderWay(each) && each.pid === worker.pid);
+    const rows = [
+      ...adoptions.map(adoptionNotice),
+      ...workers.filter((worker) => !isAdopted(worker)).map((worker) => row(worker, onAdopt)),
+    ];
+    // New rows would take the focus from a button, so they replace only rows that differ.
+    const text = JSON.stringify([rows.map((each) => each.textContent), workers.map((worker) => worker.pid)]);
+    if (text === shown) return;
+    shown = text;
+    node.hidden = !rows.length;
+    const note = "They use a broker of this cluster, and no branch started them.";
+    const title = "Workers that Cyme does not manage";
+    fill(node, rows.length ? panel({ title, note }, h("div", { class: "stack" }, rows)) : []);
   };
   void look();
   return {
@@ -38,11 +57,21 @@ export function unmanagedWorkers({ api }) {
   };
 }
 
-function row(worker) {
+function isUnderWay({ state }) {
+  return UNDER_WAY.includes(state);
+}
+
+function isCurrent(adoption) {
+  return isUnderWay(adoption) || adoption.state === "returned" || Date.now() - Date.parse(adoption.since) < SHOWN_MS;
+}
+
+function row(worker, onAdopt) {
+  const mayAdopt = session.may("admin") && worker.state !== "gone";
   return notice({
     kind: worker.problems.length ? "warn" : "info",
     title: worker.node,
     body: [summary(worker), ...worker.problems].join(" "),
+    actions: mayAdopt ? [button("Adopt…", { small: true, run: () => onAdopt(worker) })] : [],
   });
 }
 
