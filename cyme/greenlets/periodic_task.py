@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import time
 from collections.abc import Callable
 
 import gevent
@@ -71,6 +72,17 @@ class PeriodicTask:
             self._wait()
 
     def _wait(self) -> None:
-        period_s = self._period_s() if callable(self._period_s) else self._period_s
+        period_s = self._period_s() if callable(self._period_s) else _aligned(self._period_s)
         if self._wake.wait(period_s) and self._gather_s:
             gevent.sleep(self._gather_s)
+
+
+def _aligned(period_s: float | None) -> float | None:
+    """Return a pause that ends at the nearest whole second, unless the period is shorter than one.
+
+    Waking up is the main cost of an idle branch, and tasks that end together share one wake-up.
+    """
+    if period_s is None or period_s < 1:
+        return period_s
+    now = time.monotonic()
+    return round(now + period_s) - now

@@ -60,6 +60,12 @@ class Workers(Protocol):
     def observe(self, process: Process) -> ProcessStatus:
         """Look at one worker process; cheap enough for every second."""
 
+    def has_changed(self, process: Process, since: ProcessStatus) -> bool:
+        """Return whether a worker has ended, paused, resumed or begun to stop.
+
+        This looks only at the main process, and costs a small part of ``observe``.
+        """
+
     def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
         """Return the bytes that living processes use, each shared page divided among its users.
 

@@ -33,6 +33,10 @@ from cyme.supervisor.rules.state import DesiredState, Memory, ObservedState
 #: The age of a worker that was found running and not observed yet, in seconds.
 EVER_S = 1e9
 
+#: The pool of a worker at rest is observed after this many seconds at the latest. As a rule its
+#: answer to a poll comes a little earlier, and the pool is observed then.
+AT_REST_S = 6.0
+
 #: Processor time is counted in hundredths of a second, so it is compared no more often, in seconds.
 CPU_WINDOW_S_MIN = 0.9
 
@@ -74,6 +78,7 @@ class MemorySample:
     at: float
     by_pid: Mapping[int, int]  # proportional sizes in bytes, the main process first
     floors: Floors
+    resident_bytes: int  # the sum of the resident sizes at that time
 
 
 @dataclass(slots=True, kw_only=True, eq=False)
@@ -129,6 +134,7 @@ class ManagedInstance:
 
     # What was observed.
     process_status: ProcessStatus | None = None
+    observed_at: float = -inf
     leaving: Mapping[Process, ProcessStatus] = field(default_factory=dict)  # ``Memory.leaving``
     answer: PollAnswer | None = None  # until it was taken in
     slots: int | None = None  # how many tasks its worker said that it can do at a time
@@ -204,11 +210,25 @@ class ManagedInstance:
 
     # --- what is observed -----------------------------------------------------------------------
 
+    def is_at_rest(self, workers: Workers, now: float) -> bool:
+        """Return whether its worker runs as before, so that its pool need not be observed now."""
+        memory, status = self.memory, self.process_status
+        return (
+            now - self.observed_at < AT_REST_S
+            and memory.state is InstanceState.RUNNING
+            and memory.silent_since is None
+            and self.desired.max_memory_bytes is None
+            and self.is_settled
+            and memory.process is not None
+            and status is not None
+            and not workers.has_changed(memory.process, status)
+        )
+
     def observe(self, workers: Workers, now: float) -> bool:
         """Look at its processes, and tell whether there is something new about them."""
         before, process = self.process_status, self.memory.process
         status = workers.observe(process) if process is not None else None
-        self.process_status = status
+        self.process_status, self.observed_at = status, now
         if self.memory.leaving or self.leaving:
             earlier = [each.process for each in self.memory.leaving]
             self.leaving = {each: workers.observe(each) for each in earlier}

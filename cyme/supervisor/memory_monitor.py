@@ -1,6 +1,6 @@
 """Measures the memory of workers, counting once the pages that their processes share.
 
-The supervisor reads the resident sizes (RSS) every second, which is cheap, but their sum counts a
+The supervisor reads the resident sizes (RSS) often, which is cheap, but their sum counts a
 shared page for every process. The proportional size (PSS) divides each page among its users. The
 kernel walks all pages for that, so this task reads it less often, and outside the reconcile loop.
 Only the proportional size is compared with ``max_memory``. It is read often while the sum of the
@@ -22,6 +22,8 @@ PERIOD_S = 1.0
 #: Seconds between two measurements of a worker: as a rule, and at the least.
 INTERVAL_S = 30.0
 INTERVAL_S_MIN = 2.0
+#: The same while its resident sizes stay as they are. Each floor still gets two measurements.
+INTERVAL_S_MAX = 120.0
 
 _CHANGING = frozenset({InstanceState.STARTING, InstanceState.STOPPING})
 
@@ -47,7 +49,9 @@ class MemoryMonitor(PeriodicTask):
             return True
         may_be_over = limit is not None and max(status.memory_bytes, use.used_bytes) > limit
         is_outdated = latest.by_pid.keys() != set(status.pids)
-        interval_s = INTERVAL_S_MIN if may_be_over or is_outdated else INTERVAL_S
+        interval_s = INTERVAL_S_MAX if status.memory_bytes == latest.resident_bytes else INTERVAL_S
+        if may_be_over or is_outdated:
+            interval_s = INTERVAL_S_MIN
         return self._instances.clock.monotonic() - latest.at >= interval_s
 
     def _measure(self, managed: ManagedInstance, status: ProcessStatus) -> None:
@@ -63,7 +67,7 @@ class MemoryMonitor(PeriodicTask):
             memory_bytes=used,
             processes=len(by_pid),
         )
-        managed.last_sample = MemorySample(process, now, by_pid, floors)
+        managed.last_sample = MemorySample(process, now, by_pid, floors, status.memory_bytes)
         managed.memory = measured(
             managed.desired, managed.memory, used_bytes=used, age_s=status.age_s
         )

@@ -147,6 +147,13 @@ class FakeWorkers:
             why_cold=worker.why_cold,
         )
 
+    def has_changed(self, process: Process, since: ProcessStatus) -> bool:
+        now = self.observe(process)
+        return any(
+            getattr(now, name) != getattr(since, name)
+            for name in ("state", "is_stopping", "has_let_go")
+        )
+
     def proportional_memory(self, pids: Sequence[int]) -> dict[int, int]:
         workers = (each for each in self._workers.values() if each.process.pid in pids)
         return {pid: each.proportional_bytes for each in workers for pid in pids}

@@ -1,7 +1,12 @@
 """What is done again and again goes on until it is stopped, whatever fails."""
 
-import gevent
+from types import SimpleNamespace
+from unittest.mock import Mock
 
+import gevent
+import pytest
+
+from cyme.greenlets import periodic_task
 from cyme.greenlets.periodic_task import PeriodicTask
 from tests.waiting import eventually
 
@@ -37,3 +42,16 @@ def test_it_is_done_when_it_is_woken_and_at_once_where_it_is_due():
     task.wake()
     eventually(lambda: len(done) == 2)
     task.stop(1.0)
+
+
+@pytest.mark.parametrize(
+    ("now", "period_s", "pause_s"), [(7.25, 1.0, 0.75), (7.75, 5.0, 5.25), (7.25, 0.5, 0.5)]
+)
+def test_a_long_period_ends_at_a_whole_second(monkeypatch, now, period_s, pause_s):
+    monkeypatch.setattr(periodic_task, "time", SimpleNamespace(monotonic=lambda: now))
+    task = PeriodicTask(Mock(), period_s=period_s, what="")
+    task._wake = Mock(wait=Mock(return_value=False))
+
+    task._wait()
+
+    task._wake.wait.assert_called_once_with(pause_s)

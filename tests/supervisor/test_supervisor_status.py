@@ -34,7 +34,8 @@ def test_tells_nothing_while_nothing_changes(quiet):
     assert quiet.told == []
 
 
-def test_tells_of_its_processes_once_a_second_at_most(quiet):
+def test_tells_of_its_processes_once_a_second_at_most(quiet, monkeypatch):
+    monkeypatch.setattr("cyme.supervisor.managed_instance.AT_REST_S", 0.0)
     for child in range(100, 140):
         quiet.workers.of("w1").children = (child,)
         quiet.clock.advance(0.1)

@@ -8,7 +8,8 @@ from cyme.models.workers import RunningTasks
 from tests.supervisor.world import BROKER
 
 
-def test_tells_what_workers_take(world):
+def test_tells_what_workers_take(world, monkeypatch):
+    monkeypatch.setattr("cyme.supervisor.managed_instance.AT_REST_S", 0.0)
     world.put("w1", max_concurrency=3)
     world.put("w2", is_enabled=False)
     world.pass_time(10)

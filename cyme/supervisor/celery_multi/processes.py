@@ -27,6 +27,7 @@ import gevent
 import psutil
 from gevent.event import AsyncResult
 from gevent.lock import BoundedSemaphore
+from gevent.monkey import get_original
 
 from cyme.greenlets.threads import in_thread
 from cyme.lazy_dataclasses import dataclass
@@ -39,6 +40,9 @@ TREE_PROCESSES_MAX = 10_000
 KILL_ROUNDS_MAX = 50
 KILL_ROUND_S = 0.02
 READ_BYTES = 65_536
+
+#: gevent's ``close`` first looks for greenlets that wait for the file, which is slow.
+_close: Callable[[int], None] = get_original("os", "close")
 
 _SHELL = "/bin/sh"
 _GO_AND_BECOME = 'cd -- "$0" && exec "$@"'
@@ -270,7 +274,7 @@ def _read(path: str) -> bytes:
                 content += more
         return content
     finally:
-        os.close(descriptor)
+        _close(descriptor)
 
 
 # --- children ------------------------------------------------------------------------------------

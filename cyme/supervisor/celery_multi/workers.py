@@ -375,6 +375,14 @@ class CeleryMulti:
             why_cold=worker.why_cold,
         )
 
+    def has_changed(self, process: Process, since: ProcessStatus) -> bool:
+        worker = self._worker(process)
+        seen = worker and self._processes.sample(worker.known_main(self._processes))
+        if worker is None or seen is None:
+            return True
+        now = (seen.state, worker.is_stopping, worker.has_let_go)
+        return now != (since.state, since.is_stopping, since.has_let_go)
+
     def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
         return self._processes.proportional_memory(pids)
 

@@ -96,7 +96,7 @@ def test_what_was_given_up_before_it_began_is_never_written(sqlite_url, database
     with held(store):
         writing = gevent.spawn(store.do, lambda session: time.sleep(0.3), 0.25)
         gevent.idle()
-    with pytest.raises(DeadlineExceeded, match="is not known"):
+    with pytest.raises(DeadlineExceeded, match="may or may not"):
         writing.get()
 
 
