@@ -1,4 +1,4 @@
-/* What people do to instances, one or many: asked where it matters, told how it went.
+/* Runs an action on one or many instances, with a confirmation and a report.
 
    await doTo(context, "restart", [row, ...])    -> true if anything was done; { isSure: false } asks
                                                     before it ends the worker of one, too
@@ -162,7 +162,7 @@ function keep(live, action, row, reply) {
   else if (reply?.name === row.name && reply.state) live.instances.put(reply);
 }
 
-/** Does it to many, a few at a time, in a dialog that tells how far it is and what failed. */
+/** Runs the action on a few instances at a time, and shows the progress and the failures. */
 async function many({ api, live }, action, rows, options) {
   const stop = new AbortController();
   const bar = meter(0, rows.length, "Progress");

@@ -1,5 +1,4 @@
-/* What the workers of an app run with, and who says so: Cyme was told it, its Celery application
-   says it, or it is a default.
+/* The effective settings of an app, each with its source: Cyme, the Celery application or a default.
 
    applicationView(context, name)   -> a node that loads itself, and again by its button */
 

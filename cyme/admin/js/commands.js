@@ -1,5 +1,5 @@
-/* What the palette can always find: screens, things that live, what can be made and done to
-   instances and schedules by whoever may, and what the shell does.
+/* The commands of the palette: screens, records, forms that create records, actions on
+   instances and schedules, and the actions of the shell.
 
    addEverything({ session, actions, help })  -> a function that removes it all again */
 
@@ -125,7 +125,7 @@ const MAKING = [
   },
 ];
 
-/** What makes sense for each instance as it is. */
+/** Returns the actions that each instance allows in its current state. */
 function instanceActions(session) {
   return live.instances.all().flatMap((row) =>
     ["restart", "stop", "start", "move"]

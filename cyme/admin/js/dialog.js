@@ -126,7 +126,7 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
   return { close, node, done };
 }
 
-/** Tells faults at their fields, and goes to the first; returns whether all had one. */
+/** Shows errors at their fields, and focuses the first. Returns whether each error has a field. */
 function tellFaults({ status, errors = [] }, { fields = {}, taken }) {
   const faults = status === EXISTS && taken ? [{ parameter: "name", detail: taken }] : errors;
   const places = faults.map(({ parameter, detail }) => {

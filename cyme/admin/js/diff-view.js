@@ -31,7 +31,7 @@ export function diffTable(diffs) {
   );
 }
 
-/** What the changes of an app do to its instances, in words. */
+/** Returns a list of the effects of a change on the instances. */
 export function consequenceList(found) {
   const items = TOLD.filter(([member]) => found[member].length > 0).map(([member, words, mark]) =>
     h(

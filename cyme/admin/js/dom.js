@@ -32,7 +32,7 @@ export function fill(node, ...children) {
 
 const marks = new WeakMap();
 
-/** What has not changed keeps the focus, and what is chosen in it. */
+/** Unchanged content is not rebuilt, so it keeps its focus and selection. */
 export function refill(node, mark, make) {
   const told = JSON.stringify(mark);
   if (marks.get(node) === told) return;

@@ -1,4 +1,4 @@
-/* What a screen shows of a list, as its address says: `?q=mail&state=running,disabled&label=zone=a`. */
+/* The filters of a list, from the address: `?q=mail&state=running,disabled&label=zone=a`. */
 
 /**
  * Reads filters from an address.

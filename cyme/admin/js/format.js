@@ -158,7 +158,7 @@ export function moment(at) {
 const days = new Map();
 const HALF_A_YEAR_MS = 183 * 86_400_000;
 
-/** Seconds and the year are told only where they matter. */
+/** Seconds and the year are shown only where they matter. */
 export function dayIn(at, zone) {
   const ms = millis(at);
   if (Number.isNaN(ms)) return NOTHING;

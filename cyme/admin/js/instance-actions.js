@@ -1,4 +1,4 @@
-/* What can be done to instances, when it makes sense, and why it does not otherwise.
+/* The actions on instances, and the reasons why an action is refused.
 
    ACTIONS.restart.refusal(row)        why it cannot be done to this one, "" if it can
    await ACTIONS.restart.run(api, row, options)
@@ -40,7 +40,7 @@ export const ACTIONS = {
     doing: "Starting",
     done: "asked to start",
     refusal: (row) => (row.is_enabled && row.state !== "disabled" ? "The instance is already started." : ""),
-    // What the restart budget took out of service gets a new budget by a restart.
+    // A restart gives a disabled instance a new restart budget.
     run: (api, row) => (row.is_enabled ? api.post(pathOf(api, row, "restart")) : put(row, { is_enabled: true })(api)),
   },
   stop: {

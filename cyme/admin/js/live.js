@@ -1,4 +1,4 @@
-/* What the cluster is like at this moment: one event stream, and stores of rows that it keeps fresh.
+/* The current state of the cluster: stores of rows, which one event stream keeps up to date.
 
    live.instances, live.apps, live.queues, live.schedules, live.branches     stores:
        store.get(key)   store.all()   store.size   store.loaded   store.ofApp(app): sorted by name
@@ -46,7 +46,7 @@ const LISTEN_AGAIN_MS = 5_000;
 /** A hidden tab stops listening after this time, and catches up when it is shown. */
 const UNSEEN_MS_MAX = 60_000;
 
-/** How long ago grows while a row stands here; when does not. */
+/** Stores the time of the last contact, because its age would become stale. */
 const heardAt = (row) => ({ ...row, heard_at: Date.now() / 1000 - row.heard_s });
 
 class Live {
@@ -233,11 +233,11 @@ class Live {
       await api.get("/admin/session/");
       if (this.#source === source && this.#state === "broken") this.status.set("connecting");
     } catch {
-      // Who has to log in is asked to; otherwise it is as lost as it was.
+      // api.js asks for a login if that is the cause. Otherwise the status stays "lost".
     }
   }
 
-  /** Nothing tells of a branch that hangs, or of a network that is gone, but that nothing comes. */
+  /** Silence is the only sign of a hung branch or a lost network. */
   #notice() {
     if (document.hidden || !this.#source || this.#state === "refused") return;
     if (Date.now() - this.#source.heardAt < SILENT_MS_MAX) return;

@@ -41,7 +41,7 @@ export class LineCutter {
     return parts.map((line) => cleaned(line));
   }
 
-  /** What is left when the stream has ended. */
+  /** Returns the unfinished last line when the stream has ended. */
   end() {
     const rest = this.rest;
     this.rest = "";

@@ -1,4 +1,4 @@
-/* What is looked for in the lines of a log: a text, or a pattern between slashes.
+/* Searches the lines of a log for a text, or for a pattern between slashes.
 
    queryOf("timeout")       { source, flags, isPattern: false, fault: "" }
    queryOf("/time.?out/i")  isPattern: true; fault says why it is no pattern

@@ -107,7 +107,7 @@ export class LogView {
     let isFirst = true;
     this.search = new PatternSearch(pattern, {
       found: (lines, matches) => {
-        // What stood there stays until there is something in its place.
+        // The old lines stay until the first results arrive.
         if (isFirst) this.list.replaceChildren();
         isFirst = false;
         this.#append(lines, matches);
@@ -166,7 +166,7 @@ export class LogView {
     if (!this.isPaused) this.#toEnd();
   }
 
-  /** What stands in each line of the text that is looked for; of nothing that is looked for, nothing. */
+  /** Returns the matches in each line. Without a search, every line has an empty list. */
   #matches(lines) {
     return lines.map((line) => (this.regexp ? matchesOf(this.regexp, line.text) : []));
   }

@@ -15,7 +15,7 @@ const app = document.getElementById("app");
 let shell = null;
 
 async function start() {
-  // What the screen is made of comes while the branch is asked who is there.
+  // The screen's modules load in parallel with the session.
   screenNamed(current().screen)
     ?.load()
     .catch(() => {});

@@ -1,4 +1,4 @@
-/* What people do to queues: declare, change, empty, delete.
+/* Actions on queues: declare, change, purge and delete.
 
    await declareQueue(context, { app, before, tag })   -> the declaration, undefined if none
    await purgeQueue(context, row)                      -> how many messages are gone, or undefined
@@ -21,7 +21,7 @@ export async function declareQueue({ api, live }, { app = "", before = null, tag
   const fields = declarationFields(live, app, before);
   const declare = async () => {
     const [home, name] = before ? [before.app, before.name] : [fields.app.value(), fields.name.value().trim()];
-    // What an application declares itself is declared here as a whole, in its place.
+    // A queue of the application has no record yet, so the whole declaration is sent.
     const known = before?.is_own ? null : before;
     const { body, faults } = readDeclaration(fields, known);
     check({ name: before ? "" : nameFault(name), ...faults });

@@ -1,4 +1,4 @@
-/* What people do to schedules.
+/* Actions on schedules.
 
    await sendRun(context, row)          sends its task once more, now -> the id of the task
    await runNow(context, row)           the same, with a message that leads to the task
@@ -22,7 +22,7 @@ export async function runNow(context, row) {
   toast(`${row.name} was sent`, { action: { label: "Follow it", run: () => go(href("tasks", row.app, uuid)) } });
 }
 
-// What follows Django's tables is disabled there.
+// A schedule from Django's tables is paused there.
 export const isPausedHere = (row) => row.source !== "django";
 
 export async function setPaused({ api, live }, row, isPaused) {

@@ -161,7 +161,7 @@ function scheduleForm({ api, live }, wantedApp, before) {
   return { node, fields, read };
 }
 
-/** What follows an application is changed there, but for what the application does not say. */
+/** A schedule from an application is edited there, except for the settings that only Cyme has. */
 function followerForm(before) {
   const fields = runFields(before);
   return {
@@ -183,7 +183,7 @@ function followerForm(before) {
   };
 }
 
-/** What a schedule follows that was not made here. */
+/** Returns the source of a schedule that was not created in Cyme. */
 export function followed({ source }) {
   return source === "django" ? "the tables of django-celery-beat" : "the beat_schedule of its application";
 }
@@ -332,7 +332,7 @@ const READ = {
   }),
 };
 
-/** What was not touched is not sent: somebody else may have changed it. */
+/** Unchanged fields are not sent, because another user may have changed them. */
 function changed(body, before) {
   const isNew = ([name, value]) => JSON.stringify(value) !== JSON.stringify(before ? before[name] : null);
   return Object.fromEntries(Object.entries(body).filter(isNew));

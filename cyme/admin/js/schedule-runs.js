@@ -19,9 +19,9 @@ import { isFinal, taskBadge } from "./task-view.js";
 
 /** A run that no worker took for so long, in seconds, is late. */
 const LATE_S = 60;
-/** A task that nobody heard of for so long, in seconds, will not be heard of any more. */
+/** A task without an event after this many seconds counts as unknown. */
 const UNHEARD_S = 60;
-/** What nobody remembers is no trouble after so long, in seconds: histories end. */
+/** An older unknown run is no problem, because the history may have dropped it. */
 const REMEMBERED_S = 86_400;
 const FAILED = new Set(["FAILURE", "REJECTED", "LOST", "REFUSED"]);
 const UNSENT = { SKIPPED: "idle", REFUSED: "bad" };
@@ -58,11 +58,11 @@ export function isStale(row, now = present()) {
   const [last] = row.last_runs;
   if (!last || isFinal(last.state)) return false;
   const age = now - seconds(last.due);
-  // What has gone on for long need not be looked at so often.
+  // A long run is polled less often.
   return (last.state !== null || age < UNHEARD_S) && now - row.runs_at > Math.min(UNHEARD_S, age / 10);
 }
 
-/** Runs that were not sent have no task that would tell of them: events do. */
+/** A run that was not sent has no task, so its state comes from the events. */
 export class UnsentRuns {
   #reasons = new Map();
 

@@ -1,4 +1,4 @@
-/* Has Cyme send what Celery's beat sent until now.
+/* The dialog that moves the periodic tasks of Celery beat to Cyme.
 
    await takeOver(context, { app })     -> how many schedules there are by it, undefined if it was not done
 

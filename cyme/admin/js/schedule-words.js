@@ -103,7 +103,7 @@ function oftenTold(minute, hour) {
   return hours && isNumber(minute) ? `${frequency(hours, "hour")} at :${minute.padStart(2, "0")}` : "";
 }
 
-/** A step that does not divide the whole begins anew with it, and is none that words tell. */
+/** A step that does not divide the hour or day is irregular, so it has no wording. */
 function stepOf(text, whole) {
   const step = text === "*" ? 1 : Number(/^\*\/(\d+)$/.exec(text)?.[1]);
   return whole % step === 0 ? step : 0;

@@ -1,4 +1,4 @@
-/* Who uses this page.
+/* The user of this page.
 
    session.name, .role, .open, .branch, .cluster, .version
    session.may("operator")      whether the role suffices; roles: viewer, operator, admin

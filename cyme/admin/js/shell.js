@@ -1,5 +1,5 @@
-/* What stands around every screen: navigation, who and where one is, the state of the stream, and
-   the place where screens are put up and taken down. */
+/* The frame of every screen: the navigation, the user and the branch, the state of the stream, and
+   the place where screens are mounted. */
 
 import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
@@ -224,7 +224,7 @@ export class Shell {
     const { screen: name, params, query } = current();
     const turn = ++this.#turn;
     this.#takeDown();
-    // What was asked on one screen is not asked on another.
+    // A dialog belongs to the screen that opened it.
     for (const dialog of document.querySelectorAll("dialog")) dialog.close();
     this.#drawer(false);
     const screen = screenNamed(name);

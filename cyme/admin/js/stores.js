@@ -5,7 +5,7 @@ const EVENTS_MAX = 500;
 const due = new Set();
 let isScheduled = false;
 
-/** Has something told to its subscribers with the next frame; hidden pages have no frames. */
+/** Notifies the subscribers of a store at the next frame. A hidden page has no frames, and uses a timer. */
 export function tellSoon(part) {
   due.add(part);
   if (isScheduled) return;
@@ -47,7 +47,7 @@ export class Store extends Told {
   #rows = new Map();
   #changed = new Set();
   #gone = new Set();
-  /** What changed while a list is on its way; null while none is. */
+  /** The keys that changed while a list is loading; null while none is. */
   #newer = null;
 
   constructor(keyOf) {
@@ -91,7 +91,7 @@ export class Store extends Told {
     tellSoon(this);
   }
 
-  /** A list is asked for: what is told before it comes is newer than what stands in it. */
+  /** Marks the start of a request for the list. Changes that arrive before its reply are newer. */
   expect() {
     this.#newer = new Set();
   }

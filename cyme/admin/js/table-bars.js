@@ -1,10 +1,10 @@
-/* What stands beside a table: how many rows there are, and what can be done with those selected. */
+/* The bars beside a table: the number of rows, and the actions on selected rows. */
 
 import { h, uniqueId, write } from "./dom.js";
 import { count } from "./format.js";
 import { button } from "./parts.js";
 
-/** Returns a line that tells how many rows are shown of how many: { node, update(table) }. */
+/** Returns a line with the numbers of shown rows and of all rows: { node, update(table) }. */
 export function tally(noun, many = `${noun}s`) {
   const node = h("p", { class: "tally", role: "status", aria: { live: "polite" } });
   return {

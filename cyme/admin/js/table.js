@@ -252,7 +252,7 @@ class Table {
     if (isLong && isMoved) this.#visible.measure();
   }
 
-  /** Draws these rows and no others; tells whether one came. `from` is the first one's place. */
+  /** Draws only these rows, and returns whether one is new. `from` is the index of the first. */
   #draw(keys, from) {
     const held = document.activeElement;
     const focused = /** @type {any} */ (held?.closest("tr"))?.cymeKey;
@@ -284,7 +284,7 @@ class Table {
     return isMoved;
   }
 
-  /** What is moved loses the focus; where the row is gone the keys still walk from where it was. */
+  /** A moved row loses the focus. If the row is gone, the table gets the focus. */
   #focusAgain(held, drawn) {
     if (!drawn) this.#focusTable();
     else (held.isConnected ? held : drawn.node).focus({ preventScroll: true });

@@ -1,4 +1,4 @@
-/* What people do to tasks.
+/* Actions on tasks.
 
    await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
    await retryTask(context, task)              -> true if it was sent again

@@ -85,21 +85,21 @@ export class TaskFollow {
     }
   }
 
-  /** What the events tell of it, for as long as it goes on. */
+  /** Polls the task's history until the task has ended. */
   async #look() {
     if (this.#abort.signal.aborted) return;
     try {
       this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
       this.#tell(this.sighting?.state);
     } catch {
-      // Nobody need have seen an event of it: the result is asked for by its id.
+      // The task may have no events. Its result is still read by its id.
     }
     if (isFinal(this.state)) return;
     await pause(LOOK_MS);
     void this.#look();
   }
 
-  /** All that is known of the task by its events, undefined where none was heard. */
+  /** Returns the task from the history, or undefined if it has no events. */
   async #seen(signal) {
     const found = await this.api.get("/cluster/tasks/", { query: { q: this.uuid, limit: 1 }, signal });
     if (!found.some((task) => task.uuid === this.uuid)) return undefined;

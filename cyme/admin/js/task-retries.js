@@ -82,7 +82,7 @@ async function counted(api, path, begun) {
   return sumOf(retries);
 }
 
-/** How it goes with those that were begun here: others may have begun some too. */
+/** Returns the progress of this page's retries. Other users may have started more. */
 async function latest(api, path, begun) {
   const now = new Map((await api.get(path)).map((each) => [each.id, each]));
   return begun.map((each) => now.get(each.id) ?? { ...each, state: "stopped" });

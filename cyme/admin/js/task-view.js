@@ -1,4 +1,4 @@
-/* What became of a task, as people read it. */
+/* Shows the state and the result of a task. */
 
 import { h } from "./dom.js";
 import { badge, code } from "./parts.js";
@@ -61,7 +61,7 @@ function exceptionTold(result) {
   if (typeof result === "string") return result;
   const { exc_type: kind, exc_message: message = "" } = result ?? {};
   if (!kind) return pretty(result);
-  // What events tell names the class already: ValueError('no stock').
+  // The message of an event already includes the class: ValueError('no stock').
   return String(message).startsWith(`${kind}(`) ? message : `${kind}: ${message}`;
 }
 

@@ -7,7 +7,7 @@ import { check, field, openDialog } from "./dialog.js";
 import { fill, h, optionNodes } from "./dom.js";
 import { link, notice } from "./parts.js";
 
-/** What a browser lets a page send; the command can send CONNECT and TRACE too. */
+/** The methods that a browser can send. The command can also send CONNECT and TRACE. */
 const VERBS = ["GET", "POST", "PUT", "PATCH", "DELETE", "HEAD", "OPTIONS"];
 const WITHOUT_BODY = new Set(["GET", "HEAD"]);
 
@@ -108,7 +108,7 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
   return opened.done;
 }
 
-/** What has to be there before anything can be queued, and where it is made. */
+/** Returns a notice about the missing app or queue, with a link that creates it. */
 function lackOf(app, href) {
   const [title, label, place] = app
     ? [`${app} has no queue yet`, "Declare a queue", href("queues", { app, create: 1 })]

@@ -1,4 +1,4 @@
-/* What a screen shows until what it needs is there.
+/* The placeholder of a screen that is loading, and ways to wait.
 
    fill(root, head, waiting())
    await loaded(live, "instances", "queues")   these lists are there, or could not be loaded

@@ -1,4 +1,4 @@
-/* What a change of an app or an instance would do: field by field, and to which workers. */
+/* The effects of a change of an app or an instance, by field and by worker. */
 
 import { canGrow, fieldsOf, maskedUrl, shownValue, textOf } from "./worker-fields.js";
 
@@ -67,7 +67,7 @@ function shownPair(field, before, after, app) {
   return [from, shownValue(field, after)];
 }
 
-/** What turns one representation into a later one of the same thing: what somebody else changed. */
+/** Returns the changes that another user has made between two versions. */
 export function changesBetween(noun, before, now) {
   const changes = {};
   for (const field of fieldsOf(noun)) {

@@ -36,7 +36,7 @@ export async function editWorker({ noun, path, name, api, live, session }) {
   }).done;
 }
 
-/** A representation without the broker that an app uses and Cyme was not told: it is not to be pinned. */
+/** Removes a broker that was not set in Cyme, so that saving the form does not set it. */
 function toldOf(row) {
   return row.told && !row.told.includes("broker") ? { ...row, broker: null } : row;
 }
@@ -54,7 +54,7 @@ async function review(edit) {
     body: [diffTable(diffs), consequenceList(fate(edit, diffs))],
     actions: [{ label: "Back" }, { label: "Apply", kind: "primary", run: () => apply(edit, values, diffs) }],
   }).done;
-  // What the branch refuses is told at the fields of the form.
+  // The form shows the branch's validation errors at its fields.
   if (answer instanceof Problem) throw answer;
   return answer ?? false;
 }

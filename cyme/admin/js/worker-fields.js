@@ -72,7 +72,7 @@ export function textOf(field, value) {
   }
 }
 
-/** What a line could not hold, or would be taken for quoted, as a JSON string. */
+/** Quotes a value that has line breaks, outer spaces or a leading quote. */
 function quoted(text) {
   return /^["\s]|[\r\n]|\s$/.test(text) ? JSON.stringify(text) : text;
 }

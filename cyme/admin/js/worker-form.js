@@ -114,7 +114,7 @@ export class WorkerForm {
     return textOf(spec, this.#before[spec.name]);
   }
 
-  /** What holds where nothing is said. */
+  /** Returns the value that applies if the field is empty. */
   #usual(spec) {
     if (this.#noun === "app") return spec.usual ?? "";
     const said = this.#app?.[spec.name] ?? this.#before[spec.name];

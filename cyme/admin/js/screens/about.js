@@ -1,4 +1,4 @@
-/* What this is, which keys there are, and where else to look. */
+/* The version, the keyboard shortcuts, and links to other interfaces. */
 
 import { h } from "../dom.js";
 import { facts, link, panel, screenHead } from "../parts.js";

@@ -165,7 +165,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
 /** Whether there is a page of its own to go to: not of this one, and not of one that is gone. */
 const hasPage = (row, session) => row.url && row.id !== session.branch && ["alive", "suspect"].includes(row.state);
 
-/** Whoever is alive is heard all the time; of the others it counts when that was last. */
+/** A live branch sorts as the most recently seen. */
 const heardValue = (row) => (row.state === "alive" ? Number.MAX_SAFE_INTEGER : row.heard_at);
 
 function heardCell(row) {

@@ -1,4 +1,4 @@
-/* What happened in the cluster, why, and who did it: live, and as far back as the branches know. */
+/* The events of the cluster, live and as far back as the branches keep them. */
 
 import { openDialog } from "../dialog.js";
 import { kindBadge, subjectOf, textOf, whoDid } from "../event-row.js";

@@ -1,4 +1,4 @@
-/* What stands where no screen is. */
+/* The screen for an unknown address. */
 
 import { h } from "../dom.js";
 import { button, empty, link, screenHead } from "../parts.js";

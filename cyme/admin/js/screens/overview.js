@@ -1,4 +1,4 @@
-/* How the cluster does, at a glance: what needs somebody, how much is done, what waits. */
+/* The Overview: findings, throughput, instances, queues and the latest events. */
 
 import { seriesChart, shareBar } from "../chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
@@ -126,7 +126,7 @@ function isAtWork(live) {
   return live.instances.size > 0 && (succeeded + failed > 0 || live.instances.all().some(isOld));
 }
 
-/** Tells whose figures did not come, so that nobody takes the sums below for the whole. */
+/** Names the branches that sent no figures, because the sums below leave them out. */
 function silent({ live }) {
   const node = h("div", { role: "status" });
   return {

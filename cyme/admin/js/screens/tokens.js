@@ -1,4 +1,4 @@
-/* Who may use a branch: its tokens, made and revoked. A token's secret is shown once. */
+/* Creates and revokes the tokens of a branch. A token's secret is shown once. */
 
 import { confirm, field, openDialog } from "../dialog.js";
 import { h } from "../dom.js";

@@ -154,7 +154,7 @@ function countUp(counts, live) {
   for (const row of live.queues.all()) of(row.app).queues += 1;
 }
 
-/** Where a broker is; who logs in to it tells nothing in a list. */
+/** Returns the URL of a broker without its login. */
 function placeOf(url = "") {
   return url.replace(/\/\/[^/@]*@/, "//");
 }

@@ -103,7 +103,7 @@ class InstanceScreen {
             actions: [button("All instances", { run: () => context.go("instances") })],
           }),
     );
-    // Whoever deleted it here goes on from here.
+    // The focus moves to the heading, because the pressed button is gone.
     if (isLeft) this.root.querySelector("h1").focus({ preventScroll: true });
   }
 
@@ -209,7 +209,7 @@ class InstanceScreen {
     );
   }
 
-  /** Nothing is known of it since its branch is away; the record tells only when it was created. */
+  /** The state of an instance is unknown since its branch went away. */
   #since(row) {
     if (row.state !== "unknown") return row.since;
     const branch = this.context.live.branches.get(row.branch);

@@ -277,7 +277,7 @@ class InstanceList {
     this.#tell();
   }
 
-  /** What can be chosen among; drawn again only where it changed, so that no list shuts. */
+  /** Redraws the filters only if their options changed, so that an open list stays open. */
   #options() {
     const rows = this.context.live.instances.all();
     const states = tallyOf(rows, "state");

@@ -1,4 +1,4 @@
-/* What tasks do: by their names, over time, and one by one.
+/* The tasks by name, over time, and in a list.
 
    /admin/tasks/?q=mail&state=FAILURE&app=shop&queue=orders&name=shop.pay&hours=24 */
 
@@ -365,7 +365,7 @@ class TaskList {
   }
 }
 
-/** Steps in which nothing ended are not told; the one that goes on would be drawn as a fall. */
+/** Fills in the steps without tasks. The unfinished step is left out: it would be drawn as a fall. */
 function perMinute(points, hours) {
   const minutes = STEPS_MIN[hours];
   const step = minutes * 60;
