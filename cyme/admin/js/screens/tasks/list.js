@@ -50,6 +50,8 @@ const TASK_ID = /^[0-9a-f]{8}-([0-9a-f]{4}-){3}[0-9a-f]{12}$/i;
 
 const QUEUE_NOTE = "The queue filter finds a task only if its sender sets task_send_sent_event.";
 
+const hoursText = (wanted) => HOURS.find(([hours]) => hours === wanted)[1];
+
 export async function mount(root, context) {
   fill(root, screenHead({ title: "Tasks" }), waiting());
   await loaded(context.live, "apps", "queues");
