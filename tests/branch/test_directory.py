@@ -79,7 +79,7 @@ def test_says_what_to_do_where_no_directory_can_be(path, tmp_path):
 def test_refuses_the_directory_of_another_user(place):
     place.mkdir(parents=True, mode=0o700)
     os.chown(place, STRANGER, STRANGER)
-    with pytest.raises(DirectoryUnusable, match=f"number {STRANGER}"):
+    with pytest.raises(DirectoryUnusable, match=f"uid {STRANGER}"):
         BranchDirectory(place).open()
 
 

@@ -30,7 +30,7 @@ def test_a_failed_start_shows_the_end_of_the_log(make, tmp_path):
     broken = tmp_path / "broken-server"
     broken.write_text("#!/bin/sh\necho 'out of luck'\nexit 1\n")
     broken.chmod(0o700)
-    with pytest.raises(EmbeddedBrokerFailed, match=r"ended as soon as(?s:.)*out of luck"):
+    with pytest.raises(EmbeddedBrokerFailed, match=r"ended right after(?s:.)*out of luck"):
         make(program=broken).ensure(TIMEOUT_S)
 
 

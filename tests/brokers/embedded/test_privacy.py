@@ -56,7 +56,7 @@ def test_the_directory_of_somebody_else_is_not_used(make, tmp_path):
     directory = tmp_path / "state" / "main"
     directory.mkdir(parents=True)
     os.chown(directory, STRANGER, -1)
-    with pytest.raises(EmbeddedBrokerFailed, match=f"number {STRANGER}"):
+    with pytest.raises(EmbeddedBrokerFailed, match=f"uid {STRANGER}"):
         make().ensure(TIMEOUT_S)
     assert list(directory.iterdir()) == []
 
