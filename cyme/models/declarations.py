@@ -68,7 +68,7 @@ def checked_declaration(queue: Queue) -> Queue:
     except InvalidRequest as exc:
         faults += exc.faults
     raise_faults(faults)
-    return replace(queue, options=options)
+    return queue if options == queue.options else replace(queue, options=options)
 
 
 def _short_string_fault(value: str) -> str:

@@ -136,6 +136,10 @@ class Membership:
     def get(self, branch: str) -> Member | None:
         return self._members.get(BranchId(branch))
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._members
+
     def present(self) -> Sequence[Member]:
         """Return the members that take part, sorted by id."""
         if self._present is None:

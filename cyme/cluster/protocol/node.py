@@ -231,7 +231,7 @@ class Node:
             if after is before:
                 continue
             self.cluster.put(now, after)
-            if here:
+            if here and not self.cluster.members.is_empty:  # a branch that joins syncs
                 self._outbox.tell(record)
             if isinstance(after, Instance):
                 self._on_instance(now, before if isinstance(before, Instance) else None, after)
