@@ -134,7 +134,8 @@ class ManagedInstance:
 
     # What was observed.
     process_status: ProcessStatus | None = None
-    observed_at: float = -inf
+    observed_at: float = -inf  # when its pool was observed last
+    checked_at: float = -inf  # the same for its main process
     leaving: Mapping[Process, ProcessStatus] = field(default_factory=dict)  # ``Memory.leaving``
     answer: PollAnswer | None = None  # until it was taken in
     slots: int | None = None  # how many tasks its worker said that it can do at a time
@@ -224,11 +225,17 @@ class ManagedInstance:
             and not workers.has_changed(memory.process, status)
         )
 
+    def rest(self, now: float) -> None:
+        """Keep the age of a worker at rest current."""
+        if status := self.process_status:
+            age_s = status.age_s + now - self.checked_at
+            self.process_status, self.checked_at = replace(status, age_s=age_s), now
+
     def observe(self, workers: Workers, now: float) -> bool:
         """Look at its processes, and tell whether there is something new about them."""
         before, process = self.process_status, self.memory.process
         status = workers.observe(process) if process is not None else None
-        self.process_status, self.observed_at = status, now
+        self.process_status, self.observed_at, self.checked_at = status, now, now
         if self.memory.leaving or self.leaving:
             earlier = [each.process for each in self.memory.leaving]
             self.leaving = {each: workers.observe(each) for each in earlier}

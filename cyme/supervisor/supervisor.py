@@ -197,9 +197,9 @@ class Supervisor:
             managed, is_touched = instances.refresh(name), True
         if managed is not None and not managed.is_busy:
             now = self._clock.monotonic()
-            workers = instances.workers
-            is_due = is_touched or not managed.is_at_rest(workers, now)
-            if is_due and (managed.observe(workers, now) or is_touched or not managed.is_settled):
+            if not is_touched and managed.is_at_rest(instances.workers, now):
+                managed.rest(now)
+            elif managed.observe(instances.workers, now) or is_touched or not managed.is_settled:
                 self._decide(managed, now)
                 self._tell_status(managed, now)
         elif managed is not None and managed.loading is not None:

@@ -38,6 +38,20 @@ def test_signals_nobody_but_the_process_of_that_identity(ground):
     assert is_alive(process)
 
 
+def test_a_quick_look_notices_a_pause_and_an_end(ground):
+    instance, process = ground.start_ready()
+    running = ground.multi.observe(process)
+    assert not ground.multi.has_changed(process, running)
+
+    os.kill(process.pid, signal.SIGSTOP)
+    eventually(lambda: ground.multi.has_changed(process, running))
+    paused = ground.multi.observe(process)
+    assert not ground.multi.has_changed(process, paused)
+
+    ground.multi.signal(instance, process, "KILL")
+    eventually(lambda: ground.multi.has_changed(process, paused))
+
+
 def test_kill_takes_the_whole_tree_even_a_paused_one(ground, tmp_path):
     instance, process = ground.start_ready()
     for number, keep_environment in enumerate((True, False)):
