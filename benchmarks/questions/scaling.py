@@ -31,8 +31,8 @@ def flood(run: Run) -> None:
     ended.touch()
     sent_at: dict[int, float] = {}
 
-    def send(name: object, seconds: float) -> None:
-        celery.send_task("benchmarks.naps.nap", (name, seconds), queue="naps")
+    def send(name: object, seconds: float, **options: object) -> None:
+        celery.send_task("benchmarks.naps.nap", (name, seconds), queue="naps", **options)
 
     def probe(number: int) -> None:
         sent_at[number] = time.time()
@@ -46,8 +46,9 @@ def flood(run: Run) -> None:
         lambda: "instance.cancel" in {each.kind for each in worker.events()}, "the pause"
     )
     time.sleep(2.0)
-    for number in range(tasks):
-        send(number, 1.0 if number % 500 else longest_s)
+    with celery.producer_or_acquire() as producer:
+        for number in range(tasks):
+            send(number, 1.0 if number % 500 else longest_s, producer=producer)
     began = time.time()
     queue.resume()
     seen_at: dict[str, float] = {}

@@ -28,6 +28,7 @@ from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application
 from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
+from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
@@ -195,7 +196,11 @@ class DiagnosisFacts(UseCases):
                 for each in unreceived(tasks, now, ledger.missed_at)
                 if asked.is_about_all or each.queue in (asked.queues or ())
             ),
-            sizes=Counter(each.app for each in self._records.instances()),
+            sizes=Counter(  # as 'cyme scale' counts them
+                each.app
+                for each in self._records.instances()
+                if not self._controller.scaling.mark(each).is_added
+            ),
             usual_s=self._controller.task_reports.usual_s(
                 tasks, {task.name for each in workers for task in each.active}
             ),
@@ -325,17 +330,18 @@ class DiagnosisFacts(UseCases):
     ) -> WorkerFacts:
         known = self.cluster.worker(instance, self._controller.statuses.of(instance))
         events = seen.get(instance.node, WorkerSeen())
-        now = self._clock.wall()
+        now, mark = self._clock.wall(), self._controller.scaling.mark(instance)
+        queues = asked.consumed_by(instance.name)
         return replace(
             known,
-            queues=asked.consumed_by(instance.name),
+            queues=queues & {direct_queue(instance.name)} if mark.is_retiring else queues,
             answer=inspection.workers.get(instance.node),
             is_silent=known.reason in {WORKS, HELD_UP},
             is_heard=instance.node in heard,
             seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
             took_s=None if events.took_at is None else max(0.0, now - events.took_at),
             done_lately=sum(map(len, events.done.values())),
-            slots=self._find.effective(instance).max_concurrency,
+            slots=mark.concurrency or self._find.effective(instance).max_concurrency,
         )
 
     def _awaiting_results(self, facts: Facts, timeout_s: float) -> frozenset[str]:

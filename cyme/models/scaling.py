@@ -97,6 +97,7 @@ class WorkerLoad:
     reserved: int = 0  # tasks that wait for a slot
     begun: int = 0  # tasks that it has begun since it started
     scheduled: int | None = None  # tasks that wait for their ETA; None if it was not asked
+    is_throttled: bool = False  # whether it has run a task that has a rate limit
 
 
 def changed(

@@ -48,6 +48,6 @@ def documented(document):
 def _subjects(kinds):
     return {kind.partition(".")[0] for kind in kinds} & {
         *("instance", "app", "queue", "branch", "cluster", "broker", "token", "session"),
-        *("schedule", "schedules", "release", "limit"),
+        *("schedule", "schedules", "scaling", "release", "limit"),
         *("alert", "task", "tasks"),
     }

@@ -110,7 +110,7 @@ async function restartNow(context, remedy) {
 
 async function scale(context, remedy) {
   const [model] = rowsOf(context, remedy);
-  const missing = remedy.size - context.live.instances.ofApp(remedy.app).length;
+  const missing = remedy.size - context.live.instances.ofApp(remedy.app).filter((row) => !row.scaling?.is_added).length;
   if (!model || missing < 1) return toast(`${remedy.app} has changed since the diagnosis`, { kind: "info" });
   const added = plural(missing, "worker");
   const body = `Each new instance gets the settings and the queues of ${model.name}.`;

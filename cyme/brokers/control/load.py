@@ -29,6 +29,7 @@ class CeleryLoadProbe(CeleryControl):
         super().__init__(broker, f"{branch_id}-scaler", serialize=serialize)
         self._queues = probe_of(broker)
         self._earlier: deque[PendingCommand] = deque(maxlen=ROUNDS_MAX)
+        self._limited: set[str] | None = None  # the tasks that have a rate limit
 
     def depths(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, int]:
         found = self._queues.poll(queues, timeout_s=timeout_s) if queues else {}
@@ -45,17 +46,21 @@ class CeleryLoadProbe(CeleryControl):
             return {}
         names = ["stats", "active_queues", "reserved", "active"]
         names += ["scheduled"] if with_scheduled else []
+        names += ["registered"] if with_scheduled or self._limited is None else []
         asked = [PendingCommand(each, QUESTIONS[each], frozenset(nodes)) for each in names]
         self._ask(asked, timeout_s)
+        if names[-1] == "registered" and asked[-1].answers:
+            known = (answer_of({"registered": each}) for each in asked[-1].answers.values())
+            self._limited = {name for each in known for name in each.rate_limits}
         loads: dict[str, WorkerLoad] = {}
         # A solo worker answers between two tasks, mostly too late and only one command.
         for stats in (*self._earlier, asked[0]):
             for node in stats.answers.keys() & nodes:
-                load = _load_of({"stats": stats.answers[node]})
+                load = self._load_of({"stats": stats.answers[node]})
                 loads[node] = replace(load, active=load.slots or 1)
         for node in nodes:
             if all(node in each.answers for each in asked):
-                loads[node] = _load_of({each.command: each.answers[node] for each in asked})
+                loads[node] = self._load_of({each.command: each.answers[node] for each in asked})
         self._earlier.append(asked[0])
         for stats in self._earlier:
             stats.answers = {}
@@ -65,16 +70,16 @@ class CeleryLoadProbe(CeleryControl):
         self._queues.close()
         super().close()
 
-
-def _load_of(answers: Mapping[str, object]) -> WorkerLoad:
-    answer, stats, active = answer_of(answers), answers["stats"], answers.get("active")
-    totals = stats.get("total") if isinstance(stats, Mapping) else None
-    counts = totals.values() if isinstance(totals, Mapping) else ()
-    return WorkerLoad(
-        queues=answer.queues,
-        slots=answer.slots,
-        active=len(active) if isinstance(active, list) else 0,
-        reserved=answer.reserved,
-        begun=sum(each for each in counts if isinstance(each, int)),
-        scheduled=answer.scheduled if "scheduled" in answers else None,
-    )
+    def _load_of(self, answers: Mapping[str, object]) -> WorkerLoad:
+        answer, stats, active = answer_of(answers), answers["stats"], answers.get("active")
+        totals = stats.get("total") if isinstance(stats, Mapping) else None
+        begun = totals if isinstance(totals, Mapping) else {}
+        return WorkerLoad(
+            queues=answer.queues,
+            slots=answer.slots,
+            active=len(active) if isinstance(active, list) else 0,
+            reserved=answer.reserved,
+            begun=sum(each for each in begun.values() if isinstance(each, int)),
+            scheduled=answer.scheduled if "scheduled" in answers else None,
+            is_throttled=not begun.keys().isdisjoint(self._limited or ()),
+        )

@@ -154,13 +154,15 @@ def test_no_worker_is_added_where_it_would_not_help(workers, depth, words):
     assert words in planned.reports[0].obstacle
 
 
-def test_a_rate_limit_shows_as_a_long_wait_with_free_slots():
+@pytest.mark.parametrize("is_throttled", [True, False])
+def test_a_slow_worker_with_free_slots_gets_help_unless_a_rate_limit_slows_it(is_throttled):
     memory = {}
     for now in (0, 10):
-        workers = (Worker(name="w", slots_min=4, slots_max=4, load=WorkerLoad(begun=now)),)
+        load = WorkerLoad(begun=now, is_throttled=is_throttled)
+        workers = (Worker(name="w", slots_min=4, slots_max=4, load=load),)
         planned = plan(BOUNDS, [Group(queues=QUEUES, workers=workers, depth=90)], memory, now)
         memory = planned.memory
-    assert (planned.steps, planned.reports[0].wait_s) == ((), 90)
+    assert (not planned.steps, planned.reports[0].wait_s) == (is_throttled, 90)
 
 
 @pytest.mark.parametrize(("connections", "size", "is_raised"), [(20, 4, True), (2, 1, False)])

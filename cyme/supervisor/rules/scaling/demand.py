@@ -31,8 +31,8 @@ AIM_PART: Final = 0.5
 BUSY_PART: Final = 0.8
 KEPT_BUSY_PART: Final = 0.6
 
-#: A worker that begins this many tasks a second can be at its limit with idle slots: its main
-#: process or its connection limits it.
+#: A worker that begins this many tasks a second is limited by its main process or its connection,
+#: even if some of its tasks have a rate limit.
 QUICK_RATE: Final = 20.0
 
 #: Slots that are busy for less than this part of the time do not cause a backlog.
@@ -158,10 +158,14 @@ def observed(before: Demand, group: Group, now: float) -> Demand:
     begun = sum(_begun(before.counters.get(name), count) for name, count in counters.items())
     span_s = now - before.at
     busy_s = span_s * (before.active + after.active) / 2
-    rate = begun / span_s / max(1, after.running)
-    if before.depth and after.depth and rate >= QUICK_RATE and after.active < after.slots:
-        busy_s = span_s * after.slots
-        after = replace(after, worker_rate=rate)
+    if begun and before.depth and after.depth and after.active < after.slots:
+        # The workers take messages as fast as they can, and still have idle slots.
+        rate = max(begun, before.depth - after.depth) / span_s / max(1, after.running)
+        if rate >= QUICK_RATE:
+            after = replace(after, worker_rate=rate)
+        if rate >= QUICK_RATE or not any(each.load and each.load.is_throttled for each in running):
+            # Messages that others took meanwhile did not cost these slots any time.
+            busy_s = begun * (before.slots + after.slots) / 2 / (rate * max(1, after.running))
     interval = _Interval(now, span_s, begun, begun + after.waiting - before.waiting, busy_s)
     kept = (each for each in before.intervals if now - each.ended_at < WINDOW_S)
     stalled_at = now if begun or before.stalled_at is None else before.stalled_at

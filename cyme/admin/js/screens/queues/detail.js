@@ -19,7 +19,7 @@ import {
   stateBadge,
 } from "../../parts.js";
 import { declareQueue, purgeQueue, removeQueue } from "../../queue-actions.js";
-import { workerStepper } from "../../scaling.js";
+import { scalingBadge, workerStepper } from "../../scaling.js";
 import { toast } from "../../toast.js";
 import { queueUrl } from "../../url-form.js";
 import { loaded, waiting } from "../../waiting.js";
@@ -256,7 +256,7 @@ class QueueScreen {
       rows.filter((row) => !row.queues.includes(this.name)),
     ];
     const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
-    const mark = [led, mine.map((row) => [row.name, row.state, row.reason]), others.map((row) => row.name)];
+    const mark = [led, mine.map((row) => [row.name, row.state, row.reason, row.scaling]), others.map((row) => row.name)];
     refill(this.panels.consumers, mark, () => [
       mine.length
         ? h(
@@ -268,6 +268,7 @@ class QueueScreen {
                 {},
                 link(row.name, href("instances", row.name)),
                 stateBadge(row.state, row.reason),
+                scalingBadge(row),
                 h("span", { class: "row-note" }, row.state === "running" ? "" : row.reason),
                 refusal
                   ? null

@@ -1,0 +1,61 @@
+"""An operator sets a scaling policy, and changes the workers of a queue for an hour."""
+
+import time
+from datetime import datetime
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.browser.actions import WORKER_MS, dialog, press, told
+from tests.browser.chromium import barriers
+from tests.waiting import eventually
+
+
+def left_s(instance, member):
+    return datetime.fromisoformat(instance["scaling"][member]).timestamp() - time.time()
+
+
+@pytest.mark.timeout(180)
+def test_a_policy_is_set_and_turned_off(workshop, open_page, axe):
+    workshop.put("/tide/", pool="threads")
+    workshop.put("/tide/queues/waves/")
+    page = open_page(workshop, "/admin/apps/tide")
+    press(page, "Set up scaling")
+    form = dialog(page, "Scale tide by waiting time")
+    press(form, "Save")
+    expect(form).to_contain_text("Enter the most workers.")
+    form.get_by_label("Most workers").fill("3")
+    form.get_by_label("Applies").select_option("1h")
+    press(form, "Save")
+    scaling = page.get_by_role("region", name="Scaling")
+    expect(scaling).to_contain_text("1 to 3 workers, for a wait under 30")
+    expect(scaling).to_contain_text("No scaling")
+    expect(scaling).to_contain_text("1 worker, 0 waiting", timeout=WORKER_MS)
+    expect(page.get_by_role("region", name="Instances")).to_contain_text("scaled")
+    assert barriers(page, axe) == []
+    press(page, "Turn off")
+    press(dialog(page, "Turn off the scaling of tide"), "Turn off")
+    expect(scaling).to_contain_text("Set up scaling")
+    assert workshop.instance("tide", "tide-auto-1")["scaling"] is None
+
+
+@pytest.mark.timeout(180)
+def test_plus_and_minus_last_for_an_hour(workshop, open_page):
+    workshop.put("/hourly/", pool="threads")
+    workshop.put("/hourly/queues/peaks/")
+    workshop.put("/hourly/instances/regular/", queues=["peaks"])
+    workshop.running("hourly", "regular")
+    page = open_page(workshop, "/admin/queues/hourly/peaks")
+    page.get_by_label("for an hour").check()
+    press(page, "Add a worker to peaks")
+    told(page, "it finishes its tasks and is deleted")
+    assert left_s(workshop.instance("hourly", "hourly-1"), "until") == pytest.approx(3600, abs=60)
+    workshop.put("/hourly/instances/hourly-1/", until=1)
+    eventually(lambda: workshop.get("/hourly/instances/") == ["regular"], 60)
+    expect(page.locator(".stepper")).to_have_text("1 worker")
+    press(page, "Remove a worker from peaks")
+    press(dialog(page, "Stop regular for an hour"), "Stop")
+    expect(page.locator(".stepper")).to_have_text("0 workers")
+    told(page, "regular stops for an hour")
+    stopped = workshop.instance("hourly", "regular")
+    assert left_s(stopped, "stopped_until") == pytest.approx(3600, abs=60)
