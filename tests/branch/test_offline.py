@@ -20,6 +20,7 @@ from cyme.branch.directory import (
 from cyme.branch.offline import open_directory
 from cyme.branch.offline.transport import InProcess
 from cyme.brokers.embedded.broker import EmbeddedBroker
+from cyme.cli.main import run
 from cyme.client import Client, NotFound, NotSupported, Timeout, Unavailable
 from cyme.client.messages import Deadline, Request
 from cyme.errors import DatabaseUnusable, DirectoryUnusable
@@ -61,6 +62,19 @@ def test_keeps_what_was_written(directory):
         assert (worker.workdir, worker.branch) == ("/srv", "b1")
         assert (client.branches, client.cluster().fenced) == (["b1"], True)
         assert [event.kind for event in client.events()] == ["app.created"]
+
+
+def test_a_deploy_waits_in_the_directory_until_the_branch_runs(directory, capsys):
+    with open_directory(directory) as client:
+        client.add("shop", workdir="/srv/42").instances.add("w1")
+    assert run(["-L", "-D", str(directory), "deploy", "shop", "workdir=/srv/43"]) == 0
+    assert "The release continues when the branch runs." in capsys.readouterr().err
+    with open_directory(directory) as client:
+        assert client["shop"].releases.get(1).state == "checking"
+        assert client["shop"].workdir == "/srv/42"
+    assert run(["-L", "-D", str(directory), "rollback", "shop"]) == 0
+    with open_directory(directory) as client:
+        assert client["shop"].releases.get(1).state == "reverting"
 
 
 def test_a_branch_that_does_not_run_has_left_and_takes_instances_all_the_same(directory):

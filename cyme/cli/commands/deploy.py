@@ -102,6 +102,11 @@ def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
     waits = not (dry_run or session.given.nowait or session.given.local)
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)
+    elif session.given.local and not dry_run and not release["ended_at"]:
+        session.say(
+            f"The release continues when the branch runs. 'cyme wait app {release['app']}' waits "
+            "for it then."
+        )
     if session.given.output is not None:
         print_rows(session, kinds.RELEASES, [release], single=True)
     if waits and not release["ended_at"]:
