@@ -40,6 +40,14 @@ def test_tries_again_as_it_is_told_to_and_never_what_has_an_effect_each_time(ans
         assert len(server.asked) == attempts
 
 
+def test_a_request_that_did_nothing_is_sent_again_whatever_it_is():
+    remedy = {"action": "repeat", "text": "in any words"}
+    loading = says({"detail": "It loads.", "remedies": [remedy]}, 503, Retry_After="0")
+    with serving(loading, says({})) as server:
+        Client(server.url, retries=2, timeout_s=5).retry("u1")
+        assert len(server.asked) == 2
+
+
 def test_an_unnamed_instance_is_created_once_however_often_it_is_tried():
     made = says({"name": "x", "app": "foo"}, 201)
     with serving(closes, made) as server:

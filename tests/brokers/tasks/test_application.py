@@ -151,8 +151,9 @@ while not os.path.exists("go"):
 """
     shop = load(slow + APPLICATION, BROKER="memory://")
     for _ in range(2):
-        with pytest.raises(BrokerUnavailable, match="still being loaded"):
+        with pytest.raises(BrokerUnavailable, match="still being loaded") as caught:
             shop.send(request(), timeout_s=0.1)
+        assert [each.action for each in caught.value.remedies] == ["repeat"]
     assert not shop.is_loaded
     first = shop._process
     (tmp_path / "go").touch()
