@@ -139,7 +139,8 @@ class Calls:
                     wait_s = pause_s
                 else:
                     wait_s = math.inf if exc.retry_after_s is None else exc.retry_after_s
-                    is_safe = request.is_idempotent or REPEAT in exc.remedies
+                    did_nothing = any(each.action == REPEAT.action for each in exc.remedies)
+                    is_safe = request.is_idempotent or did_nothing
                     may_repeat = is_safe and wait_s <= self._retry_after_s_max
                 left_s = math.inf if deadline.timeout_s is None else deadline.left_s() or 0.0
                 if not may_repeat or attempt == self._retries or wait_s >= left_s:

@@ -38,6 +38,7 @@ from cyme.supervisor.rules.rollout import (
     GateRun,
     WorkerProgress,
 )
+from cyme.supervisor.rules.task_comparison import TaskRun
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -56,6 +57,9 @@ RETRY_S = (5.0, 60.0)
 GATE_POLL_S = 0.5
 GATE_AGAIN_S = 10.0
 GATES_MAX = 3
+
+#: A branch reports at most this many of a worker's running tasks.
+ACTIVE_MAX = 200
 
 ERROR_CHARS_MAX = 1000
 _UNFORESEEN = "internal error in the branch; see its log"
@@ -170,6 +174,22 @@ class ReleaseChecks(UseCases):
 
     def forget(self, app: str) -> None:
         self._works.pop(app, None)
+
+    @remote(writes=False)
+    def active_tasks_here(self, instance: str, *, timeout_s: float) -> tuple[TaskRun, ...] | None:
+        """Ask a worker which tasks it runs; None if it is silent."""
+        record = self._find.owned(instance)
+        control = self._brokers.control(self._find.broker_of(record))
+        active = control.ask([record.node], "active", {}, timeout_s=timeout_s / 2).get(record.node)
+        if not isinstance(active, list):
+            return None
+        now = self._clock.wall()
+        return tuple(
+            TaskRun(
+                name=str(name), instance=instance, has_ended=False, runtime_s=max(0.0, now - at)
+            )
+            for name, at in _starts(active)[:ACTIVE_MAX]
+        )
 
     @remote(writes=False)
     def tasks_hang_here(self, instance: str, task: str, *, timeout_s: float) -> bool | None:
@@ -330,13 +350,17 @@ def has_ended_none(stats: Mapping[str, object], active: object, task: str, at: f
     """Return whether a worker still runs all tasks of a name that it had begun at some moment."""
     total = stats.get("total")
     begun = total.get(task) if isinstance(total, Mapping) else None
-    running = sum(
-        each.get("name") == task and isinstance(start := each.get("time_start"), float | int)
-        and start <= at
-        for each in (active if isinstance(active, list) else ())
-        if isinstance(each, Mapping)
-    )  # fmt: skip
+    running = sum(name == task and start <= at for name, start in _starts(active))
     return isinstance(begun, int) and 0 < begun <= running
+
+
+def _starts(active: object) -> list[tuple[object, float]]:
+    """Return the name and the start of each task in a worker's answer to ``active``."""
+    return [
+        (each.get("name"), start)
+        for each in (active if isinstance(active, list) else ())
+        if isinstance(each, Mapping) and isinstance(start := each.get("time_start"), float | int)
+    ]
 
 
 def _awaits_gate(release: Release, instance: str) -> bool:

@@ -333,13 +333,26 @@ class ReleaseDriver(UseCases):
             for task in self._lately(release, old)
             if (task.started_at or 0.0) >= (starts.get(task.instance or "") or 0.0)
         ]
+        runs = self._runs(release, of_new)
+        if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
+            runs = self._active(release, fleet) or runs
         return compare(
-            self._runs(release, of_new),
+            runs,
             self._runs(release, of_old),
             attention.earlier[1],
             is_strict=release.kind is ReleaseKind.DEPLOY,
             known_to_end=attention.known_to_end,
         )
+
+    def _active(self, release: Release, fleet: Fleet) -> list[TaskRun]:
+        """Ask the first worker for its tasks, whose events are lost if their collector died."""
+        ask = self._controller.release_checks.active_tasks_here
+        for branch, report in fleet.reports.items():
+            if any(each.instance == release.first and each.is_current for each in report.workers):
+                with suppress(CymeError):
+                    active = self._owners.at(branch, ask, instance=release.first, timeout_s=ASK_S)
+                    return [each for each in active or () if each.name != release.gate]
+        return []
 
     def _lately(self, release: Release, instances: Iterable[str]) -> list[TaskSighting]:
         """Return the latest tasks of some instances, and those that have run for long."""

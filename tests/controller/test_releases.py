@@ -201,18 +201,19 @@ def silent(*_, **__):
 
 
 @pytest.mark.parametrize(
-    ("stats", "state"),
+    ("stats", "events", "state"),
     [
-        (lambda *_, **__: {"total": {"shop.charge": 2}}, ReleaseState.REVERTING),
-        (lambda *_, **__: {"total": {"shop.charge": 122}}, ReleaseState.RUNNING),
-        (silent, ReleaseState.FIRST),
+        (lambda *_, **__: {"total": {"shop.charge": 2}}, 2, ReleaseState.REVERTING),
+        (lambda *_, **__: {"total": {"shop.charge": 2}}, 0, ReleaseState.REVERTING),
+        (lambda *_, **__: {"total": {"shop.charge": 122}}, 2, ReleaseState.RUNNING),
+        (silent, 2, ReleaseState.FIRST),
     ],
 )
-def test_tasks_hang_only_if_their_worker_confirms_the_events(town, monkeypatch, stats, state):
+def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events, state):
     house, first = on_trial(town)
     name, now = house.records.release("shop").first, house.clock.wall()
     tasks = {
-        "STARTED": [("shop.charge", name, now, None)] * 2,
+        "STARTED": [("shop.charge", name, now, None)] * events,
         "SUCCESS": [("shop.charge", "w0", now - 9, 0.1)] * 30,
     }
 
@@ -234,7 +235,8 @@ def test_tasks_hang_only_if_their_worker_confirms_the_events(town, monkeypatch, 
     monkeypatch.setattr(house.service.task_reports, "recent", recent)
     monkeypatch.setattr(FakeControl, "stats", stats)
     monkeypatch.setattr(FakeControl, "ask", lambda _, nodes, *a, **k: {nodes[0]: active})
-    house.clock.advance(40.0)
+    for each in (house, first):
+        each.clock.advance(40.0)
     if driven(house, 1).state is ReleaseState.FIRST:  # the worker's word counts from the next look
         house.clock.advance(2.0)
         driven(house, 1)

@@ -5,6 +5,7 @@ import { field } from "../../dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { bytes, count, duration, figure, millis, NOTHING, plural, shortly } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
+import { PARAMETERS } from "../../parameters.js";
 import {
   breakable,
   button,
@@ -375,7 +376,8 @@ class InstanceScreen {
         ),
       ];
     }
-    const attributes = { min: "1", max: "10000", inputmode: "numeric", disabled: Boolean(refusal) };
+    const limits = PARAMETERS.instance.find(({ name }) => name === "max_concurrency");
+    const attributes = { min: `${limits.least}`, max: `${limits.most}`, inputmode: "numeric", disabled: Boolean(refusal) };
     const least = field({
       name: "min",
       label: "Min concurrency",
