@@ -239,7 +239,8 @@ class Adoptions(UseCases):
         is_off = twin is None or not self._find.effective(twin).is_enabled
         is_given_up = is_off and before.state is not AdoptionState.FAILED
         if before.state is AdoptionState.STARTING:
-            after = after_start(before, twin and self._controller.statuses.of(twin).status, now)
+            status = None if twin is None else self._controller.statuses.of(twin).status
+            after = after_start(before, status, now)
             if is_alive:  # a worker that appears after its end may be its successor
                 after = replace(after, others=tuple(each.process for each in workers))
         elif before.state is AdoptionState.STOPPING and is_alive:

@@ -29,7 +29,7 @@ from cyme.models.unmanaged_workers import WorkerProfile
 ANSWER_S: Final = 15.0
 
 _CODE: Final = ("celery_app", "workdir", "python")
-_OF_APPS: Final = (*_CODE, "env", "broker", "result_backend")
+_OF_APPS: Final[Sequence[str]] = (*_CODE, "env", "broker", "result_backend")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,7 +92,8 @@ class Twins(UseCases):
         }
         name = app.name if app else wish.app or self._new_app_name(worker)
         adoption = self._adoption(worker, name, wish, {**given, "queues": ",".join(queues)}, told)
-        declared = {each.name for each in (*application.queues, *self._records.queues_of(name))}
+        declared = {each.name for each in application.queues}
+        declared.update(each.name for each in self._records.queues_of(name))
         return Twin(
             adoption=replace(
                 adoption,
