@@ -2,6 +2,7 @@
 
 import re
 
+from cyme.controller.adoptions import EVENTS as ADOPTION_EVENTS
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.alerts.rules import AlertState
@@ -26,6 +27,7 @@ _MADE = {
     *(f"instance.{word}" for word in ("pending", "unknown", "unresponsive")),
     *(f"schedule.{word}" for word in ("created", "changed", "refused", "skipped")),
     *(f"release.{state}" for state in ReleaseState if state is not ReleaseState.CHECKING),
+    *ADOPTION_EVENTS.values(),
     *(f"alert.{state}" for state in AlertState),
     *(f"task.{action}" for action in TaskEventKind),
 }
