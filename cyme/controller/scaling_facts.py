@@ -290,7 +290,7 @@ class ScalingFacts:
             limit=OUTCOMES_MAX,
         )
         try:
-            tasks = self._controller.task_reports.recent(wanted, timeout_s=WORKERS_S)
+            tasks = self._controller.task_reports.recent(wanted, timeout_s=QUEUES_S)
         except CymeError:
             return ()
         offset_s = clock.monotonic() - clock.wall()

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
-from dataclasses import replace
 from typing import Final
 
 from cyme.lazy_dataclasses import dataclass
@@ -77,18 +76,18 @@ def grown(
 
 def judged(growth: Growth, outcomes: Iterable[Outcome], now: float) -> Growth:
     """Return the history with a ceiling if failures have risen, or without a disproved one."""
-    if growth.ceiling is not None:
-        since = growth.changed_at + SETTLE_S
-        is_disproved = _tally(outcomes, since).is_worse_than(growth.ceiling.tally)
-        return Growth(changed_at=since) if is_disproved else growth
-    tally = _tally(outcomes, growth.changed_at)
-    better = [size for size in growth.sizes if tally.is_worse_than(size.tally)]
+    ceiling, sizes = growth.ceiling, growth.sizes
+    tally = _tally(outcomes, growth.changed_at + (SETTLE_S if ceiling else 0.0))
+    if ceiling is not None and (ceiling.tally.ended >= TASKS_MIN or not sizes):
+        is_disproved = tally.is_worse_than(ceiling.tally)
+        return Growth(changed_at=growth.changed_at + SETTLE_S) if is_disproved else growth
+    better = [size.tally.share for size in sizes if tally.is_worse_than(size.tally)]
     if not better:
         return growth
-    fewest = min(size.tally.share for size in better)
-    ceiling = [size for size in better if size.tally.share < fewest + RISE_MIN][-1]
-    reason = f"failures rose from {ceiling.tally.share:.0%} to {tally.share:.0%} when it grew"
-    return replace(growth, changed_at=now, ceiling=ceiling, reason=reason)
+    # A size that ran too few tasks to be judged gets a try. The sizes before it stay in reserve.
+    place = max(n for n, size in enumerate(sizes) if size.tally.share < min(better) + RISE_MIN)
+    reason = f"failures rose from {min(better):.0%} to {tally.share:.0%} when it grew"
+    return Growth(sizes=sizes[:place], changed_at=now, ceiling=sizes[place], reason=reason)
 
 
 def _tally(outcomes: Iterable[Outcome], since: float) -> Tally:

@@ -1,0 +1,19 @@
+"""The choice of the size to which a group returns when its failures rise."""
+
+from cyme.supervisor.rules.scaling.facts import Outcome
+from cyme.supervisor.rules.scaling.failures import SETTLE_S, Growth, Size, Tally, judged
+
+SMALL, UNTRIED = Size(1, False, Tally(50, 0)), Size(1, True, Tally(2, 0))
+
+
+def failing(at):
+    return [Outcome(at, has_failed=True)] * 20
+
+
+def test_a_size_that_ran_few_tasks_is_tried_before_a_smaller_one():
+    first = judged(Growth(sizes=(SMALL, UNTRIED), changed_at=0.0), failing(1.0), 10.0)
+    assert first.ceiling == UNTRIED
+    assert judged(first, failing(11.0), 50.0) == first
+    second = judged(first, failing(10.0 + SETTLE_S), 50.0)
+    assert second.ceiling == SMALL
+    assert judged(second, failing(50.0 + SETTLE_S), 90.0).ceiling is None
