@@ -6,6 +6,7 @@ import re
 import signal
 import sys
 import time
+from dataclasses import replace
 
 import gevent
 import psutil
@@ -67,7 +68,8 @@ class Shop:
 
     def launch(self, name, **more):
         more = {"workdir": str(self.place), "python": PYTHON, "pool": "solo", **more}
-        return launch(self.ground.broker_url, instance=name, **more)
+        wanted = launch(self.ground.broker_url, instance=name, **more)
+        return replace(wanted, config=(("task_time_limit", "(int)99"),))
 
     def start(self, name, **more):
         wanted = self.launch(name, **more)
