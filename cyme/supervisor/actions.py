@@ -210,7 +210,8 @@ class ActionRunner:
             files=application.files if application else (),
             not_before=managed.restart_asked_at,
         )
-        case = Situation(managed.desired, ObservedState(), self._policy, managed.name, memory.since)
+        began = self._clock.monotonic()
+        case = Situation(managed.desired, ObservedState(), self._policy, managed.name, began)
         if source is not None:
             managed.loading = gevent.getcurrent(), source
         try:
@@ -219,6 +220,7 @@ class ActionRunner:
             )
         finally:
             managed.loading, managed.loads_long = None, False
+        managed.memory = decide.preloaded(managed.memory, self._clock.monotonic() - began)
         if managed.launch != launch:
             raise _Withheld("its settings changed while its application was loaded")
         return why

@@ -4,6 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cyme.supervisor.rules.decide import preloaded
 from cyme.supervisor.rules.restart_policy import charged, why_not_forked
 from cyme.supervisor.rules.state import CLEAN, Memory, RestartPolicy, RestartRecord
 
@@ -68,3 +69,8 @@ def test_jitter_spreads_a_fleet_that_fell_together():
 def test_the_successor_of_a_worker_that_never_answered_starts_cold(record, ran_before, is_cold):
     memory = Memory(since=0.0, record=record, ran_before=ran_before)
     assert bool(why_not_forked(memory)) is is_cold
+
+
+def test_the_longest_load_is_remembered():
+    memory = preloaded(Memory(start_took_s=5.0), waited_s=40.0)
+    assert preloaded(memory, waited_s=0.1).load_took_s == 40.0

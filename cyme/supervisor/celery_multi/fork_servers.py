@@ -7,7 +7,7 @@ Laws:
   began to load;
 * a server ends ``LIFE_S`` after it has loaded, when no instance uses it, and with its branch;
 * the end of a server affects no worker;
-* every failure of a server leads to a cold start, and never to a failed one.
+* a server that fails to load or to fork leads to a cold start, and never to a failed one.
 """
 
 from __future__ import annotations

@@ -86,6 +86,11 @@ def loading(memory: Memory) -> Decision:
     )
 
 
+def preloaded(memory: Memory, waited_s: float) -> Memory:
+    """Return the memory after a start has waited for a fork server to load the application."""
+    return replace(memory, load_took_s=max(memory.load_took_s, memory.start_took_s, waited_s))
+
+
 def started(memory: Memory, process: Process, desired: DesiredState, now: float) -> Memory:
     return memory.turned(
         InstanceState.STARTING,

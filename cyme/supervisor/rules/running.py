@@ -166,7 +166,8 @@ def _not_answered_yet(case: Situation, memory: Memory) -> Decision:
 def start_limit_s(case: Situation, memory: Memory) -> float:
     """Return how long a worker may take from its start to its first answer."""
     policy, others = case.policy, case.observed.starts_under_way
-    as_before_s = min(START_FACTOR * memory.start_took_s, START_FACTOR_MAX * policy.start_timeout_s)
+    took_s = max(memory.start_took_s, memory.load_took_s)
+    as_before_s = min(START_FACTOR * took_s, START_FACTOR_MAX * policy.start_timeout_s)
     return max(policy.start_timeout_s, as_before_s) + policy.start_timeout_s_each * others
 
 

@@ -171,6 +171,8 @@ class Memory:
     process: Process | None = None
     starts: int = 0  # how often it was started, the adopted start included
     start_took_s: float = 0.0  # from its last start to the first answer, or to its end in vain
+    #: The longest start so far with ``preload``. A quick fork says nothing about the next load.
+    load_took_s: float = 0.0
     answered_since: float | None = None  # since when it answers without a failure
     ran_before: bool = False  # whether the worker before this one, or before the next, had answered
     trouble: str = ""  # why it failed last, in words
