@@ -27,13 +27,13 @@ def test_a_cold_start_is_explained_while_preload_is_set(world):
 
 
 def test_a_quick_fork_does_not_shorten_the_time_for_the_next_load(world):
-    world.workers.boot_s = 6.0
+    world.workers.boot_s = 25.0
     world.put("w1")
-    world.pass_time(10)
+    world.pass_time(30)
     world.workers.boot_s = 1.0
     world.put("w1", preload=True)
     for _ in range(2):
         world.supervisor.restart("w1")
         world.pass_time(10)
     first, second = (timeout_s for _, _, timeout_s in world.workers.preloads)
-    assert first == second >= 12
+    assert first == second >= 50
