@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import random
 import time
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -64,7 +64,7 @@ def limit(run: Run) -> None:
     sender = Thread(target=_send, args=(run.broker, count), daemon=True)
     sender.start()
     killed: dict[int, float] = {}
-    progress = _started(run)
+    progress = _ended(run)
     for number in range(kills):
         next(each for each in progress if each >= count * (number + 1) / (kills + 2))
         victim = VICTIMS[number % len(VICTIMS)]
@@ -72,9 +72,9 @@ def limit(run: Run) -> None:
             killed |= _kill_worker(run, branches["one"])
         else:
             _kill_branches(run, branches, [random.choice(ids)] if victim == "branch" else ids)
-    with suppress(BenchmarkFailed):  # the tasks that have not started by then are lost
+    with suppress(BenchmarkFailed):  # the tasks that have not ended by then are lost
         next(each for each in progress if each >= count)
-    time.sleep(2.0)
+    time.sleep(2 * TASK_S[1])
     _judge(run, _calls(run, killed), count)
     run.add("kills", kills)
 
@@ -85,13 +85,13 @@ def _send(broker: str, count: int) -> None:
             celery.send_task("call", (number, random.uniform(*TASK_S)), queue="calls")
 
 
-def _started(run: Run) -> Iterator[int]:
-    """Yield how many different tasks have started, twice a second."""
+def _ended(run: Run) -> Iterator[int]:
+    """Yield how many different tasks have ended, twice a second."""
     numbers, grew_at, rest = set[str](), time.monotonic(), ""
     with (run.directory / "calls").open() as file:
         while time.monotonic() - grew_at < STALLED_S:
             *lines, rest = (rest + file.read()).split("\n")
-            numbers.update(line.split()[1] for line in lines)
+            numbers.update(line.split()[1] for line in lines if line.startswith("end"))
             grew_at = time.monotonic() if lines else grew_at
             yield len(numbers)
             time.sleep(0.5)
@@ -125,18 +125,18 @@ def _kill_branches(run: Run, branches: dict[str, Branch], ids: Sequence[str]) ->
 
 
 def _calls(run: Run, killed: Mapping[int, float]) -> list[Call]:
-    calls, begun = [], {}
+    calls, begun = [], defaultdict[tuple[int, int], list[float]](list)
     for line in (run.directory / "calls").read_text().splitlines():
         kind, number, moment, worker = line.split()
         if kind == "start":
-            begun[int(number), int(worker)] = float(moment)
-        elif (start := begun.pop((int(number), int(worker)), None)) is not None:
+            begun[int(number), int(worker)].append(float(moment))
+        else:
+            start = begun[int(number), int(worker)].pop(0)
             calls.append(Call(int(number), start, float(moment), is_killed=False))
-    for (task, session), start in begun.items():
+    for (task, session), starts in begun.items():
         # A task without an end, whose worker was not killed, counts as running for ever.
-        calls.append(
-            Call(task, start, max(start, killed.get(session, float("inf"))), is_killed=True)
-        )
+        end = killed.get(session, float("inf"))
+        calls += [Call(task, start, max(start, end), is_killed=True) for start in starts]
     return calls
 
 
@@ -152,7 +152,7 @@ def _judge(run: Run, calls: Sequence[Call], count: int) -> None:
         if running == AT_ONCE and moment <= until:
             full.append(moment)
         used_s += running * max(0.0, min(following, until) - moment)
-    times = Counter(each.number for each in calls)
+    times = Counter(each.number for each in calls if not each.is_killed)
     run.add("tasks", count)
     run.add("most at once, over the limit", most - AT_ONCE)
     run.add(
@@ -166,4 +166,4 @@ def _judge(run: Run, calls: Sequence[Call], count: int) -> None:
     run.add("tasks/s", sum(each <= until for each in starts) / (until - starts[0]))
     run.add("tasks lost", count - len(times))
     run.add("tasks cut by a kill", sum(each.is_killed for each in calls))
-    run.add("tasks run twice", times.total() - len(times))
+    run.add("tasks completed twice", times.total() - len(times))

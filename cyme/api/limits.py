@@ -12,13 +12,13 @@ from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Flag, ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
+from cyme.controller.limits import APPS_AT_A_TIME
 from cyme.errors import CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
 
 #: The broker has this long for the figures of an app, in seconds.
 USAGE_S: Final = 5.0
-APPS_AT_A_TIME: Final = 8
 
 _Count = Annotated[int, Meta(ge=1, le=AT_ONCE_MAX, description=f"a number from 1 to {AT_ONCE_MAX}")]
 _Rate = Annotated[str, Meta(max_length=64, description="starts in a period, like 100/m or 5/10s")]
@@ -75,15 +75,14 @@ class LimitsResource(Resource):
 
     @operation("List the limits of all apps", "GET /cluster/limits", takes=LimitListParameters)
     def list_all_limits(self, req: ApiRequest) -> Sequence[LimitReply]:
-        limits, apps = self._service.limits, [str(each.name) for each in self._service.apps.all()]
+        limits, apps = self._service.limits, self._service.limits.limited_apps()
         found = {app: [self._reply(app, each) for each in limits.all(app)] for app in apps}
 
         def read(app: str) -> None:
             found[app] = self._with_usage(app)
 
         if req.given["usage"]:
-            limited = [app for app in apps if limits.all(app, removed=True)]
-            for_all(limited, read, at_once_max=APPS_AT_A_TIME, timeout_s=2 * USAGE_S)
+            for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=2 * USAGE_S)
         return [each for app in apps for each in found[app]]
 
     @operation("Show a limit", "GET /{app}/limits/{name}")

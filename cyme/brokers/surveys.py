@@ -80,9 +80,9 @@ class LimitReader(Protocol):
         """Return the figures of each of an app's limits."""
 
     def lines(
-        self, broker: Broker, limits: Sequence[tuple[str, Limit]], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
     ) -> AbstractContextManager[Mapping[str, str]]:
         """Name the queues in which tasks wait for some limits, each with the tasks' own queue.
 
-        ``limits`` are pairs of an app and a limit. The queues exist until the end of the block.
+        The queues exist until the end of the block.
         """

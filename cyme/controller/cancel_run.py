@@ -188,12 +188,39 @@ class CancelRun:
                 search.add_waiting(waiting)
                 self._unread.update(waiting.unread)
                 self._shows_taken = waiting.shows_taken
+            self._read_lines(search, passes, deadline, may_take=may_take)
         except CymeError as exc:
             self._reports.append(
                 shortfall(f"The tasks that wait in queues are not known. {exc.detail}")
             )
         else:
             self._has_read_all = not self._unread
+
+    def _read_lines(
+        self, search: CancelSearch, passes: ExitStack, deadline: float, *, may_take: bool
+    ) -> None:
+        """Read the tasks that have left their queues to wait for a limit."""
+        controller, parts = self._controller, self._parts
+        for app in controller.limits.limited_apps():
+            broker = controller.find.broker_of(controller.find.app(app))
+            if parts.limit_reader is None or parts.browser is None or not self._plan.is_of(broker):
+                continue
+            limits = controller.limits.all(app, removed=True)
+            found = parts.limit_reader.lines(broker, app, limits, timeout_s=ANSWER_S)
+            lines = {
+                name: at for name, at in passes.enter_context(found).items() if self._includes(at)
+            }
+            if lines:
+                left_s = deadline - parts.clock.monotonic()
+                browsing = parts.browser.browse(broker, lines, may_take=may_take, timeout_s=left_s)
+                waiting = passes.enter_context(browsing)
+                search.add_waiting(
+                    each._replace(queue=lines[each.queue])
+                    for each in waiting
+                    if each.queue in lines
+                )
+                for name, count in waiting.unread.items():
+                    self._unread[lines.get(name, name)] += count
 
     def _ask_workers(self, search: CancelSearch) -> None:
         if (surveys := self._parts.surveys) is not None:

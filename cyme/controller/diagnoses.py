@@ -14,6 +14,7 @@ from typing import Final
 import gevent
 
 from cyme.brokers.keys import Access, queues_at
+from cyme.controller.diagnosis.limits import limit_facts
 from cyme.controller.diagnosis.question import Asked, joined
 from cyme.controller.schedule_runs import queue_of
 from cyme.controller.use_cases import UseCases, remote
@@ -26,6 +27,7 @@ from cyme.monitoring.diagnosis.cluster import with_cluster
 from cyme.monitoring.diagnosis.compatibility import as_received, for_any_release
 from cyme.monitoring.diagnosis.diagnose import diagnose, over
 from cyme.monitoring.diagnosis.findings import Diagnosis, Finding, together
+from cyme.monitoring.diagnosis.limits import with_limits
 from cyme.monitoring.diagnosis.words import duration
 from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
 from cyme.monitoring.task_filter import TaskFilter
@@ -64,6 +66,21 @@ class Diagnoses(UseCases):
                 "Only a running branch can find out why tasks are stuck. Start the branch and ask "
                 "again."
             )
+        if not self._controller.limits.limited_apps():
+            return self._of_subject(subject, app)
+        is_id = bool(_TASK_ID.fullmatch(subject))
+        gathering = gevent.spawn(
+            limit_facts, self._controller, subject, app, is_id=is_id, timeout_s=TIMEOUT_S
+        )
+        try:
+            found = self._of_subject(subject, app)
+            limits, unread = gathering.get()
+        finally:
+            gathering.kill(block=False)
+        gaps = (f"the tasks that wait for the limits of {each}" for each in unread)
+        return with_limits(replace(found, unknown=(*found.unknown, *gaps)), limits)
+
+    def _of_subject(self, subject: str, app: str | None) -> Diagnosis:
         deadline = self._deadlines.after(TIMEOUT_S)
         if not subject and app is None:
             return _shortened(self._with_cluster(lambda: self._ask(self._places(None), TIMEOUT_S)))

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
-from cyme.errors import NotFound, NotSupported, Remedy, TooLarge
+from cyme.errors import CymeError, NotFound, NotSupported, Remedy, TooLarge
+from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
 from cyme.models.policies import policy_name, value_of
@@ -19,6 +21,8 @@ if TYPE_CHECKING:
 
 #: The figures of the broker serve all who ask for this long, in seconds.
 FRESH_S: Final = 0.5
+
+APPS_AT_A_TIME: Final = 8
 
 
 class Limits(UseCases):
@@ -99,6 +103,21 @@ class Limits(UseCases):
             return ()
         broker = self._find.broker_of(self._find.app(app))
         return self._owners.at_leader(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
+
+    def limited_apps(self) -> list[str]:
+        """Return the apps that have, or had, a limit."""
+        return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]
+
+    def usages(self, apps: Sequence[str], *, timeout_s: float) -> dict[str, Sequence[LimitUsage]]:
+        """Return the figures of several apps; an app whose broker does not answer is left out."""
+        found = {}
+
+        def read(app: str) -> None:
+            with suppress(CymeError):
+                found[app] = self.usage(app, timeout_s=timeout_s)
+
+        for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
+        return found
 
     @remote(writes=False)
     def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:

@@ -122,7 +122,9 @@ class ScalingFacts:
         if missed := watched - depths.keys():
             raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
         loads = self._ask(probe, instances, unmanaged, question.bounds)
-        due = self._due_queues(app, names)
+        # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
+        limited = self._controller.limits.usage(app.name, timeout_s=QUEUES_S)
+        due = self._due_queues(app, names).union(*(each.waiting for each in limited))
         groups = []
         for queues in names:
             # The narrowest group answers for a queue that several share.
@@ -141,7 +143,8 @@ class ScalingFacts:
                 Group(
                     queues=queues,
                     workers=tuple(workers),
-                    depth=sum(depths[each] for each in own),
+                    depth=sum(depths[each] for each in own)
+                    + sum(it.ready_in(own) for it in limited),
                     new_slots=workers[-1].slots_max if workers and unmanaged else new_slots,
                     stays_awake=not due.isdisjoint(own),
                     outcomes=self._outcomes(app, workers) if queues in with_outcomes else (),

@@ -29,8 +29,8 @@ TASK_CHARS_MAX: Final = 255
 
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 _RATE: Final = re.compile(
-    r"([0-9]{1,9})(?:\s*/\s*([0-9]{0,9})\s*"
-    r"(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?))?",
+    r" *([0-9]{1,9})(?: */ *([0-9]{0,9}) *"
+    r"(s|secs?|seconds?|m|mins?|minutes?|h|hours?|d|days?))? *",
     re.IGNORECASE | re.ASCII,
 )
 
@@ -41,15 +41,10 @@ class Rate(NamedTuple):
     starts: int
     period_s: int
 
-    def __str__(self) -> str:
-        unit = next(unit for unit in reversed(_UNITS_S) if self.period_s % _UNITS_S[unit] == 0)
-        count = self.period_s // _UNITS_S[unit]
-        return f"{self.starts}/{count if count > 1 else ''}{unit}"
-
 
 def read_rate(text: str) -> Rate:
     """Read ``100/m`` or ``5/10s``. A number alone is per second, as in Celery."""
-    found = _RATE.fullmatch(text.strip())
+    found = _RATE.fullmatch(text)
     if found is None:
         raise InvalidRequest.of(
             "rate", "must be a whole number of starts in a period: 100/m, 5/10s, 1000/h or 1/d"
@@ -110,6 +105,10 @@ class LimitUsage:
     def waiting_count(self) -> int:
         return sum(self.waiting.values())
 
+    def ready_in(self, queues: Iterable[str]) -> int:
+        """Return how many tasks of some queues at most could start now."""
+        return min(self.ready, sum(self.waiting.get(queue, 0) for queue in queues))
+
 
 def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
     """Return a limit with some fields changed; None removes a field."""
@@ -127,7 +126,9 @@ def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
         raise InvalidRequest.of("at_once", "a limit needs at_once, rate, or both")
     if after.total is not None and after.per is None:
         raise InvalidRequest.of("total", "needs per; without per, at_once is the total")
-    return after if after.rate is None else replace(after, rate=str(read_rate(after.rate)))
+    if after.rate is not None:
+        read_rate(after.rate)  # it stays as it was written, so a fleet file finds it unchanged
+    return after
 
 
 def limits_in(policies: Iterable[Policy]) -> list[Limit]:

@@ -51,6 +51,7 @@ class TaskEventKind(StrEnum):
 
     SENT = "sent"
     RECEIVED = "received"
+    PARKED = "parked"  # a worker has moved it to the broker, where it waits for a limit
     STARTED = "started"
     SUCCEEDED = "succeeded"
     FAILED = "failed"
@@ -70,6 +71,7 @@ CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})
 STATES: Final[Mapping[TaskEventKind, str]] = {
     TaskEventKind.SENT: "PENDING",
     TaskEventKind.RECEIVED: "RECEIVED",
+    TaskEventKind.PARKED: "PENDING",
     TaskEventKind.STARTED: "STARTED",
     TaskEventKind.SUCCEEDED: "SUCCESS",
     TaskEventKind.FAILED: "FAILURE",

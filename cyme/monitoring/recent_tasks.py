@@ -96,6 +96,7 @@ class SeenTask:
     received_at: float | None = None
     started_at: float | None = None
     retried_at: float | None = None
+    parked_at: float | None = None
     ended_at: float | None = None
     resent_at: float | None = None
     waits_again: bool = False
@@ -139,6 +140,7 @@ class SeenTask:
         if kind is TaskEventKind.RECEIVED:
             self.deliveries = 1 if retries > self.retries else self.deliveries + 1
             self.has_eta = event.has_eta
+        self.deliveries -= kind is TaskEventKind.PARKED  # its next receipt is no redelivery
         self.followers = event.followers or self.followers
         self.retries = max(self.retries, retries)
         if kind is TaskEventKind.SENT:

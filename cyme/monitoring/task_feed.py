@@ -57,6 +57,7 @@ Cursor = tuple[int, int]
 _WORDS: Final = {
     TaskEventKind.SENT: "was sent",
     TaskEventKind.RECEIVED: "was received",
+    TaskEventKind.PARKED: "waits for a limit",
     TaskEventKind.STARTED: "was started",
     TaskEventKind.SUCCEEDED: "succeeded",
     TaskEventKind.FAILED: "failed",

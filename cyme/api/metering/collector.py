@@ -46,6 +46,9 @@ INSTANCES_MAX: Final = 1_000
 QUEUES_MAX: Final = 1_000
 WORKERS_MAX: Final = 1_000
 
+#: The brokers have this long for the figures of limits, in seconds.
+LIMITS_S: Final = 2.0
+
 #: Of more rows of tasks than this the workers are told together.
 TASK_ROWS_MAX: Final = 2_000
 
@@ -103,6 +106,7 @@ class MetricsCollector:
             _of_database(measures),
             _of_queues(figures.queues, self._service.parts.records.place_of),
             _of_scaling(self._service),
+            _of_limits(self._service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self._service.events.now(), self._service),
         ):
@@ -208,6 +212,23 @@ def _of_scaling(service: Controller) -> Iterator[Family]:
     yield _family(
         "cyme_scaling_wait_seconds", [(app, max(its)) for app, its in waits.items() if its]
     )
+
+
+def _of_limits(service: Controller) -> Iterator[Family]:
+    """Yield the limits of the apps whose broker this branch leads, so each is reported once."""
+    limits = service.limits
+    apps = [app for app in limits.limited_apps() if service.leads_events_of(service.find.app(app))]
+    usages = limits.usages(apps, timeout_s=LIMITS_S)
+    rows = [((app, each.task), each) for app, its in usages.items() for each in its]
+    yield _family("cyme_limit_in_use", [(at, each.in_use) for at, each in rows])
+    yield _family("cyme_limit_waiting", [(at, each.waiting_count) for at, each in rows])
+    yield _family("cyme_limit_ready", [(at, each.ready) for at, each in rows])
+    totals = {
+        (app, each.task): each.total if each.per else each.at_once
+        for app in apps
+        for each in limits.all(app)
+    }
+    yield _family("cyme_limit_at_once", [(at, most) for at, most in totals.items() if most])
 
 
 def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:

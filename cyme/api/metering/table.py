@@ -152,6 +152,13 @@ _SCALING: Final = (
     _gauge("cyme_scaling_wait_seconds", "How long a task that is sent now will wait", "app"),
 )
 
+_LIMITS: Final = (
+    _gauge("cyme_limit_in_use", "Running tasks of a limit", "app", "name"),
+    _gauge("cyme_limit_at_once", "The most tasks that may run at a time, in total", "app", "name"),
+    _gauge("cyme_limit_waiting", "Tasks that wait for a limit", "app", "name"),
+    _gauge("cyme_limit_ready", "Waiting tasks that lack only a free worker", "app", "name"),
+)
+
 _SCHEDULE = ("app", "schedule")
 
 _SCHEDULES: Final = (
@@ -168,6 +175,9 @@ _SCHEDULES: Final = (
 _TASKS: Final = (
     _counter("celery_task_sent_total", "Tasks sent", *_TASK),
     _counter("celery_task_received_total", "Tasks that workers received", *_TASK),
+    _counter(
+        "celery_task_parked_total", "Tasks that workers received and a limit held back", *_TASK
+    ),
     _counter("celery_task_started_total", "Tasks begun", *_TASK),
     _counter("celery_task_succeeded_total", "Tasks that succeeded", *_TASK),
     _counter("celery_task_failed_total", "Tasks that failed", *_TASK, "exception"),
@@ -211,6 +221,7 @@ GROUPS: Final[Mapping[str, tuple[Metric, ...]]] = {
     "The database": _DATABASE,
     "Queues": _QUEUES,
     "Scaling": _SCALING,
+    "Limits": _LIMITS,
     "Schedules": _SCHEDULES,
     "Tasks": _TASKS,
 }

@@ -46,13 +46,13 @@ class KombuLimitReader:
 
     @contextmanager
     def lines(
-        self, broker: Broker, limits: Sequence[tuple[str, Limit]], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
     ) -> Iterator[Mapping[str, str]]:
         connection = connection_to(broker, self._name)
         try:
             with answering(broker, timeout_s):
                 session = _session(connection)
-                lines = [line for each in limits for line in _lines(session, _at_broker(*each))]
+                lines = [line for each in limits for line in _lines(session, _at_broker(app, each))]
                 kept = {line.name: line.queue for line in lines if session.keep(line)}
             yield kept
         finally:

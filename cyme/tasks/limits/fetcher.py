@@ -168,20 +168,17 @@ class Fetcher:
             (each.line.limit, each.line.key) == (line.limit, line.key)
             for each in self.fetched.copy()
         )
-        if self._permits.free(limit, line.key, ahead + 1) <= ahead:
-            pause_s = max(POLL_S, len(self._lines) / CHECKS_A_SECOND)
-            self._go_last(line, time.monotonic() + pause_s)
+        free = self._permits.free(limit, line.key, ahead + 2) - ahead
+        pause_s = 0.0 if free > 1 else max(POLL_S, len(self._lines) / CHECKS_A_SECOND)
+        del self._lines[line]  # its next turn comes last
+        self._lines[line] = time.monotonic() + pause_s
+        if free <= 0:
             return None
         with self._permits.session() as session:
             message = session.take(line, channel)
         if message is None:
             del self._lines[line]
             return None
-        self._go_last(line, 0.0)
         message.channel = Receipt(self._permits, session, line, message.delivery_tag)
         self.fetched.add(message.channel)
         return message
-
-    def _go_last(self, line: Line, due: float) -> None:
-        del self._lines[line]
-        self._lines[line] = due
