@@ -1,0 +1,72 @@
+"""Limits through the command, the API and fleet files. No broker gives figures here."""
+
+import json
+
+import pytest
+
+from cyme.cli.exits import Exit
+
+pytestmark = pytest.mark.usefixtures("url")
+
+
+@pytest.fixture(autouse=True)
+def shop(cli, url):
+    cli("create app shop")
+
+
+def numbers(cli, task="shop.call"):
+    limit = json.loads(cli("get", "limit", task, "-a", "shop", "-o", "json").out)
+    return [limit[name] for name in ("at_once", "rate", "per", "total")]
+
+
+def test_a_limit_is_set_changed_in_part_and_deleted(cli):
+    cli("limit shop.call -a shop --at-once 20 --rate 100/m --per tenant")
+    ran = cli("limit shop.call -a shop --total 50 --rate none")
+    assert "to 20 at a time for each tenant, and to 50 at a time in total" in ran.err
+    assert numbers(cli) == [20, None, "tenant", 50]
+    assert cli("get limits -o name").lines == ["limit/shop.call"]
+    assert "The figures are not known" in cli("limit shop.call -a shop").out
+    cli("delete limit shop.call -a shop")
+    assert cli("get limits -o name").lines == []
+    assert "cyme limit shop.call" in cli("delete limit shop.call -a shop", code=Exit.NOT_FOUND).err
+    cli("limit shop.call -a shop --rate 5/s")
+    assert numbers(cli) == [None, "5/s", None, None]
+
+
+@pytest.mark.parametrize(
+    "options", ["--at-once 0", "--at-once none", "--rate often", "--total 3", "--rate ''"]
+)
+def test_a_wrong_change_changes_nothing(cli, options):
+    cli("limit shop.call -a shop --at-once 2")
+    assert cli(f"limit shop.call -a shop {options}", code=None).code
+    assert numbers(cli) == [2, None, None, None]
+
+
+def test_any_name_of_a_task_can_have_a_limit(cli):
+    cli("limit", "shop/tasks:größe", "-a", "shop", "--at-once", "1")
+    assert numbers(cli, "shop/tasks:größe")[0] == 1
+
+
+def test_a_selector_deletes_no_limit(cli):
+    cli("limit shop.call -a shop --at-once 2")
+    cli("delete limits -a shop -l zone=a --yes", code=Exit.USAGE)
+    assert numbers(cli)[0] == 2
+
+
+def test_a_fleet_file_declares_limits(cli, tmp_path):
+    cli("limit old -a shop --at-once 1")
+    file = tmp_path / "fleet.toml"
+    file.write_text("[apps.shop]\n")
+    assert cli("diff -f fleet.toml --prune").out == ""
+    file.write_text('[apps.shop.limits."shop.call"]\nat_once = 2\nrate = "9/min"\n')
+    cli("apply -f fleet.toml --prune --yes")
+    assert cli("get limits -o name").lines == ["limit/shop.call"]
+    assert cli("diff -f fleet.toml --prune").out == ""
+    assert file.read_text() in cli("export").out
+    file.write_text('[apps.shop.limits."shop.call"]\nrate = "often"\n')
+    assert "rate: must be a whole number" in cli("apply -f fleet.toml", code=None).err
+    file.write_text("[apps.shop.limits.shop.call]\nat_once = 3\n")
+    assert "in quotes" in cli("apply -f fleet.toml", code=None).err
+    file.write_text('[apps.shop.limits."shop.call"]\nat_once = 3\n')
+    cli("apply -f fleet.toml")
+    assert numbers(cli) == [3, None, None, None]

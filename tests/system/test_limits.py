@@ -1,0 +1,53 @@
+"""A limit from the command to the worker: its figures, its explanation, a cancel, its removal."""
+
+import pytest
+
+from tests.system.test_cancelling import open_post  # noqa: F401 - a fixture
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
+
+
+@pytest.mark.parametrize("broker", ["rabbitmq", "redis"])
+def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, broker):  # noqa: F811
+    post = open_post(broker, max_concurrency=3)
+
+    def figures():
+        [limit] = post.branch.get("/post/limits/?details=1")
+        return limit["in_use"], limit["waiting"], limit["ready"]
+
+    post.send("sort", "secret")  # it runs before there is a limit, and counts
+    eventually(lambda: post.runs("sort"), 30)
+    assert post.cyme("limit post.sort -a post --at-once 1 --per label") == (
+        "post.sort is limited to 1 at a time for each label, over all workers of post."
+    )
+    eventually(lambda: figures() == (1, 0, 0), 30)
+    first, *_ = [post.send("sort", "secret") for _ in range(5)]
+    post.send("stamp", "free")
+    eventually(lambda: figures() == (1, 5, 0) and post.runs("stamp"), 30)
+    eventually(lambda: post.branch.member(f"/cluster/tasks/{first}/", "state") == "PENDING", 10)
+
+    explained = "5 tasks of post.sort wait with 1 value of label for the limit of 1 at once per"
+    for subject in ("", "post", "post.sort", post.queue, first):
+        assert explained in post.cyme(f"why {subject}")
+    metrics = post.branch.ask("GET", "/metrics").body.decode()
+    assert 'cyme_limit_waiting{app="post",name="post.sort"} 5.0' in metrics
+    assert "secret" not in metrics + post.cyme("get limits -o json") + post.branch.log.read_text()
+
+    assert post.cyme("cancel -a post --state PENDING --yes") == "5 tasks are cancelled."
+    post.send("sort", "secret")
+    eventually(lambda: figures() == (1, 6, 0), 30)
+    (post.place / "secret").touch()
+    eventually(lambda: figures() == (0, 0, 0), 30)
+    assert post.runs("sorted") == ["secret"] * 2
+
+    post.cyme("limit post.sort -a post --rate 1/h --per none")
+    eventually(lambda: '"starts": 1' in next(post.place.rglob("limits/post.json")).read_text(), 10)
+    for _ in range(3):
+        post.send("sort", "secret")
+    eventually(lambda: figures() == (0, 2, 0), 30)
+    with post.stopped():
+        post.cyme("delete limit post.sort -a post")
+        assert "holds back 2 tasks" in post.cyme("why post.sort", code=1)
+    eventually(lambda: len(post.runs("sorted")) == 5, 30)
+    eventually(lambda: post.branch.get("/cluster/limits/") == [], 10)
