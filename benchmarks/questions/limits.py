@@ -30,7 +30,7 @@ WORKERS = {
 }
 VICTIMS = ("worker", "branch", "worker", "all branches", "worker")
 #: The shortest and the longest task, in seconds.
-TASK_S = (0.1, 0.9)
+TASK_S = (0.05, 0.55)
 #: The run is over if no task starts for this long, in seconds.
 STALLED_S = 200.0
 

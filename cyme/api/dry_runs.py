@@ -15,6 +15,7 @@ from cyme.api.inputs import (
     ScheduleParameters,
     WorkerParameters,
 )
+from cyme.api.limits import SharedLimitParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.queues import declaration
@@ -25,6 +26,7 @@ from cyme.controller.proposals import Trial
 from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest, NotFound, Remedy
 from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
+from cyme.models.limits import TASK_CHARS_MAX
 
 #: A whole fleet is tried at once, as its changes need each other.
 TRIAL_BYTES_MAX = 4 * 1024 * 1024
@@ -34,15 +36,16 @@ _PARAMETERS = {
     "queue": Parameters(QueueParameters),
     "instance": Parameters(InstanceParameters),
     "schedule": Parameters(ScheduleParameters),
+    "limit": Parameters(SharedLimitParameters),
 }
 
 
 class TriedChange(Struct, kw_only=True, frozen=True):
     """A change as it would be made by a PUT, or by a DELETE."""
 
-    kind: Literal["app", "queue", "instance", "schedule"]
+    kind: Literal["app", "queue", "instance", "schedule", "limit"]
     app: Name
-    name: Name
+    name: Annotated[str, Meta(min_length=1, max_length=TASK_CHARS_MAX, description="a name")]
     parameters: dict[str, Any] = {}
     deleted: Flag = False
 
@@ -130,6 +133,8 @@ class DryRunsResource(Resource):
                 dry_run.put_queue(app, name, declaration(given))
             case "schedule":
                 dry_run.put_schedule(app, name, schedule_changes(given))
+            case "limit":
+                self._service.limits.proposal(app, name, given)
             case "instance":
                 changes = instance_changes(self._service, app, name, given)
                 branch = changes.pop("branch", None)

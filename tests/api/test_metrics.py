@@ -14,6 +14,7 @@ from cyme.api.metering import collector
 from cyme.api.metering.dashboard import PANELS
 from cyme.api.metering.table import METRICS, MetricKind
 from cyme.brokers.measures import BrokerMeasures
+from cyme.models.limits import LimitUsage
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.task_events import TaskEvent, TaskEventKind, WorkerEvent
@@ -58,12 +59,16 @@ def ledger(branch, monkeypatch):
 
 
 @pytest.fixture
-def filled(branch, ledger):
+def filled(branch, ledger, monkeypatch):
     """A client of a branch that has something to tell of everything."""
     branch.client.put("/shop/instances/w1/")
     branch.supervisor.runs("w1")
     branch.client.put("/shop/queues/mails/")
     branch.client.get("/shop/wanted/")
+    branch.client.put("/shop/limits/shop.add/?at_once=2")
+    usage = LimitUsage(task="shop.add", in_use=2, waiting={"mails": 5})
+    monkeypatch.setattr(branch.service.limits, "usage", lambda *_, **__: [usage])
+    monkeypatch.setattr(branch.service, "leads_events_of", lambda _: True)
     worker = InstanceVitals(name="w1", cpu=0.5, memory_bytes=100_000_000, processes=2)
     branch.supervisor.told = [worker]
     branch.watching.told = (

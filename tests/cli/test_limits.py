@@ -42,9 +42,9 @@ def test_a_wrong_change_changes_nothing(cli, options):
     assert numbers(cli) == [2, None, None, None]
 
 
-def test_any_name_of_a_task_can_have_a_limit(cli):
-    cli("limit", "shop/tasks:größe", "-a", "shop", "--at-once", "1")
-    assert numbers(cli, "shop/tasks:größe")[0] == 1
+def test_the_name_of_a_task_need_not_be_a_name_of_cyme(cli):
+    cli("limit", "shop tasks:größe", "-a", "shop", "--at-once", "1")
+    assert numbers(cli, "shop tasks:größe")[0] == 1
 
 
 def test_a_selector_deletes_no_limit(cli):

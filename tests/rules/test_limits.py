@@ -47,7 +47,8 @@ def test_a_change_keeps_the_other_fields():
 
 def test_workers_read_the_limits_of_the_policies(tmp_path):
     contents = [content_of(Limit(task="gone")), content_of(Limit(task="call", rate="9/2m")), "[]"]
-    policies = [Policy(app="shop", name="x", content=each, stamp=EPOCH_STAMP) for each in contents]
+    fields = {"app": "shop", "name": "x", "stamp": EPOCH_STAMP, "app_created_at": 0.0}
+    policies = [Policy(content=each, **fields) for each in contents]
     path = tmp_path / "shop.json"
     file = definitions.LimitsFile(str(path))
     assert file.read() == {}

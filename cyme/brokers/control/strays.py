@@ -31,6 +31,9 @@ _BYTES_MAX: Final = 256 * 1024
 
 _DEFAULT_HOST: Final = "/"
 
+#: Tasks wait for a limit in lists with this in their names.
+_OF_LIMITS: Final = b"cyme.limit."
+
 #: A list of a priority, with kombu's own separator or with that of Celery's documentation.
 _PRIORITY: Final = re.compile(r"(?P<queue>.+)(?P<sep>\x06\x16|:)(?P<step>\d)")
 
@@ -174,7 +177,7 @@ def _lists(client: Any) -> list[str]:
     cursor, found = 0, list[bytes]()
     for _ in range(_SCANS_MAX):
         cursor, keys = client.scan(cursor, count=_KEYS_AT_ONCE, _type="list")
-        found += (key for key in keys if not key.endswith(b".pidbox"))
+        found += (key for key in keys if not key.endswith(b".pidbox") and _OF_LIMITS not in key)
         if not cursor:
             break
     return [key.decode(errors="replace") for key in found[:_LISTS_MAX]]

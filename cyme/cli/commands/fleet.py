@@ -40,7 +40,7 @@ _WANTED = together(
     ),
     option(
         "--prune [within|all]",
-        "Delete the queues, instances and schedules of the file's apps that are not in the file. "
+        "Delete the queues, instances, schedules and limits that the file's apps do not list. "
         "With 'all', delete whole apps too.",
         is_flag=False,
         flag_value=str(Prune.WITHIN),

@@ -28,6 +28,7 @@ class Kind(StrEnum):
     """What it is done to."""
 
     APP = "app"
+    LIMIT = "limit"  # before the workers that it is to bind
     QUEUE = "queue"
     INSTANCE = "instance"
     SCHEDULE = "schedule"
@@ -76,7 +77,7 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """One change of a cluster: of one app, queue, instance or schedule."""
+    """One change of a cluster: of one app, limit, queue, instance or schedule."""
 
     action: Action  # what is done
     kind: Kind  # what it is done to

@@ -149,7 +149,9 @@ class _Reader:
         where = f"{table}.{key}" if table else key
         found = {}
         for name, each in value.items():
-            if not _NAME.match(name):
+            if key == "limits" and isinstance(each, dict) and _has_table(each):
+                self._fault(where, name, "has a table in it: put a task's name with dots in quotes")
+            elif key != "limits" and not _NAME.match(name):  # the branch checks the name of a task
                 self._fault(
                     where,
                     name,
@@ -353,3 +355,7 @@ def _suggestion(name: str, known: Any) -> str:
     if close:
         return f"; did you mean {close[0]}?"
     return f"; there are {', '.join(sorted(known))}"
+
+
+def _has_table(table: Mapping[str, Any]) -> bool:
+    return any(isinstance(each, dict) and not _is_reference(each) for each in table.values())

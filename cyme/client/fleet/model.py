@@ -35,12 +35,14 @@ WORKER_PARAMETERS = _types("app")
 INSTANCE_PARAMETERS = dict(sorted(_types("instance").items(), key=lambda it: it[0] == "branch"))
 QUEUE_PARAMETERS = _types("queue")
 SCHEDULE_PARAMETERS = _types("schedule")
+LIMIT_PARAMETERS: Mapping[str, type] = {"at_once": int, "rate": str, "per": str, "total": int}
 
 #: What an app has beside its parameters, and the parameters of that.
 SECTIONS: Mapping[str, Mapping[str, type]] = {
     "queues": QUEUE_PARAMETERS,
     "instances": INSTANCE_PARAMETERS,
     "schedules": SCHEDULE_PARAMETERS,
+    "limits": LIMIT_PARAMETERS,
 }
 
 #: An app has one table of this name, and not a table of tables.
@@ -98,6 +100,8 @@ class FleetApp:
     follows_beat: bool = field(default=False, kw_only=True)
     #: Its scaling policy; empty if it has none, and None if the fleet does not say.
     scaling: Parameters | None = field(default=None, kw_only=True)
+    #: By the names of their tasks; None leaves the app's limits as they are.
+    limits: Mapping[str, Parameters] | None = field(default=None, repr=False, kw_only=True)
 
 
 @dataclass(frozen=True, slots=True)

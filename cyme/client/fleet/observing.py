@@ -13,6 +13,7 @@ from cyme.client.fleet import scaling
 from cyme.client.fleet.masks import compared
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
+    LIMIT_PARAMETERS,
     QUEUE_PARAMETERS,
     SCHEDULE_PARAMETERS,
     WORKER_PARAMETERS,
@@ -23,6 +24,7 @@ from cyme.client.fleet.model import (
 )
 from cyme.client.info import Info, plain
 from cyme.client.instances import Instance
+from cyme.client.limits import Limit
 from cyme.client.queues import Queue
 from cyme.client.schedules import Schedule
 from cyme.urls import MASK, with_password
@@ -48,6 +50,9 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
         # Those that an application says itself stand in no fleet file.
         told = [each for each in client.all_schedules(runs=False) if not each.source]
         schedules = _by_app(told, schedule_parameters)
+    limits: Mapping[str, Mapping[str, Parameters]] = {}
+    with suppress(NotFound, NotSupported):  # as above
+        limits = _by_app(client.all_limits(usage=False), limit_parameters)
     return Fleet(
         {
             app.name: FleetApp(
@@ -57,6 +62,7 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
                 schedules.get(app.name, {}),
                 follows_beat=bool(app.info.get(FOLLOWS_BEAT)),
                 scaling=policies.get(app.name),
+                limits=limits.get(app.name),
             )
             for app in apps
         }
@@ -64,7 +70,7 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
 
 
 def _by_app(
-    models: Iterable[Queue | Instance | Schedule], parameters: Callable[[Info], Parameters]
+    models: Iterable[Queue | Instance | Schedule | Limit], parameters: Callable[[Info], Parameters]
 ) -> Mapping[str, Mapping[str, Parameters]]:
     """Return the parameters of each, by its app and its name."""
     found: dict[str, dict[str, Parameters]] = {}
@@ -90,6 +96,11 @@ def app_parameters(info: Info) -> Parameters:
 def queue_parameters(info: Info) -> Parameters:
     """Return the parameters of a queue from its representation."""
     return {name: plain(info[name]) for name in QUEUE_PARAMETERS if info.get(name) is not None}
+
+
+def limit_parameters(info: Info) -> Parameters:
+    """Return the parameters of a limit from its representation."""
+    return {name: info[name] for name in LIMIT_PARAMETERS if info.get(name) is not None}
 
 
 def schedule_parameters(info: Info) -> Parameters:

@@ -34,6 +34,7 @@ from cyme.client.fleet.model import FleetFault, Parameters, value_of
 from cyme.client.fleet.observing import (
     app_parameters,
     instance_parameters,
+    limit_parameters,
     queue_parameters,
     schedule_parameters,
 )
@@ -41,6 +42,7 @@ from cyme.client.fleet.toml import key_text
 from cyme.client.fleet.values import is_same
 from cyme.client.info import Info
 from cyme.client.instances import Instances
+from cyme.client.limits import Limits
 from cyme.client.queues import Queues
 from cyme.client.schedules import Schedules
 from cyme.errors import worded
@@ -51,6 +53,7 @@ _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
     Kind.QUEUE: queue_parameters,
     Kind.INSTANCE: instance_parameters,
     Kind.SCHEDULE: schedule_parameters,
+    Kind.LIMIT: limit_parameters,
 }
 
 #: Told of every change that was tried: what it was, and what it failed with.
@@ -179,7 +182,7 @@ def _take_over(client: Client, app: str) -> None:
     schedules.take_over()
 
 
-def _section(client: Client, change: Change) -> Apps | Queues | Instances | Schedules:
+def _section(client: Client, change: Change) -> Apps | Queues | Instances | Schedules | Limits:
     app = client.apps.of(change.app)
     match change.kind:
         case Kind.APP:
@@ -188,6 +191,8 @@ def _section(client: Client, change: Change) -> Apps | Queues | Instances | Sche
             return app.queues
         case Kind.SCHEDULE:
             return app.schedules
+        case Kind.LIMIT:
+            return app.limits
     return app.instances
 
 

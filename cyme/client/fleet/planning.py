@@ -1,8 +1,8 @@
 """What there is to do so that a cluster becomes what is wanted, and who restarts for it. Pure.
 
-The order: apps, their queues, their instances, their schedules, each created or changed; then what
-is deleted, the other way around. Only an instance whose name is wanted in another app goes before
-that one is created, for names of instances are unique.
+The order: apps, then their limits, queues, instances and schedules, each created or changed; then
+the deletions, the other way around. Only an instance whose name is wanted in another app goes
+before that one is created, for names of instances are unique.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan, P
 from cyme.client.fleet.model import (
     FOLLOWS_BEAT,
     INSTANCE_PARAMETERS,
+    LIMIT_PARAMETERS,
     QUEUE_PARAMETERS,
     SCHEDULE_PARAMETERS,
     WORKER_PARAMETERS,
@@ -35,6 +36,7 @@ from cyme.models.records import PARAMETERS
 #: these stay as they are.
 _PARAMETERS: Mapping[Kind, tuple[Mapping[str, type], frozenset[str]]] = {
     Kind.APP: (WORKER_PARAMETERS, frozenset({"broker"})),
+    Kind.LIMIT: (LIMIT_PARAMETERS, frozenset()),
     Kind.QUEUE: (QUEUE_PARAMETERS, frozenset()),
     Kind.INSTANCE: (INSTANCE_PARAMETERS, frozenset({"branch", "pinned"})),
     Kind.SCHEDULE: (SCHEDULE_PARAMETERS, frozenset({"timezone"})),
@@ -137,7 +139,7 @@ def _is_pruned(kind: Kind, wanted: FleetApp | None, prune: Prune) -> bool:
     """Tell whether a thing that is not wanted is deleted; ``wanted`` is its app."""
     if wanted is None:
         return prune == Prune.ALL
-    return prune != Prune.NOTHING and (kind != Kind.SCHEDULE or wanted.schedules is not None)
+    return prune != Prune.NOTHING and getattr(wanted, f"{kind}s") is not None
 
 
 def _changes(

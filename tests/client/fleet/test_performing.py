@@ -80,7 +80,14 @@ def test_applying_twice_changes_nothing_the_second_time(client, way, wanted):
     assert seen == [(each.title, None) for each in planned.changes]
     way.asked.clear()
     assert observe(client).apps["shop"] == wanted.apps["shop"]
-    lists = ["/", "/queues/", "/instances/", "/cluster/scaling/", "/cluster/schedules/"]
+    lists = [
+        "/",
+        "/queues/",
+        "/instances/",
+        "/cluster/scaling/",
+        "/cluster/schedules/",
+        "/cluster/limits/",
+    ]
     assert way.asked == [f"GET {each}" for each in lists]
     assert not steps(client, wanted, Prune.ALL)
     shown = client.get("shop").instances["w2"]

@@ -7,6 +7,7 @@ import { fill, h, refill } from "../../dom.js";
 import { count, plural, queuesTold } from "../../format.js";
 import { createInstance } from "../../instance-create.js";
 import { roleRefusal } from "../../instance-actions.js";
+import { limitList } from "../../limit-list.js";
 import {
   badge,
   breakable,
@@ -55,6 +56,7 @@ class AppScreen {
     this.unsubscribe = [
       () => this.releases?.close(),
       () => this.scaling?.close(),
+      () => this.limits?.close(),
       live.apps.subscribe(({ changed, gone }) => (changed.has(name) || gone.has(name)) && this.#draw()),
       live.instances.subscribe(() => this.panels && this.#drawInstances()),
       live.queues.subscribe(() => this.panels && this.#drawQueues()),
@@ -99,6 +101,7 @@ class AppScreen {
     this.releases?.close();
     this.releases = null;
     this.scaling?.close();
+    this.limits?.close();
     const error = context.live.failures.apps;
     fill(
       this.root,
@@ -124,6 +127,7 @@ class AppScreen {
     this.panels = { settings: h("div"), instances: h("div"), queues: h("div"), schedules: h("div") };
     this.releases = releaseList(context, name);
     this.scaling = scalingPanel(context, name);
+    this.limits = limitList(context, name);
     fill(
       this.root,
       screenHead({
@@ -174,6 +178,14 @@ class AppScreen {
               ],
             },
             this.panels.queues,
+          ),
+          panel(
+            {
+              title: "Limits",
+              flush: true,
+              actions: [button("Create limit", { icon: "plus", small: true, run: this.limits.create, ...guarded })],
+            },
+            this.limits.node,
           ),
           panel(
             {

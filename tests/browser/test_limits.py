@@ -1,0 +1,35 @@
+"""The limits on the screen of an app."""
+
+from playwright.sync_api import expect
+
+from tests.browser.actions import WORKER_MS, dialog, log_in, press
+from tests.browser.chromium import violations
+
+
+def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page, axe, target):
+    workshop.put("/bound/queues/hooks/")
+    workshop.put("/bound/instances/bound1/", queues="hooks")
+    page = open_page(workshop, "/admin/apps/bound")
+    log_in(page, workshop, "admin")
+    limits = page.locator(".panel", has=page.get_by_role("heading", name="Limits"))
+    expect(limits).to_contain_text("The app has none")
+
+    press(limits, "Create limit")
+    form = dialog(page, "Create a limit")
+    form.get_by_label("Task").fill("cyme.tasks.webhook")
+    form.get_by_label("Rate").fill("often")
+    press(form, "Create")
+    expect(form).to_contain_text("whole number of starts")
+    form.get_by_label("Rate").fill("1/h")
+    press(form, "Create")
+    expect(limits).to_contain_text("1/h")
+
+    workshop.running("bound", "bound1")
+    for _ in range(3):
+        workshop.post(f"/bound/queue/hooks/{target.url}")
+    expect(limits).to_contain_text("0 in use, 2 waiting", timeout=WORKER_MS)
+    assert violations(page, axe) == []
+
+    press(limits, "Delete the limit of cyme.tasks.webhook")
+    press(dialog(page, "Delete the limit of cyme.tasks.webhook?"), "Delete")
+    expect(limits).to_contain_text("The app has none", timeout=WORKER_MS)
