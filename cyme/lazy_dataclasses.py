@@ -46,7 +46,7 @@ class _LazyMethod:
 
 def _make_init(cls: Any) -> Any:
     """Return ``__init__``. It fills slots through their descriptors, which is the quickest way."""
-    scope: dict[str, object] = {"_FACTORY": _FACTORY, "_set": object.__setattr__}
+    scope: dict[str, Any] = {"_FACTORY": _FACTORY, "_set": object.__setattr__}
     positional, keywords, body = ["self"], ["*"], ["pass"]
     is_frozen = cls.__dataclass_params__.frozen
     for field in dataclasses.fields(cls):

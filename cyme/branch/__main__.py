@@ -40,7 +40,7 @@ def _patch() -> None:
     from gevent import monkey  # noqa: PLC0415 - as above
 
     search = metadata.entry_points
-    metadata.entry_points = search().select  # type: ignore[assignment] # gevent names a group
+    metadata.entry_points = search().select
     try:
         monkey.patch_all()
     finally:

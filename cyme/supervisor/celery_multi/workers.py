@@ -377,7 +377,7 @@ class CeleryMulti:
 
     def has_changed(self, process: Process, since: ProcessStatus) -> bool:
         worker = self._worker(process)
-        seen = worker and self._processes.sample(worker.known_main(self._processes))
+        seen = self._processes.sample(worker.known_main(self._processes)) if worker else None
         if worker is None or seen is None:
             return True
         now = (seen.state, worker.is_stopping, worker.has_let_go)
