@@ -245,3 +245,18 @@ def test_a_release_has_gone_wrong_unless_a_caller_took_it_back_or_it_is_tried_ag
     assert not releases.has_gone_wrong(releases.taken_back(deploy(), "ann", "1"))
     assert not releases.has_gone_wrong(change(state=ReleaseState.FAILED)[1])
     assert not releases.has_gone_wrong(deploy(state=ReleaseState.DONE))
+
+
+def test_a_driver_is_needed_while_a_release_is_open_blocked_or_overtaken():
+    app, done = change(state=ReleaseState.DONE)
+    assert releases.needs_driver(APP, deploy())
+    assert releases.needs_driver(*change(state=ReleaseState.FAILED))
+    assert releases.needs_driver(replace(app, spec=OLD), done)
+    assert not releases.needs_driver(app, done)
+
+
+def test_a_rollback_undoes_the_open_release_or_else_the_last_one_that_is_done():
+    done, reverted = deploy(state=ReleaseState.DONE), deploy(number=44, state=ReleaseState.REVERTED)
+    assert releases.undoable([deploy(number=45), reverted, done]).number == 45
+    assert releases.undoable([reverted, done]) is done
+    assert releases.undoable([reverted]) is None
