@@ -83,7 +83,7 @@ def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     press(page, "Delete")
     asked = dialog(page, "Delete the app mall?")
     expect(asked).to_contain_text("2 instances: one, two")
-    expect(asked).to_contain_text("1 declaration of a queue: orders")
+    expect(asked).to_contain_text("1 queue declaration: orders")
     expect(asked.get_by_role("button", name="Delete", exact=True)).to_be_disabled()
     asked.get_by_role("textbox").fill("mall")
     press(asked, "Delete")

@@ -34,7 +34,7 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
     press(page, "Add consumer")
     told(page, "reader consumes from letters")
     assert workshop.instance("post", "reader")["queues"] == ["letters"]
-    press(page, "Have reader stop consuming")
+    press(page, "Remove reader from the consumers")
     told(page, "reader no longer consumes from letters")
 
     queue_urls(workshop, "post", "letters", 7)
