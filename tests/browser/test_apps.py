@@ -92,6 +92,20 @@ def test_an_app_goes_with_all_that_is_in_it(workshop, open_page):
     assert "mall" not in str(workshop.get("/"))
 
 
+def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
+    page = open_page(workshop, "/admin/about")
+    found = page.evaluate(
+        """async () => {
+          const { consequences, differences } = await fromPage("worker-diff");
+          const rows = ["prefork", "threads"].map(
+            (pool) => ({ name: pool, pool, own: ["pool"], is_enabled: true }));
+          const diffs = differences("app", {}, { max_concurrency: 5 });
+          return consequences(diffs, rows, { ofApp: true });
+        }"""
+    )
+    assert (found["adjusting"], found["restarting"]) == (["prefork"], ["threads"])
+
+
 def test_a_change_names_the_workers_that_restart(workshop, open_page):
     workshop.put("/redo/")
     workshop.put("/redo/instances/redone/")

@@ -103,3 +103,21 @@ def test_what_a_queue_could_not_tell_it_tells_by_its_next_figures(workshop, open
     expect(page.locator(".failed")).to_be_visible()
     page.evaluate(usage)
     expect(page.locator(".failed")).to_have_count(0)
+
+
+def test_the_chart_shows_the_first_tasks_of_a_cluster_at_once(workshop, open_page):
+    page = open_page(workshop)
+    page.evaluate(
+        """async () => {
+          const { vitals } = (await fromPage("live")).live;
+          const set = vitals.set.bind(vitals);
+          vitals.set = (fresh) => {
+            const now = Date.parse(fresh.as_of) / 1000;
+            const series = [[now - 12, 0, 0], [now - 2, 48, 0]];
+            set({ ...fresh, tasks: { ...fresh.tasks, succeeded: 48, series } });
+          };
+          vitals.set(vitals.get());
+        }"""
+    )
+    expect(page.get_by_text("48 done in 10 minutes")).to_be_visible()
+    expect(page.locator(".chart-none")).to_be_hidden()

@@ -33,7 +33,7 @@ const POLL_MS = 5_000;
 const RETRY_STREAM_MS = 15_000;
 const RELOAD_MS_MIN = 2_000;
 /** Lists wait this long for the stream. Lists that are loaded before it opens must be loaded again. */
-const OPENING_MS_MAX = 1_500;
+const OPENING_MS_MAX = 3_000;
 /** All that changes at a time is asked for in one request. */
 const GATHER_MS = 200;
 /** A record from another branch may come so much later than word of it. */

@@ -139,7 +139,11 @@ function editPolicy({ api }, app, policy) {
   };
   return openDialog({
     title: `Scale ${app} by waiting time`,
-    body: Object.values(fields).map((each) => each.node),
+    body: h(
+      "div",
+      { class: "form" },
+      Object.values(fields).map((each) => each.node),
+    ),
     actions: [{ label: "Cancel" }, { label: "Save", kind: "primary", run: save, fields }],
   }).done;
 }

@@ -19,8 +19,10 @@ const KINDS = [
   "instance",
   "app",
   "queue",
+  "release",
   "scaling",
   "schedule",
+  "tasks",
   "branch",
   "broker",
   "session",
@@ -29,7 +31,7 @@ const KINDS = [
   "cluster",
 ];
 const SINCE = [
-  ["", "All recorded events"],
+  ["", "Any time"],
   ["3600", "The last hour"],
   ["86400", "The last day"],
   ["604800", "The last week"],
