@@ -160,7 +160,9 @@ def test_what_beat_sent_is_taken_over_and_changed_where_it_stands(workshop, open
     row = page.get_by_role("row", name=re.compile("Send-bills"))
     expect(row).to_contain_text("every hour", timeout=WORKER_MS)
     row.get_by_role("link", name="Send-bills").click()
-    expect(page.get_by_text("This schedule comes from the beat_schedule of its application")).to_be_visible()
+    expect(
+        page.get_by_text("This schedule comes from the beat_schedule of its application")
+    ).to_be_visible()
     expect(page.get_by_text("sending: stamp receives before_task_publish")).to_be_visible()
     press(page, "Edit")
     form = dialog(page, "Change Send-bills")
