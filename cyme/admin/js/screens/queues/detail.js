@@ -42,7 +42,7 @@ const back = ({ href }) => ({ href: href("queues"), label: "Queues" });
 /** @type {[label: string, words: (usage: any) => string][]} */
 const FIGURES = [
   ["Waiting", waitingText],
-  ["Reserved by workers", (usage) => count(usage.reserved)],
+  ["Reserved", (usage) => count(usage.reserved)],
   ["Oldest message", oldestWait],
   ["In", (usage) => rate(usage.in_rate)],
   ["Out", (usage) => rate(usage.out_rate)],
@@ -155,8 +155,8 @@ class QueueScreen {
     this.stepper = workerStepper(context, row, { isTimed: true });
     this.pause = button("Pause", { icon: "pause", run: () => this.#setPause("pause"), ...guarded });
     this.panels = {
-      paused: h("div"),
-      trouble: h("div"),
+      paused: h("div", { class: "trouble" }),
+      trouble: h("div", { class: "trouble" }),
       diagnosis: h("div", { class: "trouble" }),
       consumers: h("div"),
       declaration: h("div"),
