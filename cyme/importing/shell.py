@@ -20,7 +20,7 @@ _TOKEN: Final = re.compile(
     |(?P<here><<-?[ ]*['"]?(?P<mark>\w+)['"]?.*?\n\s*(?P=mark)\b)
     |(?P<redirect>\d*(?:&>>?|[<>]&|>>|[<>]))
     |(?P<end>&&|\|\||[;&|\n()])
-    |(?P<word>(?:\\.|'[^']*'|{_QUOTED}|{_OUTPUT}|{_BRACED}|[^\s;&|<>()'"\\])++)""",
+    |(?P<word>(?:\\.|'[^']*'|{_QUOTED}|{_OUTPUT}|{_BRACED}|[^ \t\n;&|<>()'"\\])++)""",
     re.VERBOSE | re.DOTALL,
 )
 _EXPANDED: Final = rf"{REFERENCE.pattern}|(?P<output>{_OUTPUT}|{_BRACED})|(?P<all>\$[@*])"

@@ -85,7 +85,7 @@ def _processes(
             words = shlex.split(_expanded(section.get("command", ""), own))
         except ValueError:
             raise Unreadable("a quote in its command has no end") from None
-        directory = _expanded(section.get("directory", ""), own)
+        directory = _expanded(section.get("directory", ""), own).strip("\"'")
         service = Service(
             origin=f"{section['file']}: {name}",
             name=name if count == 1 else f"{name}-{number}",

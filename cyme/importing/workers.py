@@ -118,6 +118,8 @@ def _why_nothing(service: Service, commands: list[CeleryCommand]) -> str:
         return "its Celery command starts no worker and no beat"
     if not words:
         return "the file has no command for it, and that of its image is not known"
+    if any("celery\xa0" in word for word in words):
+        return "its command has no-break spaces, at which no shell splits words"
     if re.search(r"(?i)celery|worker|beat", service.name) or "celery" in words:
         return "its command is not 'celery', nor a shell script on this machine that runs it"
     return "it does not run Celery"

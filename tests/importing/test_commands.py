@@ -68,6 +68,7 @@ def test_a_script_is_read_and_not_run(imported, tmp_path):
         ("celery -A shop flower", "Flower is no worker"),
         ("celery -A shop inspect ping", "starts no worker"),
         ("celery -A shop beat -S redbeat.RedBeatScheduler", "keep this beat running"),
+        ("celery\xa0worker", "no-break spaces"),
         ("celery worker", "names no application"),
         ("celery -A shop worker -Q $UNSET", "its queues need $UNSET"),
         ("celery -A shop -b sqs:// worker", "no remote control"),
