@@ -19,8 +19,13 @@ README = (ROOT / "README.rst").read_text()
 GETTING_STARTED = (ROOT / "docs" / "getting-started.rst").read_text()
 
 PAGES = [ROOT / "README.rst", *sorted((ROOT / "docs").glob("*.rst"))]
-#: What the program says; the options of a worker stand in a table of their own.
-MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - {ROOT / "cyme/models/worker_options.py"})
+#: These read the command lines of Celery and of other programs, so they name their options.
+READERS = {
+    *(ROOT / "cyme/importing").glob("*.py"),
+    *(ROOT / "cyme/models" / name for name in ("command_lines.py", "process_managers.py")),
+    ROOT / "cyme/models/worker_options.py",
+}
+MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 
 #: Flags of other programs, and those of cyme-branch that are no settings.
 FOREIGN_FLAGS = {
@@ -28,6 +33,7 @@ FOREIGN_FLAGS = {
     *("--check", "--fix"),  # of the tools that check the page
     "--program",  # of cyme/tasks/bin/celery
     "--short",  # of git
+    "--now",  # of systemctl
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit",
     "--apply-to", "--autoscale", "--branches", "--cacert", "--concurrency", "--config",
     "--executable", "--fast", "--faults", "--heartbeat-interval", "--help", "--hostname",
