@@ -333,6 +333,8 @@ class Scaler(UseCases):
             retirements(groups) if question.is_advice else (*planned.steps, *retirements(others))
         )
         obstacle = "" if scaled else "it has no queue; create one, or an instance with queues"
+        if question.is_advice and any(each.depth and not each.workers for each in scaled):
+            obstacle = "tasks wait and no worker answers, so their run time is not known"
         if app.spec.is_enabled is False:
             steps, obstacle = retirements(groups), ""
         if may_act:

@@ -266,7 +266,9 @@ class ScalingFacts:
         if now - self._unmanaged[0] >= SURVEY_S:
             found = self._controller.unmanaged_workers.list()
             its = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
-            self._unmanaged = now, its
+            # A busy worker can miss a survey, so it stays while it answers the scaler.
+            known = {each.node: each for each in self._unmanaged[1] if each.node in self._loads}
+            self._unmanaged = now, list((known | {each.node: each for each in its}).values())
         return self._unmanaged[1]
 
     # --- tasks ----------------------------------------------------------------------------------
