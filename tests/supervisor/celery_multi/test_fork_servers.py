@@ -127,6 +127,9 @@ def test_a_forked_worker_is_like_a_cold_one(shop, ground):
         assert os.getsid(process.pid) == process.pid
     assert seen[0] == seen[1] == seen[2]
     assert "sesame" not in seen[0]["title"]
+    trees = [ground.multi.observe(process).pids for process in workers.values()]
+    forked, _, cold = (sum(ground.multi.proportional_memory(pids).values()) for pids in trees)
+    assert forked == pytest.approx(cold, rel=0.25)
 
     (ground.place("w1") / "worker.json").unlink()
     assert ground.branch().find("w1").pid == workers["w1"].pid
