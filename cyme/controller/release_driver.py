@@ -23,14 +23,23 @@ from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.lazy_dataclasses import dataclass
 from cyme.models import releases
-from cyme.models.records import App, BranchId, Instance, Record, Release, ReleaseKind, ReleaseState
+from cyme.models.records import (
+    App,
+    BranchId,
+    Broker,
+    Instance,
+    Record,
+    Release,
+    ReleaseKind,
+    ReleaseState,
+)
 from cyme.models.releases import OPEN
 from cyme.models.tasks import TaskState
 from cyme.monitoring.leader import leader_of
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step, stranded
-from cyme.supervisor.rules.task_comparison import HUNG_S, Comparison, TaskRun, compare
+from cyme.supervisor.rules.task_comparison import HUNG_S, SLOW_S, Comparison, TaskRun, compare
 
 if TYPE_CHECKING:
     import gevent
@@ -336,6 +345,9 @@ class ReleaseDriver(UseCases):
         runs = self._runs(release, of_new)
         if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
             runs = self._active(release, fleet) or runs
+        ending = {each.name for each in runs if each.has_ended} | attention.known_to_end
+        if any(each.runtime_s >= SLOW_S and each.name not in ending for each in runs):
+            of_old = self._without_ended(fleet, of_old)
         return compare(
             runs,
             self._runs(release, of_old),
@@ -353,6 +365,30 @@ class ReleaseDriver(UseCases):
                     active = self._owners.at(branch, ask, instance=release.first, timeout_s=ASK_S)
                     return [each for each in active or () if each.name != release.gate]
         return []
+
+    def _without_ended(self, fleet: Fleet, tasks: Sequence[TaskSighting]) -> list[TaskSighting]:
+        """Drop the tasks that only seem to run, because the event of their end was lost.
+
+        They would make hung tasks look usual. A worker whose branch is gone answers too.
+        """
+        busy = {task.instance for task in tasks if task.state == TaskState.STARTED}
+        nodes: dict[Broker, dict[str, str]] = {}
+        for each in fleet.instances:
+            if each.name in busy:
+                nodes.setdefault(self._find.broker_of(each), {})[each.node] = each.name
+        running: dict[str | None, set[object]] = {}
+        for broker, names in nodes.items():
+            with suppress(CymeError):
+                control = self._brokers.control(broker)
+                for node, active in control.ask([*names], "active", {}, timeout_s=ASK_S).items():
+                    if isinstance(active, list):
+                        running[names[node]] = {t.get("id") for t in active if isinstance(t, dict)}
+        return [
+            task
+            for task in tasks
+            if task.state != TaskState.STARTED
+            or task.uuid in running.get(task.instance, {task.uuid})
+        ]
 
     def _lately(self, release: Release, instances: Iterable[str]) -> list[TaskSighting]:
         """Return the latest tasks of some instances, and those that have run for long."""

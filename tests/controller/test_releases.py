@@ -212,8 +212,9 @@ def silent(*_, **__):
 def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events, state):
     house, first = on_trial(town)
     name, now = house.records.release("shop").first, house.clock.wall()
+    lost_end = "shop.charge", next(each for each in ("w1", "w2") if each != name), now, None
     tasks = {
-        "STARTED": [("shop.charge", name, now, None)] * events,
+        "STARTED": [("shop.charge", name, now, None)] * events + [lost_end],
         "SUCCESS": [("shop.charge", "w0", now - 9, 0.1)] * 30,
     }
 
