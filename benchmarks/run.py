@@ -100,6 +100,7 @@ class Run:
     def start(self, *arguments: str | Path) -> psutil.Popen:
         """Start a Python program that one can talk to, and that ends with the question."""
         environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
+        environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has its bytecode
         if self.broker:
             environment |= {"CYME_BROKER": self.broker, "CELERY_BROKER_URL": self.broker}
         with (self.directory / "log").open("ab") as log:
@@ -132,7 +133,7 @@ class Run:
         return made
 
     def restart(self, id_: str) -> Branch:
-        """Start a branch again that was killed, and return it when it knows all others."""
+        """Start a branch again that has ended, and return it when it knows all others."""
         return self.restart_all(id_)[id_]
 
     def restart_all(self, *ids: str) -> dict[str, Branch]:

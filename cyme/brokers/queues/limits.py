@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import gevent
 
@@ -17,9 +17,9 @@ from cyme.errors import NotSupported
 from cyme.models.limits import Limit, LimitUsage
 from cyme.models.records import Broker
 
-if TYPE_CHECKING:
-    from cyme.worker_protocol.limits import definitions
-    from cyme.worker_protocol.limits.session import Session
+# ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
+from cyme.worker_protocol.limits import amqp, definitions, redis  # noqa: F401
+from cyme.worker_protocol.limits.session import BROKER_KINDS, Session, session_on
 
 #: The broker is asked for this many lines whether their tasks could start.
 LINES_ASKED_MAX: Final = 100
@@ -60,8 +60,6 @@ class KombuLimitReader:
 
 
 def _session(connection: Any) -> Session:
-    from cyme.worker_protocol.limits.session import BROKER_KINDS, session_on  # noqa: PLC0415 - rarely needed
-
     if (kind := connection.transport.driver_type) not in BROKER_KINDS:
         raise NotSupported(f"Limits do not work on a broker of the kind {kind}.")
     connect(connection)
@@ -71,8 +69,6 @@ def _session(connection: Any) -> Session:
 
 
 def _at_broker(app: str, limit: Limit) -> definitions.Limit:
-    from cyme.worker_protocol.limits import definitions  # noqa: PLC0415 - as above
-
     return definitions.Limit(**limit.for_workers(app))
 
 
