@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
+from importlib import import_module
 from typing import TYPE_CHECKING, cast
 
 from sphinx.util.docutils import SphinxDirective
 from wording import marked_up
 
-from cyme.api import inputs
 from cyme.api.app import routes
 from cyme.api.operations import Operation, Route
 from cyme.api.parameters import Parameters
@@ -38,9 +38,11 @@ def route_lines() -> Iterator[str]:
 
 
 def parameter_lines(type_name: str) -> Iterator[str]:
-    """Yield the parameters of one type of ``cyme.api.inputs`` as a table."""
+    """Yield the parameters of one type as a table: ``NAME`` of ``inputs``, or ``MODULE.NAME``."""
+    module, _, name = type_name.rpartition(".")
+    parameters = Parameters(getattr(import_module(f"cyme.api.{module or 'inputs'}"), name))
     yield from _header("Parameter", "What it must be", widths="25 75")
-    for rule in Parameters(getattr(inputs, type_name)).rules.values():
+    for rule in parameters.rules.values():
         yield from _row(f"``{rule.name}``", marked_up(rule.wanted))
 
 

@@ -31,7 +31,9 @@ MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)
 FOREIGN_FLAGS = {
     *("--init", "--time"),  # of docker
     *("--check", "--fix"),  # of the tools that check the page
-    "--program",  # of cyme/tasks/bin/celery
+    *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
+    *("--releases", "--seeds"),  # of the simulator
+    "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
     "--beat", "--loader", "--max-tasks-per-child", "--time-limit",
