@@ -1,6 +1,6 @@
 """A branch loads all of its own modules at the start, and no library that it does not use."""
 
-import ast
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +13,10 @@ HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
 }
+
+STANDARD_DATACLASS = re.compile(r"^from dataclasses import .*\bdataclass\b", re.MULTILINE)
+#: ruff demands this mark on every import that is not at the top of its file.
+IMPORT_IN_FUNCTION = re.compile(r"from (cyme[\w.]+) import .*# noqa: .*PLC0415")
 
 
 def test_a_branch_that_has_answered_has_loaded_no_heavy_module(program):
@@ -33,26 +37,12 @@ def test_the_modules_of_a_branch_use_lazy_dataclasses_and_import_cyme_at_their_t
     faults = []
     for name in sorted(loaded - {"cyme.lazy_dataclasses"}):
         path = Path(cyme.__file__).parents[1] / name.replace(".", "/")
-        tree = ast.parse(
-            (path / "__init__.py" if path.is_dir() else path.with_suffix(".py")).read_text()
-        )
-        faults += [
-            f"{name}: import dataclass from cyme.lazy_dataclasses"
-            for each in imports_in(tree)
-            if each.module == "dataclasses" and "dataclass" in {alias.name for alias in each.names}
-            if not name.startswith("cyme.worker_protocol.")  # it runs on Python 3.8
-        ]
+        text = (path / "__init__.py" if path.is_dir() else path.with_suffix(".py")).read_text()
+        is_for_python_3_8 = name.startswith("cyme.worker_protocol.")
+        if STANDARD_DATACLASS.search(text) and not is_for_python_3_8:
+            faults.append(f"{name}: import dataclass from cyme.lazy_dataclasses")
         # An upgrade may have replaced the file by the time that the function runs.
-        faults += [
-            f"{name}: import {each.module} at the top"
-            for function in ast.walk(tree)
-            if isinstance(function, ast.FunctionDef)
-            for each in imports_in(function)
-            if each.module.startswith("cyme.") and each.module not in loaded
-        ]
+        late = set(IMPORT_IN_FUNCTION.findall(text)) - loaded
+        faults += [f"{name}: import {each} at the top" for each in sorted(late)]
 
-    assert faults == []
-
-
-def imports_in(node):
-    return [each for each in ast.walk(node) if isinstance(each, ast.ImportFrom)]
+    assert not faults, "\n".join(faults)
