@@ -197,7 +197,9 @@ class Adoptions(UseCases):
                 if adoption.is_new_app:
                     if self._records.app(app) is not None:
                         adoption = replace(adoption, is_new_app=False, new_queues=())
-                        raise Conflict(f"The app {app!r} was created at this moment. Try again.")
+                        raise Conflict(
+                            f"The app {app!r} was just created by another request. Try again."
+                        )
                     controller.apps.put(app, twin.app_changes, caller=caller, timeout_s=WRITE_S)
                 for queue in adoption.new_queues:
                     controller.queues.put(app, queue, caller=caller, timeout_s=WRITE_S)

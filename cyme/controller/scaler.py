@@ -257,7 +257,9 @@ class Scaler(UseCases):
             finally:
                 attention.looking.release()
         if attention.status is None:
-            raise Unavailable(f"The scaling of {app!r} has changed at this moment. Try again.")
+            raise Unavailable(
+                f"The scaling of {app!r} was just changed by another request. Try again."
+            )
         return attention.status
 
     def statuses_here(self) -> Iterator[tuple[str, ScalingStatus]]:

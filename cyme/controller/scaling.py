@@ -241,7 +241,7 @@ class Scalings(UseCases):
         with self._writes.holding("instance", app, name, deadline):
             home = self._find.app(app)
             if self._records.instance(name) is not None:
-                raise Conflict(f"The instance {name!r} was created at this moment.")
+                raise Conflict(f"The instance {name!r} was just created by another request.")
             new = self._controller.instances.new_instance(app, name)
             instance = replace(new, spec=spec, queues=queues)
             mark = replace(Mark.blank(instance), is_added=True, concurrency=concurrency)

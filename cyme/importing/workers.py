@@ -88,7 +88,9 @@ def _settle_beat(service: Service, command: CeleryCommand) -> None:
         options["-s"] = on_this_machine(service, file)
         if options["-s"] is None:
             del options["-s"]
-            service.notes.append("Beat's file stays in the container, so intervals count anew.")
+            service.notes.append(
+                "Beat's file stays in the container, so intervals start again from zero."
+            )
     scheduler = (options.get("--scheduler") or "django").replace(":", ".")
     if _READABLE_SCHEDULER.fullmatch(scheduler):
         return
@@ -113,7 +115,7 @@ def _commands(service: Service, call: Call) -> Iterator[CeleryCommand]:
 def _why_nothing(service: Service, commands: list[CeleryCommand]) -> str:
     words = [word for command in service.commands for word in command]
     if any(each.action == "flower" for each in commands):
-        return "Flower is no worker; it can keep running beside Cyme"
+        return "Flower is not a worker; it can keep running beside Cyme"
     if commands:
         return "its Celery command starts no worker and no beat"
     if not words:
@@ -198,7 +200,7 @@ def _arguments(command: CeleryCommand, notes: list[str]) -> str:
             notes.append(f"{name} is left out: it may be a secret; read it from env instead.")
         else:
             if name in command.added:
-                notes.append(f"{name} is no option of Celery 5; the application must add it.")
+                notes.append(f"{name} is not an option of Celery 5; the application must add it.")
             continue
         del options[name]
     return arguments_of(options)

@@ -22,7 +22,7 @@ def test_it_says_what_runs_where_and_how_to_go_on_and_fits_the_terminal():
         "  mind:        the embedded broker is not for production",
         "  cyme create instance -a foo --wait ",
         f"  curl -X PUT {URL}/foo/instances/ ",
-        "Ctrl-C stops the branch; its workers run on.",
+        "Ctrl-C stops the branch; its workers keep running.",
     ):
         assert words in text
     for columns in (80, 1):

@@ -39,7 +39,7 @@ def test_other_addresses_take_a_word(host):
     ("host", "words"),
     [
         ("192.0.2.1", "192.0.2.1:8000 is not an address of this machine"),
-        ("host.invalid", "'host.invalid' is not the name"),
+        ("host.invalid", "'host.invalid' does not resolve"),
     ],
 )
 def test_an_address_that_is_not_this_machine_s_is_refused(host, words):

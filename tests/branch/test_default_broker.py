@@ -51,7 +51,7 @@ class Embedded:
         ((HERE, False), ""),
         ((HERE, True), "was started again"),
         (None, "its program is no longer installed"),
-        ((ELSEWHERE, False), "it is at redis://:********@127.0.0.1:2/0"),
+        ((ELSEWHERE, False), "it is now at redis://:********@127.0.0.1:2/0"),
         (EmbeddedBrokerFailed("no room"), "the embedded broker is unavailable: no room"),
     ],
 )

@@ -47,7 +47,7 @@ def directory(tmp_path, monkeypatch):
 
 
 def test_why_something_is_stuck_is_for_a_branch_that_runs(directory):
-    with open_directory() as client, pytest.raises(NotSupported, match="Start it"):
+    with open_directory() as client, pytest.raises(NotSupported, match="Start the branch"):
         client.why()
 
 

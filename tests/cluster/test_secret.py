@@ -110,7 +110,7 @@ def test_without_a_file_the_command_that_makes_one_is_told(tmp_path):
 )
 def test_what_is_no_secret_is_refused(content, file):
     _write(file, content)
-    with pytest.raises(SettingsError, match="32 to 4096 characters") as raised:
+    with pytest.raises(SettingsError, match="32 to 4096 random characters") as raised:
         read_secret(file)
     assert "xxxx" not in str(raised.value)
 

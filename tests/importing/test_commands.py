@@ -65,7 +65,7 @@ def test_a_script_is_read_and_not_run(imported, tmp_path):
     ("command", "why"),
     [
         (f'if [ "$A" ]; then {WORKER}; fi', "decides at run time"),
-        ("celery -A shop flower", "Flower is no worker"),
+        ("celery -A shop flower", "Flower is not a worker"),
         ("celery -A shop inspect ping", "starts no worker"),
         ("celery -A shop beat -S redbeat.RedBeatScheduler", "keep this beat running"),
         ("celery\xa0worker", "no-break spaces"),

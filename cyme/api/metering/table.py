@@ -178,7 +178,7 @@ _TASKS: Final = (
     _counter(
         "celery_task_parked_total", "Tasks that workers received and a limit held back", *_TASK
     ),
-    _counter("celery_task_started_total", "Tasks begun", *_TASK),
+    _counter("celery_task_started_total", "Tasks started", *_TASK),
     _counter("celery_task_succeeded_total", "Tasks that succeeded", *_TASK),
     _counter("celery_task_failed_total", "Tasks that failed", *_TASK, "exception"),
     _counter("celery_task_retried_total", "Task retries", *_TASK),

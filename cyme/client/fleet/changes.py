@@ -1,4 +1,4 @@
-"""What would change, or has: one value a change, with words for people."""
+"""The changes of a plan, and their descriptions for people."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cyme.urls import MASK
 
 
 class Action(StrEnum):
-    """What is done."""
+    """The action of a change."""
 
     CREATE = "create"
     UPDATE = "update"
@@ -25,7 +25,7 @@ class Action(StrEnum):
 
 
 class Kind(StrEnum):
-    """What it is done to."""
+    """The kind of object that a change applies to."""
 
     APP = "app"
     LIMIT = "limit"  # before the workers that it is to bind
@@ -36,7 +36,7 @@ class Kind(StrEnum):
 
 
 class Prune(StrEnum):
-    """What of the cluster is deleted that a fleet does not have."""
+    """Which objects are deleted if the fleet does not declare them."""
 
     NOTHING = "nothing"
     WITHIN = "within"  # what the fleet's own apps have
@@ -45,7 +45,7 @@ class Prune(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class FieldChange:
-    """One parameter that changes; its values may be secrets, and are None for the default."""
+    """A parameter that changes. Its values may be secrets; None is the default."""
 
     name: str  # the parameter; ``env.NAME`` for one of the environment, ``labels.KEY`` alike
     old: Any = field(repr=False)  # its value so far, None where it had none. It may be a secret.
@@ -53,12 +53,12 @@ class FieldChange:
 
     @property
     def shown_old(self) -> str:
-        """The value so far as it may be printed."""
+        """The old value, with secrets masked."""
         return shown(self.name, self.old)
 
     @property
     def shown_new(self) -> str:
-        """The value from then on as it may be printed."""
+        """The new value, with secrets masked."""
         new = shown(self.name, self.new)
         hides_it = self.old is not None and self.new is not None and new == self.shown_old
         return f"{new} (another secret)" if hides_it else new
@@ -66,7 +66,7 @@ class FieldChange:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A line of what is told of a change."""
+    """A line of the description of a change."""
 
     mark: str  # ``+`` for what comes, ``-`` for what goes, ``~`` for what changes
     text: str  # the rest of it
@@ -88,14 +88,14 @@ class Change:
 
     @property
     def title(self) -> str:
-        """What is done to what: ``update instance shop/w1``."""
+        """The action and its object: ``update instance shop/w1``."""
         if self.action == Action.TAKE_OVER:
             return f"take over the periodic tasks of {self.app} from beat"
         what = self.name if self.kind in (Kind.APP, Kind.SCALING) else f"{self.app}/{self.name}"
         return f"{self.action} {self.kind} {what}"
 
     def lines(self) -> Iterator[Line]:
-        """Yield what there is to tell of it, without secrets."""
+        """Yield the lines of the description, without secrets."""
         mark = {Action.CREATE: "+", Action.DELETE: "-"}.get(self.action, "~")
         yield Line(mark, self.title)
         for each in self.fields:
@@ -107,7 +107,7 @@ class Change:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """What there is to do, in its order, and the instances that restart for it, as ``shop/w1``."""
+    """The changes in their order, and the instances that they restart, such as ``shop/w1``."""
 
     changes: tuple[Change, ...] = ()
     restarts: tuple[str, ...] = ()
@@ -116,22 +116,22 @@ class Plan:
         return bool(self.changes)
 
     def count(self, action: Action) -> int:
-        """Return how many changes are of a kind of action."""
+        """Return the number of changes with an action."""
         return sum(change.action == action for change in self.changes)
 
     def lines(self) -> Iterator[Line]:
-        """Yield what there is to tell of it, without secrets."""
+        """Yield the lines of the description, without secrets."""
         for change in self.changes:
             yield from change.lines()
         for name in self.restarts:
             yield Line("~", f"restart instance {name}")
 
     def text(self) -> str:
-        """Return what there is to tell of it as a text, empty where nothing changes."""
+        """Return the description as a text; it is empty if nothing changes."""
         return "\n".join(str(line) for line in self.lines())
 
     def summary(self) -> str:
-        """Return it in a sentence."""
+        """Return a summary in one sentence."""
         if not self:
             return "Nothing would change."
         words = {

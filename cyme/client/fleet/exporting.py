@@ -1,7 +1,7 @@
-"""What a cluster runs, as a fleet file that changes nothing where it is applied.
+"""Exports a cluster as a fleet file. Applying that file to the cluster changes nothing.
 
-No secret stands in it: passwords and variables whose names tell of a secret become references to
-variables of the environment, whose values are handed over beside the text.
+The file contains no secrets. Passwords, and variables whose names suggest a secret, become
+references to environment variables. Their values are returned beside the text.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _URL_WORD = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^\s\"']+")
 class Exported:
     """A fleet file, and the variables that it refers to with their secret values.
 
-    None stands for one that the branch does not tell.
+    A value is None if the branch does not reveal it.
     """
 
     text: str  # the file

@@ -1,7 +1,7 @@
-"""A fleet file: TOML in, a ``Fleet`` out, or everything that is wrong with it.
+"""Parses a fleet file (TOML) into a ``Fleet``, or reports all its faults.
 
-A text may refer to variables of the environment, so that no secret stands in the file:
-``{ env = "NAME" }`` in place of the text, or ``$NAME`` and ``${NAME}`` within it; ``$$`` is ``$``.
+A string may refer to environment variables, which keeps secrets out of the file. Write ``{ env =
+"NAME" }`` instead of the string, or ``$NAME`` or ``${NAME}`` within it. ``$$`` is ``$``.
 """
 
 from __future__ import annotations

@@ -1,9 +1,8 @@
-"""What a fleet is: apps, each with its parameters, queues, instances and schedules. Plain values.
+"""A fleet as plain values: apps, each with its parameters, queues, instances and schedules.
 
-A parameter that is not there has its default, with exceptions that are left as they are: the broker
-of an app, the time zone of a schedule, and the branch of an instance and whether it is pinned to
-it, which the cluster chooses.
-An instance that a cluster runs has a branch here only if it is pinned.
+A missing parameter has its default. The exceptions keep the value that the cluster has chosen: the
+broker of an app, the time zone of a schedule, the branch of an instance, and whether the instance
+is pinned. An observed instance has a branch here only if it is pinned.
 """
 
 from __future__ import annotations
@@ -64,9 +63,9 @@ _SCHEDULE_DEFAULTS: Parameters = {
 
 
 def without_defaults(schedule: Parameters) -> Parameters:
-    """Return the parameters of a schedule without those that say what is so anyway.
+    """Return the parameters of a schedule without those that have their default.
 
-    Only a cron expression and the moment of a single run mean the time of a zone.
+    The time zone matters only for a cron expression and for the time of a single run.
     """
     return {
         name: value
@@ -78,7 +77,7 @@ def without_defaults(schedule: Parameters) -> Parameters:
 
 
 def value_of(parameters: Parameters, name: str) -> Any:
-    """Return the value of a parameter, None where it has none; what has a branch is pinned."""
+    """Return the value of a parameter, or None. An instance with a branch counts as pinned."""
     if name == "pinned":
         return bool(parameters.get("pinned", "branch" in parameters))
     return parameters.get(name)
@@ -86,9 +85,10 @@ def value_of(parameters: Parameters, name: str) -> Any:
 
 @dataclass(frozen=True, slots=True)
 class FleetApp:
-    """An app of a fleet, and what is in it by name.
+    """An app of a fleet, and its objects by name.
 
-    Schedules that follow its application are left out; None is where nothing is said of any.
+    Schedules that follow the application are left out. None means that the fleet does not mention
+    schedules.
     """
 
     # A representation that is printed by the way shall show no password.
@@ -106,7 +106,7 @@ class FleetApp:
 
 @dataclass(frozen=True, slots=True)
 class Fleet:
-    """What a cluster runs, or is to run."""
+    """The apps that a cluster runs, or should run."""
 
     apps: Mapping[str, FleetApp] = field(default_factory=dict)  # its apps, by name
     is_of_empty_file: bool = field(default=False, repr=False, compare=False)
@@ -129,9 +129,9 @@ class FleetFault:
 
 
 class InvalidFleet(CymeError, ValueError):
-    """The fleet file cannot be accepted; nothing was changed.
+    """The fleet file is invalid; nothing was changed.
 
-    ``rest`` is the fleet without what is wrong, None if nothing of the file can be read.
+    ``rest`` is the fleet without the invalid parts, or None if the file cannot be read at all.
     """
 
     def __init__(self, faults: Sequence[FleetFault], rest: Fleet | None = None) -> None:

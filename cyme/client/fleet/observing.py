@@ -1,4 +1,4 @@
-"""What a cluster runs, as a fleet."""
+"""Reads the current state of a cluster as a fleet."""
 
 from __future__ import annotations
 
@@ -80,10 +80,10 @@ def _by_app(
 
 
 def app_parameters(info: Info) -> Parameters:
-    """Return the parameters that Cyme was told of an app, from its representation.
+    """Return the parameters that were set explicitly on an app, from its representation.
 
-    The broker stands in that in any case. An older branch does not say what it was told, and shows
-    nothing else.
+    The representation always has a broker. An older branch does not list the explicit parameters,
+    but it shows no others.
     """
     told = info.get("told", WORKER_PARAMETERS)
     return {
@@ -111,9 +111,9 @@ def schedule_parameters(info: Info) -> Parameters:
 
 
 def instance_parameters(info: Info) -> Parameters:
-    """Return the parameters that an instance has of its own, from its representation.
+    """Return the parameters that are set on the instance itself, from its representation.
 
-    Its app's parameters and the defaults stand in that too.
+    The representation also has the inherited parameters and the defaults.
     """
     found = {name: value for name in info["own"] if (value := _of(info, name)) is not None}
     if (info.get("scaling") or {}).get("stopped_until"):

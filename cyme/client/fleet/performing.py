@@ -1,11 +1,11 @@
-"""Performing a plan, change by change, and asking beforehand what of it would be refused.
+"""Applies a plan change by change, and checks beforehand which changes the cluster would refuse.
 
-The laws of this file:
+Laws:
 
-* A change is written only if what it changes is still as the plan found it (``If-Match``).
-* What failed stops what needs it: nothing of an app that was not created is tried, no instance
-  or schedule whose queue was not declared, and nothing is deleted once anything failed.
-* A cluster that cannot be asked any more, or does not know the token, stops everything.
+* A change is written only if its object is still as the plan found it (``If-Match``).
+* A failed change stops the changes that depend on it: everything in an app that was not created,
+  and any instance or schedule whose queue was not declared. Nothing is deleted after a failure.
+* If the cluster becomes unreachable or refuses the token, all remaining changes are skipped.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """What became of a plan."""
+    """The result of applying a plan."""
 
     done: tuple[Change, ...]  # what was done, in that order
     failed: tuple[Failure, ...]  # what was tried and failed
@@ -78,11 +78,11 @@ class Outcome:
 
     @property
     def is_complete(self) -> bool:
-        """Whether all of the plan was done."""
+        """Whether all changes of the plan were made."""
         return not self.failed and not self.not_tried
 
     def text(self) -> str:
-        """Return what there is to tell of it as a text, without secrets."""
+        """Return the description as a text, without secrets."""
         return "\n".join(
             [
                 *(f"done: {each.title}" for each in self.done),
@@ -93,7 +93,7 @@ class Outcome:
 
 
 def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
-    """Perform a plan; what fails is told, change by change, and raises nothing."""
+    """Apply a plan. A failed change is reported in the outcome, and not raised."""
     done: list[Change] = []
     failed: list[Failure] = []
     not_tried: list[Change] = []
@@ -216,10 +216,10 @@ def _is_as_planned(field: FieldChange, now: Parameters) -> bool:
 
 
 def refusals(client: Client, plan: Plan, *, file: str = "fleet.toml") -> tuple[FleetFault, ...]:
-    """Return what would be refused of a plan; nothing is changed.
+    """Return the changes of a plan that the cluster would refuse. This changes nothing.
 
-    Room on the branches, and what else the moment decides, is not known beforehand. A branch that
-    cannot try changes, or not so many, refuses nothing here.
+    Conditions of the moment, such as room on the branches, are not checked. The result is empty if
+    the branch cannot validate changes, or not so many.
     """
     tried = [
         _tried(each)

@@ -57,7 +57,7 @@ _Things = dict[tuple[Kind, str, str], Parameters]
 
 
 def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
-    """Return what there is to do so that a cluster becomes what is wanted."""
+    """Return the changes that make a cluster match the wanted fleet."""
     if wanted.is_of_empty_file and prune == Prune.ALL:
         # An export that failed leaves such a file.
         detail = "it is empty; a line [apps] declares that there are no apps"
@@ -94,7 +94,7 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
 
 
 def applied(fleet: Fleet, plan: Plan) -> Fleet:
-    """Return what a fleet is once a plan has been performed."""
+    """Return the fleet as it will be after a plan has been applied."""
     things = _things(fleet)
     policies = {name: app.scaling for name, app in fleet.apps.items()}
     for change in plan.changes:

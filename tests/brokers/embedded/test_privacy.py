@@ -66,7 +66,7 @@ def test_a_link_is_not_followed_to_another_directory(make, tmp_path):
     elsewhere.mkdir(mode=0o755)
     (tmp_path / "state").mkdir()
     (tmp_path / "state" / "main").symlink_to(elsewhere)
-    with pytest.raises(EmbeddedBrokerFailed, match="a link"):
+    with pytest.raises(EmbeddedBrokerFailed, match="a symbolic link"):
         make().ensure(TIMEOUT_S)
     assert elsewhere.stat().st_mode & 0o777 == 0o755
 

@@ -243,10 +243,10 @@ def test_a_wrong_row_is_named_and_left_as_it_is_and_the_others_are_read(load, dj
         entries = entries_of(beat(sender, is_dry_run=is_dry_run))
         wrong = ("quotes", "text", "listed", "headers", "never", "nowhere")
         assert [entries[name].why.partition(":")[0] for name in wrong] == [
-            "its args are not a JSON",
+            "its args are not JSON",
             "its args are not a JSON list",
             "its kwargs are not a JSON object",
-            "its headers are not a JSON",
+            "its headers are not JSON",
             "it has no interval, crontab, solar or clocked schedule",
             "Invalid timezone 'Mars/Base'",
         ]

@@ -126,7 +126,7 @@ def test_a_name_that_is_this_machine_alone_is_told(host, is_told, monkeypatch, c
     links = _links(host=host)
     links.open()
     links.stop(0.0)
-    assert (f"{host} is 127.0.1.1 on this machine" in caplog.text) == is_told
+    assert (f"{host} resolves to 127.0.1.1 on this machine" in caplog.text) == is_told
 
 
 @pytest.mark.parametrize("taken", [0, 1])

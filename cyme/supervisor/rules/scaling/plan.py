@@ -215,7 +215,7 @@ class _Sizing:
         """Return why a further worker would be wrong; empty if it would not."""
         for worker in self.group.workers:
             if worker.is_added and not worker.is_retiring and worker.phase is Phase.FAILING:
-                return f"{worker.name} does not come to run, and a copy of it would not either"
+                return f"{worker.name} does not start, and a copy of it would not either"
             if worker.is_added and not worker.is_retiring and worker.phase is Phase.STOPPED:
                 return f"{worker.name} was stopped; start or delete it to let the app grow"
         return ""
