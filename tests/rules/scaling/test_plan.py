@@ -70,9 +70,9 @@ def test_a_backlog_within_the_bound_changes_nothing():
 def test_a_step_waits_for_the_workers_of_the_step_before():
     plant = flooded()
     plant.run(30)
-    first, second, third = sorted(set(plant.times(Action.ADD)))
-    assert [plant.times(Action.ADD).count(at) for at in (first, second, third)] == [3, 4, 4]
-    assert min(second - first, third - second) >= START_S
+    first, second = sorted(set(plant.times(Action.ADD)))
+    assert [plant.times(Action.ADD).count(at) for at in (first, second)] == [3, 8]
+    assert second - first >= START_S
 
 
 def test_long_tasks_get_a_slot_each_and_no_more():
@@ -172,7 +172,7 @@ def test_it_returns_to_the_last_size_without_failures(connections, size, is_rais
     plant.run(200)
     assert (plant.size(), plant.workers[0].is_raised) == (size, is_raised)
     assert "failures rose from 0%" in plant.reports[0].obstacle
-    assert len(plant.times(Action.ADD)) < 11
+    assert len(plant.times(Action.ADD)) <= 11
 
 
 def test_tasks_that_fail_at_any_size_do_not_stop_the_growth():

@@ -3,8 +3,8 @@
 Laws:
 
 * A group grows only while tasks wait and its slots are busy. Pools grow first, then workers.
-* A group at most doubles in one step, or gains ``STEP_MIN`` workers. It takes the next step when
-  these run, so that rising failures can stop it in time.
+* A group at most triples in one step, or gains ``STEP_MIN`` workers. It takes the next step when
+  these run or after ``START_S``, so that rising failures can stop it in time.
 * A group shrinks to the most that it needed in the calm time. It shrinks sooner only for a
   lower ``max``, for rising failures, or to make room for another group.
 * Only an instance that the scaler added, or that has expired, retires. It first leaves its queues,
@@ -38,7 +38,7 @@ GAP_S: Final = 60.0
 STEP_MIN: Final = 3
 
 #: The next step waits this long for workers that start, and at least for one look. In seconds.
-START_S: Final = 60.0
+START_S: Final = 10.0
 STEP_S: Final = 2.0
 
 
@@ -233,7 +233,7 @@ class _Sizing:
         if is_growth and self.is_behind and self.growth.ceiling is None:
             self.growth = grown(
                 self.growth,
-                len(self.workers),
+                self.demand.running,
                 self.group.outcomes,
                 self.now,
                 has_raised_pools=self.has_raised_pools,
@@ -259,7 +259,7 @@ class _Sizing:
             is_starting = any(each.phase is Phase.STARTING for each in self.workers)
             if self.now - self.growth.changed_at < (START_S if is_starting else STEP_S):
                 return []
-            count = min(count, max(self.bounds.min, have + max(have, STEP_MIN)))
+            count = min(count, max(self.bounds.min, have + max(2 * have, STEP_MIN)))
         reason = self._backlog()
         if self.needed <= have:
             reason = f"the minimum is {self.bounds.min}"

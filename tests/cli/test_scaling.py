@@ -1,0 +1,47 @@
+"""``cyme scale`` with a policy, and changes for a limited time."""
+
+import pytest
+
+from cyme.cli.exits import Exit
+from tests.cli.conftest import shown
+
+pytestmark = pytest.mark.usefixtures("url")
+
+
+@pytest.fixture(autouse=True)
+def shop(cli, url):
+    cli("create app shop")
+    cli("create queue orders -a shop")
+    cli("create instance w1 -a shop -q orders")
+
+
+def test_sets_shows_and_ends_a_policy(cli, branch):
+    assert "no scaling policy" in cli("scale shop").out
+    said = cli("scale shop --wait-under 1m --min 0 --max 12").err
+    assert "0 to 12 workers, for a wait under 1m." in said
+    assert "these stay: w1" in said
+    assert "; then 0 to 12 workers" in cli("scale shop --min 3 --for 1h").err
+    branch.service.scaler.scale("shop")
+    assert "orders: workers 1, wanted 3, waiting 0" in cli("scale shop").out
+    assert "3 to 12 workers" in cli("describe app shop").out
+    assert "added by the scaler" in cli("describe instance shop-auto-1").out
+    assert "do not count here" in cli("scale shop 1").err
+    cli("scale shop --off")
+    assert shown(branch, "/cluster/scaling/") == []
+    assert len(shown(branch, "/instances/")) == 3
+
+
+def test_adds_and_stops_instances_for_an_hour(cli, branch):
+    assert "finish their tasks and are deleted" in cli("scale shop 2 --for 1h").err
+    assert shown(branch, "/instances/shop-1/")["scaling"]["until"]
+    assert "for 1h" in cli("stop w1 --for 1h").err
+    assert shown(branch, "/instances/w1/")["scaling"]["stopped_until"]
+
+
+@pytest.mark.parametrize(
+    "words",
+    ["--min 2", "3 --max 4", "--max 4 --like w1", "--off --max 4", "--for 1h", "0 --for 1h"],
+)
+def test_refuses_options_that_do_not_go_together(cli, branch, words):
+    assert cli(f"scale shop {words}", code=Exit.USAGE).err
+    assert (shown(branch, "/instances/"), shown(branch, "/cluster/scaling/")) == (["w1"], [])
