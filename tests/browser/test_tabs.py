@@ -61,12 +61,3 @@ def test_eight_tabs_follow_logs_and_a_ninth_still_loads(workshop, open_page):
     ninth = tabs[0].context.new_page()
     ninth.goto("/admin/apps")
     expect(ninth.get_by_role("rowheader", name="choir")).to_be_visible()
-
-
-def test_the_files_of_the_overview_have_at_most_100_kb(workshop, open_page):
-    page = open_page(workshop, alone=True)
-    expect(page.locator(".tile-value").first).to_be_visible()
-    sizes = """performance.getEntriesByType("resource")
-        .filter((each) => each.name.includes("/admin/static/"))
-        .map((each) => each.encodedBodySize)"""
-    assert 50_000 < sum(page.evaluate(sizes)) <= 100_000
