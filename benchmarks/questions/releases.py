@@ -93,14 +93,14 @@ def releases(run: Run) -> None:
         for queue in ("naps", "plain"):
             celery.send_task("benchmarks.naps.nap", (f"{queue}-{number}", seconds), queue=queue)
 
-    first_sent_at = time.monotonic()
+    first_sent_at, good = time.monotonic(), 0
     with paced(50.0, send) as sent:
         for number in range(1, rounds + 1):
             began = time.monotonic()
-            try:
-                app.releases.add(env={"VERSION": str(number)}, watch=3).wait()
-            except ReleaseFailed as exc:
-                raise BenchmarkFailed(exc.detail) from exc
+            release = app.releases.add(env={"VERSION": str(number)}, watch=3)
+            with suppress(ReleaseFailed):  # its way back must not lose tasks either
+                release.wait()
+            good += release.state == "done"
             run.add("a release, s", time.monotonic() - began)
             plain.send_signal(signal.SIGTERM)
             plain = run.start(*worker, *options, f"--hostname=plain@{number}")
@@ -109,6 +109,7 @@ def releases(run: Run) -> None:
     with suppress(BenchmarkFailed):  # a task that has not ended by then was lost or cut
         run.wait_until(lambda: len({*ended.read_text().split()}) == 2 * len(sent), "all end", 1.0)
     run.add("releases", len(run.figures["a release, s"]))
+    run.add("releases that went back", rounds - good)
     run.add("tasks", len(sent))
     for queue, side in (("naps", "Cyme"), ("plain", "plain Celery")):
         times = Counter(each for each in ended.read_text().split() if each.startswith(queue))
