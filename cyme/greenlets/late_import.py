@@ -57,7 +57,11 @@ def _import(name: str) -> ModuleType:
 
 
 def _is_replaced(library: str) -> bool:
-    changed_at = Path(str(sys.modules[library].__file__)).stat().st_ctime
+    # A new hard link changes the file's ctime too, and uv links a package into every environment.
+    # An installer also changes the directory.
+    file = Path(str(sys.modules[library].__file__))
+    found = file.stat()
+    changed_at = min(found.st_ctime, (file.parent.stat() if found.st_nlink > 1 else found).st_ctime)
     return changed_at > _loaded_at.get(library, _STARTED_AT)
 
 

@@ -63,3 +63,16 @@ def test_a_module_that_is_missing_during_an_upgrade_is_tried_again(library):
     (library / "coming.py").write_text("IS_THERE = True")
 
     assert late_import(f"{library.name}.coming").IS_THERE
+
+
+def test_a_hard_link_from_another_environment_is_no_upgrade(library, tmp_path):
+    (library / "one.py").write_text("class Kind: pass")
+    (library / "two.py").write_text("from .one import Kind")
+    kind = late_import(f"{library.name}.one").Kind
+    loaded_at, file, link = time.time(), library / "__init__.py", tmp_path / "link"
+
+    while file.stat().st_ctime <= loaded_at:  # file times are coarse
+        link.unlink(missing_ok=True)
+        link.hardlink_to(file)
+
+    assert late_import(f"{library.name}.two").Kind is kind
