@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Annotated, Final
 
@@ -61,6 +61,7 @@ class LimitReply(Struct, frozen=True, kw_only=True):
     waiting: int | None
     ready: int | None
     waiting_values: int | None
+    waiting_by_queue: Mapping[str, int] | None
     warning: str
 
 
@@ -142,5 +143,6 @@ class LimitsResource(Resource):
             waiting=usage and usage.waiting_count,
             ready=usage and usage.ready,
             waiting_values=usage and usage.values,
+            waiting_by_queue=usage and usage.waiting,
             warning=fault or self._service.limits.warning(app, limit.task),
         )

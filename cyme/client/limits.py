@@ -20,6 +20,7 @@ class Limit(Model):
     waiting: Field[int | None] = Field("How many tasks wait.")
     ready: Field[int | None] = Field("How many of the waiting tasks lack only a free worker.")
     waiting_values: Field[int | None] = Field("For how many values of ``per`` tasks wait.")
+    waiting_by_queue: Field[dict[str, int] | None] = Field("How many tasks of each queue wait.")
     warning: Field[str] = Field("Why it may have no effect, or has no figures; mostly empty.")
 
     @property

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from cyme.cli.exits import Exit
+from cyme.models.limits import LimitUsage
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -70,3 +71,15 @@ def test_a_fleet_file_declares_limits(cli, tmp_path):
     file.write_text('[apps.shop.limits."shop.call"]\nat_once = 3\n')
     cli("apply -f fleet.toml")
     assert numbers(cli) == [3, None, None, None]
+
+
+def test_a_queue_is_not_empty_while_its_tasks_wait_for_a_limit(cli, branch):
+    cli("create queue orders mails -a shop")
+    branch.watching.depths.update(orders=0, mails=0)
+    cli("limit shop.call -a shop --at-once 2")
+    wait = "wait queue orders -a shop --wait-timeout 0.2"
+    assert "an unknown number" in cli(wait, code=Exit.TIMED_OUT).err
+    usage = LimitUsage(task="shop.call", waiting={"orders": 7})
+    branch.service.limits.usage = lambda *_, **__: [usage]
+    assert "still has 7 messages" in cli(wait, code=Exit.TIMED_OUT).err
+    cli("wait queue mails -a shop")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
+from contextlib import suppress
 
 import click
 
@@ -17,6 +18,7 @@ from cyme.cli.releases import SEEN_S, check_outcome, open_release
 from cyme.cli.session import Session
 from cyme.cli.text.figures import counted, parsed
 from cyme.cli.text.tables import Row
+from cyme.client.errors import NotFound
 
 _AWAITED = (kinds.INSTANCES, kinds.APPS, kinds.TASKS, kinds.QUEUES)
 _STATES = ("running", "stopped", "deleted", "pending", "starting", "unresponsive", "disabled")
@@ -91,8 +93,7 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
     def are_empty(is_last: bool) -> bool:
         depths = {}
         for row in rows:
-            stats = session.get(str(row["app"]), "queues", str(row["name"]), "stats")
-            depths[row["name"]] = stats.get("waiting", stats.get("depth"))
+            depths[row["name"]] = _waiting(session, str(row["app"]), str(row["name"]))
         full = [name for name, depth in depths.items() if depth != 0]
         if full and is_last:
             depth = depths[full[0]]
@@ -103,3 +104,15 @@ def _wait_for_queues(session: Session, names: Sequence[str]) -> None:
         return not full
 
     waiting.until(session, timeout_s, are_empty)
+
+
+def _waiting(session: Session, app: str, queue: str) -> int | None:
+    """Return how many tasks of a queue wait, also for a limit; None if that is not known."""
+    stats = session.get(app, "queues", queue, "stats")
+    counts = [stats.get("waiting", stats.get("depth"))]
+    # Tasks move from the queue to the lines of limits, so the lines are read last.
+    with suppress(NotFound):  # an earlier Cyme has no limits
+        for limit in session.get(app, "limits", details=True):
+            by_queue = limit["waiting_by_queue"]
+            counts.append(None if by_queue is None else by_queue.get(queue, 0))
+    return None if None in counts else sum(counts)
