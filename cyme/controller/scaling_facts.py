@@ -123,8 +123,12 @@ class ScalingFacts:
             raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
         loads = self._ask(probe, instances, unmanaged, question.bounds)
         # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
-        limited = self._controller.limits.usage(app.name, timeout_s=QUEUES_S)
-        due = self._due_queues(app, names).union(*(each.waiting for each in limited))
+        due = self._due_queues(app, names)
+        try:
+            limited = self._controller.limits.usage(app.name, timeout_s=QUEUES_S)
+        except CymeError:  # the event leader is away or older, so such tasks may wait unseen
+            limited, due = (), due | watched
+        due = due.union(*(each.waiting for each in limited))
         groups = []
         for queues in names:
             # The narrowest group answers for a queue that several share.

@@ -261,3 +261,17 @@ def test_the_scaler_does_not_bring_back_an_app_that_is_being_deleted(town):
     look(town["b1"])
     assert town["b2"].records.app("shop") is None
     assert town["b2"].records.instances() == []
+
+
+def test_an_app_scales_but_keeps_a_worker_while_its_limits_have_no_figures(shop):
+    shop.put("w1", is_enabled=False)
+    shop.operator.scaling.put("shop", {"min": 0})
+    shop.service.limits.put("shop", "shop.call", {"at_once": 2}, **CALL)
+    shop.load.queues["orders"] = 1
+    look(shop)
+    assert names(shop) == ["shop-auto-1", "w1"]
+    shop.load.queues.clear()
+    for _ in range(80):
+        answer(shop, "shop-auto-1")
+        look(shop, 10.0)
+    assert not mark(shop, "shop-auto-1").is_retiring
