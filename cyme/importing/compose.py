@@ -135,7 +135,9 @@ class _Project:
         self._count(1)
         match value:
             case str():
-                return interpolated(value, self._variables)
+                text = interpolated(value, self._variables)
+                self._count(len(text) // 100)  # so that long texts count for their size
+                return text
             case list():
                 return [self._interpolated(each) for each in value]
             case dict():

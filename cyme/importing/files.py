@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from itertools import islice
 from pathlib import Path
 
 from cyme.importing import compose, procfile, supervisord, systemd
-from cyme.importing.services import Service, Sources, Unreadable
+from cyme.importing.services import SERVICES_MAX, Service, Sources, Unreadable
 
 _Reader = Callable[[Path, Sources], Iterator[Service]]
 
@@ -22,7 +23,9 @@ def services_in(paths: Sequence[Path], sources: Sources) -> list[Service]:
     projects: dict[Path, list[Path]] = {}
     for path in dict.fromkeys(paths):
         if reader := _reader_of(path, sources):
-            found += reader(path, sources)
+            found += islice(reader(path, sources), SERVICES_MAX + 1)
+            if len(found) > SERVICES_MAX:
+                raise Unreadable(f"the files have more than {SERVICES_MAX} processes")
         else:
             projects.setdefault(path.parent, []).append(path)
     return found + [

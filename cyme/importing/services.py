@@ -5,7 +5,7 @@ from __future__ import annotations
 import io
 import os
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
@@ -16,6 +16,7 @@ from cyme.errors import CymeError
 FILE_BYTES_MAX: Final = 1024 * 1024
 TEXT_CHARS_MAX: Final = 256 * 1024
 REPLICAS_MAX: Final = 1_000
+SERVICES_MAX: Final = 10_000
 
 VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]*"
 
@@ -112,6 +113,19 @@ def bounded(text: str) -> str:
     return text
 
 
+def substituted(pattern: re.Pattern[str], value: Callable[[re.Match[str]], str], text: str) -> str:
+    """Return ``pattern.sub(value, text)``, but stop as soon as the values are too long."""
+    size = 0
+
+    def counted(found: re.Match[str]) -> str:
+        nonlocal size
+        result = value(found)
+        size += len(result)
+        return result if size <= TEXT_CHARS_MAX else bounded(" " * size)
+
+    return pattern.sub(counted, text)
+
+
 _NESTED: Final = r"(?:[^{}]|\{(?:[^{}]|\{[^{}]*\})*\})*+"
 #: ``$NAME``, ``${NAME}`` and ``${NAME:-default}``, as shells and Compose have them.
 REFERENCE: Final = re.compile(rf"\$(?:({VARIABLE})|\{{({VARIABLE})(?:(:?[-=+?])({_NESTED}))?\}})")
@@ -120,15 +134,9 @@ _REFERENCE_OR_DOLLAR: Final = re.compile(rf"{REFERENCE.pattern}|\$\$")
 
 def interpolated(text: str, variables: Mapping[str, str]) -> str:
     """Return a text with the values of its variables; ``$$`` is ``$``."""
-    size = 0
-
-    def value(found: re.Match[str]) -> str:
-        nonlocal size
-        result = "$" if found[0] == "$$" else value_of(found, variables)
-        size += len(result)
-        return result if size <= TEXT_CHARS_MAX else bounded(" " * size)
-
-    return _REFERENCE_OR_DOLLAR.sub(value, text)
+    return substituted(
+        _REFERENCE_OR_DOLLAR, lambda it: "$" if it[0] == "$$" else value_of(it, variables), text
+    )
 
 
 def value_of(reference: re.Match[str], variables: Mapping[str, str]) -> str:

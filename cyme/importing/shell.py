@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Final
 
-from cyme.importing.services import REFERENCE, Unreadable, bounded, unknown, value_of
+from cyme.importing.services import REFERENCE, Unreadable, bounded, substituted, unknown, value_of
 
 _OUTPUT: Final = r"\$\((?:[^()]|\((?:[^()]|\([^()]*\))*+\))*+\)|`[^`]*`"
 _BRACED: Final = r"\$\{(?:[^{}]|\{[^{}]*\})*+\}"
@@ -82,7 +82,7 @@ def expanded(word: str, variables: Mapping[str, str], *, is_split: bool = True) 
             value = _value(part, variables)
             text += re.sub(r"\s+", "\0", value) if is_split else value
         elif part[0].startswith('"'):
-            text += _PART_IN_QUOTES.sub(lambda inner: _value(inner, variables), part[0][1:-1])
+            text += substituted(_PART_IN_QUOTES, lambda it: _value(it, variables), part[0][1:-1])
         else:
             text += part[0][1:-1] if part[0].startswith("'") else _unescaped(part[0])
         bounded(text)

@@ -10,7 +10,15 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Final
 
-from cyme.importing.services import REPLICAS_MAX, Service, Sources, Unreadable, absolute, unknown
+from cyme.importing.services import (
+    REPLICAS_MAX,
+    Service,
+    Sources,
+    Unreadable,
+    absolute,
+    substituted,
+    unknown,
+)
 
 _INCLUDES_MAX: Final = 1_000
 _EXPANSION: Final = re.compile(r"%%|%\((\w+)\)([-0 ]?\d{0,2}[sd])")
@@ -28,7 +36,9 @@ def services(path: Path, sources: Sources) -> Iterator[Service]:
         files = sorted(glob.glob(absolute(expanded, path.parent)))  # noqa: PTH207 - it is absolute
         if not files:
             sources.notes.append((str(path), f"No file matches the include {pattern}."))
-        for file in files[:_INCLUDES_MAX]:
+        if len(files) > _INCLUDES_MAX:
+            raise Unreadable(f"{path} includes more than {_INCLUDES_MAX} files")
+        for file in files:
             sections |= _sections(Path(file), sources)
     groups = {
         program.strip(): title.removeprefix("group:")
@@ -126,4 +136,4 @@ def _expanded(text: str, names: Mapping[str, str | int]) -> str:
         given = names.get(found[1], unknown(found[1].removeprefix("ENV_")))
         return f"%{found[2]}" % given if isinstance(given, int) else given
 
-    return _EXPANSION.sub(value, text)
+    return substituted(_EXPANSION, value, text)

@@ -12,7 +12,15 @@ from pathlib import Path
 from typing import Final
 
 from cyme.client.durations import seconds_in
-from cyme.importing.services import VARIABLE, Service, Sources, Unreadable, absolute, unknown
+from cyme.importing.services import (
+    VARIABLE,
+    Service,
+    Sources,
+    Unreadable,
+    absolute,
+    substituted,
+    unknown,
+)
 from cyme.models.sizes import bytes_in
 
 #: The directories of system units, from the lowest precedence to the highest.
@@ -28,6 +36,7 @@ _ASSIGNMENT: Final = re.compile(
     (?:"((?:\\.|[^"\\])*+)"|'([^']*)'|((?:\\.|[^\\\n])*+))""",
     re.VERBOSE | re.MULTILINE | re.DOTALL,
 )
+_REFERENCE: Final = re.compile(rf"\$\$|\$\{{({VARIABLE})\}}|\$({VARIABLE})")
 #: Settings that are read, or whose job Cyme does itself.
 _COVERED: Final = re.compile(
     r"Type|User|Group|Environment(File)?|WorkingDirectory|Exec(Start|Stop|Reload)|Restart\w*|PIDFile"
@@ -188,7 +197,8 @@ def _command(line: str, variables: Mapping[str, str], *, is_complete: bool) -> l
     def value(found: re.Match[str]) -> str:
         if found[0] == "$$":
             return "$"
-        return variables.get(found[1], "" if is_complete else unknown(found[1]))
+        name = found[1] or found[2]
+        return variables.get(name, "" if is_complete else unknown(name))
 
     command = line.lstrip("-@:+!")
     prefixes, words = line.removesuffix(command), _words(command)
@@ -196,6 +206,7 @@ def _command(line: str, variables: Mapping[str, str], *, is_complete: bool) -> l
         del words[1:2]  # the name that the program sees
     if ":" in prefixes:
         return words
+    substituted(_REFERENCE, value, command)  # it refuses values that are too long together
     found: list[str] = []
     for word in words:
         if whole := re.fullmatch(rf"\$({VARIABLE})", word):

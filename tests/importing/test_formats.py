@@ -196,6 +196,7 @@ def test_files_from_windows_are_read_alike(imported, tmp_path, encoding):
     assert imported({}, "celery.service").text == plain.text
 
 
+_LONG = "x" * 100_000
 _LAUGHS = "a0: &a0 [x]\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 9}]\n" for n in range(12))
 
 
@@ -210,11 +211,19 @@ _LAUGHS = "a0: &a0 [x]\n" + "".join(f"a{n + 1}: &a{n + 1} [{f'*a{n}, ' * 9}]\n" 
         ("c.yml", "a: &a [*a]", "not valid YAML"),
         ("w@.service", "[Service]", "name each instance"),
         ("w.service", "[Service]\nEnvironment='s3cret", "has no end"),
+        ("w.service", f"[Service]\nEnvironment=A={_LONG}\nExecStart=x {'${A}' * 500}", "256 KiB"),
+        ("s.conf", "".join(f"[program:p{n}]\nnumprocs=1000\n" for n in range(50)), "processes"),
+        ("c.yml", f"a: &a {_LONG}\nb: [{'*a, ' * 500}]", "more than 200000 values"),
     ],
-    ids=range(8),
+    ids=range(11),
 )
 def test_a_broken_file_is_refused_without_its_content(tmp_path, name, text, why):
     (tmp_path / name).write_text(text)
     with pytest.raises(Unreadable, match=why) as refused:
         import_files([tmp_path / name], {})
     assert "s3cret" not in str(refused.value)
+
+
+def test_variables_of_supervisord_cannot_fill_the_memory(imported):
+    text = f"[program:w]\nenvironment=A={_LONG}\ncommand=x {'%(ENV_A)s' * 10}"
+    assert "longer than 256 KiB" in imported({"s.conf": text}).notes
