@@ -126,8 +126,13 @@ class Twins(UseCases):
             raise NotSupported("This branch cannot ask workers.")
         answers = self._parts.surveys.profiles(spec.broker, [worker.node], timeout_s=ANSWER_S)
         profile = answers.get(worker.node)
-        pids = {each.reported_pid for each in workers if each.node == worker.node}
-        if profile is None or profile.pid not in pids:
+        # Many workers have the default name. One that may use another broker proves nothing.
+        namesakes = {
+            each.reported_pid: each
+            for each in workers
+            if each.node == worker.node and each.broker_hints == worker.broker_hints
+        }
+        if profile is None or profile.pid is None or profile.pid not in namesakes:
             raise _refusal(
                 worker,
                 f"It does not answer on {spec.broker.masked_url}, where its twin would consume. "
@@ -135,8 +140,7 @@ class Twins(UseCases):
                 "with that broker and name the app.",
             )
         if profile.pid != worker.reported_pid:  # its namesake may run another application
-            namesake = next(each for each in workers if each.reported_pid == profile.pid)
-            is_alike = namesake.celery_app == worker.celery_app
+            is_alike = namesakes[profile.pid].celery_app == worker.celery_app
             return profile if is_alike else replace(profile, registered=())
         return profile
 

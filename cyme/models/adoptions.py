@@ -37,6 +37,7 @@ _NOT_INHERITED: Final = re.compile(
     r"|SYSTEMD_EXEC_PID|MEMORY_PRESSURE_\w+|CELERY_LOG_(LEVEL|FILE|REDIRECT\w*)|CELERY_WORKER_BEAT"
     r"|CELERY_WORKER_PURGE"
 )
+_OF_BROKERS: Final = re.compile(r"BROKER|REDIS|RABBIT|AMQP|(SETTINGS|CONFIG)_MODULE")
 #: A worker names these queues after itself: that of a ``Broadcast``, and of ``worker_direct``.
 _OWN_QUEUE: Final = re.compile(r"bcast\..+|.+\.dq2?")
 
@@ -68,6 +69,15 @@ class ForeignWorker:
     @property
     def celery_app(self) -> str:
         return str(self.command.parameters.get("celery_app", ""))
+
+    @property
+    def broker_hints(self) -> set[object]:
+        """The options and variables that may choose its broker. They may contain a password."""
+        variables = inherited(self.env or {}).items()
+        return {
+            self.command.parameters.get("broker"),
+            *(each for each in variables if "://" in each[1] or _OF_BROKERS.search(each[0])),
+        }
 
     @property
     def obstacle(self) -> str:

@@ -133,3 +133,14 @@ def test_a_twin_consumes_what_the_old_worker_consumes_now(line, active, queues):
 )
 def test_node_names_expand_as_in_celery(given, node):
     assert node_name_of(given, "web.lan") == node
+
+
+def test_workers_that_may_use_two_brokers_have_different_hints():
+    one = worker(7, env={"QUEUE_URL": "redis://a", "SUPERVISOR_SERVER_URL": "unix://1", "N": "1"})
+    assert worker(8, env={"QUEUE_URL": "redis://a", "N": "2"}).broker_hints == one.broker_hints
+    others = (
+        worker(8, env={"QUEUE_URL": "redis://b"}),
+        worker(8, env={"QUEUE_URL": "redis://a", "DJANGO_SETTINGS_MODULE": "staging"}),
+        worker(8, line="-A shop -b redis://b worker", env=one.env),
+    )
+    assert all(each.broker_hints != one.broker_hints for each in others)

@@ -89,6 +89,8 @@ def adopt(
         for line in (line for each in plans for line in _described(each)):
             session.say(line)
         session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
+        # By now a name may stand for another process than the one that was confirmed.
+        requests = [{**shared, "pid": each["pid"], "branch": each["branch"]} for each in plans]
     return _adopt_all(session, requests)
 
 
