@@ -16,13 +16,13 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
         [limit] = post.branch.get("/post/limits/?details=1")
         return limit["in_use"], limit["waiting"], limit["ready"]
 
-    post.send("sort", "secret")  # it runs before there is a limit, and counts
+    post.send("sort", "acme-ltd")  # it runs before there is a limit, and counts
     eventually(lambda: post.runs("sort"), 30)
     assert post.cyme("limit post.sort -a post --at-once 1 --per label") == (
         "post.sort is limited to 1 at a time for each label, over all workers of post."
     )
     eventually(lambda: figures() == (1, 0, 0), 30)
-    first, *_ = [post.send("sort", "secret") for _ in range(5)]
+    first, *_ = [post.send("sort", "acme-ltd") for _ in range(5)]
     post.send("stamp", "free")
     eventually(lambda: figures() == (1, 5, 0) and post.runs("stamp"), 30)
     eventually(lambda: post.branch.member(f"/cluster/tasks/{first}/", "state") == "PENDING", 10)
@@ -32,19 +32,19 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
         assert explained in post.cyme(f"why {subject}")
     metrics = post.branch.ask("GET", "/metrics").body.decode()
     assert 'cyme_limit_waiting{app="post",name="post.sort"} 5.0' in metrics
-    assert "secret" not in metrics + post.cyme("get limits -o json") + post.branch.log.read_text()
+    assert "acme-ltd" not in metrics + post.cyme("get limits -o json") + post.branch.log.read_text()
 
     assert post.cyme("cancel -a post --state PENDING --yes") == "5 tasks are cancelled."
-    post.send("sort", "secret")
+    post.send("sort", "acme-ltd")
     eventually(lambda: figures() == (1, 6, 0), 30)
-    (post.place / "secret").touch()
+    (post.place / "acme-ltd").touch()
     eventually(lambda: figures() == (0, 0, 0), 30)
-    assert post.runs("sorted") == ["secret"] * 2
+    assert post.runs("sorted") == ["acme-ltd"] * 2
 
     post.cyme("limit post.sort -a post --rate 1/h --per none")
     eventually(lambda: '"starts": 1' in next(post.place.rglob("limits/post.json")).read_text(), 10)
     for _ in range(3):
-        post.send("sort", "secret")
+        post.send("sort", "acme-ltd")
     eventually(lambda: figures() == (0, 2, 0), 30)
     with post.stopped():
         post.cyme("delete limit post.sort -a post")
