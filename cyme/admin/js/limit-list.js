@@ -103,7 +103,8 @@ function usageText(limit) {
 function limitDialog({ api }, app, limit) {
   const number = (name, label, hint) =>
     field({ name, label, hint, type: "number", value: limit?.[name] ?? "", attributes: { min: 1 } });
-  const text = (name, label, hint, placeholder) => field({ name, label, hint, placeholder, value: limit?.[name] ?? "" });
+  const text = (name, label, hint, placeholder) =>
+    field({ name, label, hint, placeholder, value: limit?.[name] ?? "" });
   const task = field({ name: "name", label: "Task", required: true, placeholder: "shop.call_api" });
   const fields = {
     at_once: number("at_once", "At once", "At most this many tasks run at a time."),
