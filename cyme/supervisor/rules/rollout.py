@@ -269,7 +269,8 @@ class _Rollout:
             return release
         verdict = f"{release.first} answers"
         if tasks.ended:
-            verdict = f"{release.first} ran {tasks.ended} tasks, of which {tasks.failed} failed"
+            noun = "task" if tasks.ended == 1 else "tasks"
+            verdict = f"{release.first} ran {tasks.ended} {noun}, of which {tasks.failed} failed"
         elif tasks.running:
             verdict += f", but none of its {tasks.running} tasks ended during the check"
         elif self.is_deploy:
