@@ -7,6 +7,7 @@ from tests.browser.chromium import violations
 
 
 def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page, axe, target):
+    workshop.put("/bound/")
     workshop.put("/bound/queues/hooks/")
     workshop.put("/bound/instances/bound1/", queues="hooks")
     page = open_page(workshop, "/admin/apps/bound")
