@@ -12,6 +12,7 @@ def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page
     workshop.put("/bound/instances/bound1/", queues="hooks")
     page = open_page(workshop, "/admin/apps/bound")
     log_in(page, workshop, "admin")
+    page.watch.allow("reply: PUT .*: 400")  # type: ignore[attr-defined]
     limits = page.locator(".panel", has=page.get_by_role("heading", name="Limits"))
     expect(limits).to_contain_text("The app has none")
 
