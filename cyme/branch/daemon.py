@@ -199,6 +199,12 @@ def raise_open_files() -> int:
     return wanted
 
 
+def release_free_memory() -> None:
+    """Return to the system what the start has used and freed."""
+    with suppress(AttributeError, OSError):  # other C libraries have no such function
+        ctypes.CDLL(None).malloc_trim(0)
+
+
 def share_one_heap() -> None:
     """Have all threads use one heap: each of its own would keep what a search once took of it."""
     with suppress(AttributeError, OSError):  # other C libraries have no such option, or no need

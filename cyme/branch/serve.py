@@ -55,6 +55,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         # The parts stay too. A full collection serves nobody while it visits them.
         gc.collect()
         gc.freeze()
+        daemon.release_free_memory()
         _announce(loaded, facts, _fate_of_workers(signals.is_for_good))
         manager.ready()
         if ready_fd is not None:

@@ -7,11 +7,13 @@ from pathlib import Path
 
 import cyme
 from tests.branch.running import environment
+from tests.waiting import eventually
 
 #: Each of these costs a start tens of milliseconds, or megabytes.
 HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
+    "redis.asyncio.client",
 }
 
 STANDARD_DATACLASS = re.compile(r"^from dataclasses import .*\bdataclass\b", re.MULTILINE)
@@ -20,7 +22,8 @@ IMPORT_IN_FUNCTION = re.compile(r"from (cyme[\w.]+) import .*# noqa: .*PLC0415")
 
 
 def test_a_branch_that_has_answered_has_loaded_no_heavy_module(program):
-    program.start(is_copy=False, variables={"PYTHONVERBOSE": "1"})
+    program.start(is_copy=False, variables={"PYTHONVERBOSE": "1"}, wait=False)
+    eventually(program.answers, 100)  # it writes thousands of lines first
     lines = program.text.splitlines()
     loaded = {line.split("'")[1] for line in lines if line.startswith("import '")}
 
@@ -46,3 +49,14 @@ def test_the_modules_of_a_branch_use_lazy_dataclasses_and_import_cyme_at_their_t
         faults += [f"{name}: import {each} at the top" for each in sorted(late)]
 
     assert not faults, "\n".join(faults)
+
+
+def test_a_deferred_package_is_loaded_when_it_is_used(home):
+    code = (
+        "import sys; from cyme.branch.deferred_packages import defer; defer('redis.asyncio');"
+        "import redis; print('redis.asyncio.client' in sys.modules);"
+        "from redis.asyncio import Redis; print(Redis.__module__)"
+    )
+    said = subprocess.check_output([sys.executable, "-c", code], env=environment(home), text=True)
+
+    assert said.split() == ["False", "redis.asyncio.client"]
