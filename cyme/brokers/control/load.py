@@ -21,12 +21,16 @@ from cyme.models.scaling import WorkerLoad
 #: The answers to this many earlier rounds may still arrive.
 ROUNDS_MAX = 5
 
+#: The broker has this long to return the echo, in seconds. Redis delivers one answer at a time, and
+#: a branch on a busy machine needs seconds for those of a dozen workers.
+ECHO_S = 10.0
+
 
 class CeleryLoadProbe(CeleryControl):
     def __init__(
         self, branch_id: str, serialize: Serialize, probe_of: ProbeOf, broker: Broker
     ) -> None:
-        super().__init__(broker, f"{branch_id}-scaler", serialize=serialize)
+        super().__init__(broker, f"{branch_id}-scaler", ECHO_S, serialize)
         self._queues = probe_of(broker)
         self._earlier: deque[PendingCommand] = deque(maxlen=ROUNDS_MAX)
         self._limited: set[str] | None = None  # the tasks that have a rate limit
