@@ -324,7 +324,12 @@ class ReleaseDriver(UseCases):
             attention.earlier = release.name, [each for each in runs if each.has_ended]
         # An instance's earlier worker has the same name, and may run any earlier release.
         starts: dict[str, float | None] = {release.first: release.updated_at}
-        starts |= {w.instance: w.started_at for r in fleet.reports.values() for w in r.workers}
+        # Its last task may be reported after its successor began to load.
+        starts |= {
+            each.instance: each.started_at and each.started_at + each.start_took_s / 2
+            for report in fleet.reports.values()
+            for each in report.workers
+        }
         new = {
             each.name
             for each in fleet.instances

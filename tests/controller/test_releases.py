@@ -244,6 +244,17 @@ def test_the_worker_decides_whether_tasks_hang(town, monkeypatch, stats, events,
     assert house.records.release("shop").state is state
 
 
+def test_the_last_task_of_the_earlier_worker_does_not_count_for_the_new_one(town, monkeypatch):
+    house, first = on_trial(town)
+    name, now = house.records.release("shop").first, house.clock.wall()
+    last = TaskSighting(uuid="1", instance=name, state="SUCCESS", at=now + 2, started_at=now + 1)
+    monkeypatch.setattr(house.service.task_reports, "recent", lambda *_, **__: [last])
+    first.supervisor.progress = lambda each: WorkerProgress(
+        instance=each, is_current=True, up_s=60.0, started_at=now, start_took_s=10.0
+    )
+    assert driven(house, 1).reason.startswith(f"{name} answers")
+
+
 def test_going_back_ends_only_the_hung_worker_and_only_if_it_blocks_its_successor(town):
     house, first = on_trial(town)
     app, release = house.records.app("shop"), house.records.release("shop")
