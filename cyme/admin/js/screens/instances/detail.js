@@ -3,7 +3,7 @@
 import { actionButton } from "../../action-dialogs.js";
 import { field } from "../../dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
-import { bytes, count, duration, figure, millis, NOTHING, plural, shortly } from "../../format.js";
+import { bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
 import { PARAMETERS } from "../../parameters.js";
 import {
@@ -21,6 +21,7 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
+import { scalingBadge } from "../../scaling.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../waiting.js";
 import { editWorker } from "../../worker-edit.js";
@@ -77,7 +78,7 @@ class InstanceScreen {
       return;
     }
     if (!this.panels) this.#build(row);
-    fill(this.mark, stateBadge(row.state));
+    fill(this.mark, stateBadge(row.state), scalingBadge(row));
     write(this.reason, row.reason);
     for (const action of this.actions) action.refresh();
     this.#drawFacts(row);
@@ -231,10 +232,7 @@ class InstanceScreen {
     const startedAt = millis(this.context.live.vitals.get()?.as_of) / 1000 - (vitals?.uptime_s ?? NaN);
     write(this.usage.started, Number.isNaN(startedAt) ? NOTHING : shortly(startedAt));
     write(this.usage.uptime, duration(vitals?.uptime_s));
-    write(
-      this.usage.cpu,
-      vitals?.cpu === null || vitals?.cpu === undefined ? NOTHING : `${figure(vitals.cpu * 100)} %`,
-    );
+    write(this.usage.cpu, percent(vitals?.cpu));
     const earlier = vitals?.earlier_workers ? `, with ${plural(vitals.earlier_workers, "earlier worker")}` : "";
     write(this.usage.memory, bytes(vitals?.memory_bytes) + earlier);
     const slots = vitals?.slots ?? null;
@@ -377,7 +375,12 @@ class InstanceScreen {
       ];
     }
     const limits = PARAMETERS.instance.find(({ name }) => name === "max_concurrency");
-    const attributes = { min: `${limits.least}`, max: `${limits.most}`, inputmode: "numeric", disabled: Boolean(refusal) };
+    const attributes = {
+      min: `${limits.least}`,
+      max: `${limits.most}`,
+      inputmode: "numeric",
+      disabled: Boolean(refusal),
+    };
     const least = field({
       name: "min",
       label: "Min concurrency",

@@ -10,6 +10,7 @@ import { bytes, count, duration, figure, NOTHING, queuesTold } from "../../forma
 import { roleRefusal } from "../../instance-actions.js";
 import { createInstance } from "../../instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
+import { scalingBadge } from "../../scaling.js";
 import { createTable } from "../../table.js";
 import { selectionBar, tally } from "../../table-bars.js";
 import { earlierWorkers } from "./earlier.js";
@@ -134,8 +135,12 @@ class InstanceList {
           value: (row) => STATES.indexOf(row.state),
           class: "state-cell",
           card: "wide",
-          watch: (row) => `${row.state} ${row.reason}`,
-          render: (row) => [stateBadge(row.state), h("span", { class: "reason", title: row.reason }, row.reason)],
+          watch: (row) => JSON.stringify([row.state, row.reason, row.scaling]),
+          render: (row) => [
+            stateBadge(row.state),
+            scalingBadge(row),
+            h("span", { class: "reason", title: row.reason }, row.reason),
+          ],
         },
         { id: "app", label: "App", value: (row) => row.app, render: (row) => link(row.app, href("apps", row.app)) },
         {

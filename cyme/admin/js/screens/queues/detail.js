@@ -256,7 +256,11 @@ class QueueScreen {
       rows.filter((row) => !row.queues.includes(this.name)),
     ];
     const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
-    const mark = [led, mine.map((row) => [row.name, row.state, row.reason, row.scaling]), others.map((row) => row.name)];
+    const mark = [
+      led,
+      mine.map((row) => [row.name, row.state, row.reason, row.scaling]),
+      others.map((row) => row.name),
+    ];
     refill(this.panels.consumers, mark, () => [
       mine.length
         ? h(
