@@ -21,7 +21,7 @@ def limit_facts(
     """Return the limits that concern the subject of a diagnosis, and the apps that are unread."""
     apps = [each for each in controller.limits.limited_apps() if app in {None, each}]
     usages = controller.limits.usages(apps, timeout_s=timeout_s)
-    facts = []
+    facts: list[LimitFacts] = []
     for name in apps:
         limits = {each.task: each for each in controller.limits.all(name, removed=True)}
         for usage in usages.get(name, ()):
