@@ -5,6 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from importlib.util import find_spec
+from typing import Any
 
 import psutil
 from celery import Celery
@@ -45,7 +46,7 @@ def preload(run: Run) -> None:
 
     def by_cyme(name: str) -> None:
         # A new variable makes the branch load the application again in each round.
-        code = {"celery_app": "shop", "workdir": str(project)}
+        code: dict[str, Any] = {"celery_app": "shop", "workdir": str(project)}
         app = branch.client.add(name, run.broker, preload=True, env={"ROUND": name}, **code)
         with ThreadPoolExecutor(WORKERS) as pool:
             made = pool.map(app.instances.add, [f"{name}-{each}" for each in range(WORKERS)])
