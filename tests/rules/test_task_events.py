@@ -18,8 +18,9 @@ from cyme.models.task_events import (
 
 def test_every_action_leads_to_a_state_of_its_own():
     assert set(STATES) == set(TaskEventKind)
-    assert len(set(STATES.values())) == len(TaskEventKind) - 1
-    assert STATES[TaskEventKind.REQUEUED] == STATES[TaskEventKind.SENT], "it waits as at first"
+    assert len(set(STATES.values())) == len(TaskEventKind) - 2
+    for kind in (TaskEventKind.REQUEUED, TaskEventKind.PARKED):
+        assert STATES[kind] == STATES[TaskEventKind.SENT], "it waits as at first"
 
 
 def test_a_moment_that_cannot_be_is_now():
