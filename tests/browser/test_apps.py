@@ -114,7 +114,7 @@ def test_a_change_names_the_workers_that_restart(workshop, open_page):
     log_in(page, workshop, "admin")
     press(page, "Edit")
     form = dialog(page, "Edit redo")
-    form.get_by_text("Code", exact=True).click()
+    form.locator("summary", has_text="Code").click()
     form.get_by_label("Environment").fill("KEY=very-secret\nOTHER=x")
     press(form, "Review changes")
     review = dialog(page, "Change redo?")

@@ -37,7 +37,7 @@ def test_an_instance_from_its_creation_to_its_end(workshop, open_page):
     form.get_by_label("Name", exact=True).fill("worker")
     form.get_by_label("Max concurrency").fill("2")
     form.get_by_label("Queues").fill("first")
-    expect(form.get_by_label("Branch")).to_have_value("")  # wherever it fits best
+    expect(form.get_by_label("Branch", exact=True)).to_have_value("")  # wherever it fits best
     expect(form.get_by_label("Pin to this branch")).not_to_be_checked()
     expect(form.get_by_label("Celery application")).to_be_disabled()
     press(form, "Create")

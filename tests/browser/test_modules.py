@@ -98,9 +98,9 @@ def test_the_first_steps_name_the_app_that_has_code(page):
         const live = { apps: store([{ name: "one" }, { name: "two", celery_app: "x" }]),
           instances: store([]), vitals: { get: () => null } };
         const session = { open: true, may: () => true };
-        const steps = m.firstSteps({ live, href: () => "", session });
-        steps.update();
-        return steps.node.textContent; })()"""
+        const place = document.createElement("div");
+        m.firstSteps({ live, href: () => "", session }, place).update();
+        return place.textContent; })()"""
     assert "cyme scale two 1" in ask(page, "first-steps", commands)
 
 

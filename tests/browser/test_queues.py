@@ -64,18 +64,18 @@ def test_a_queue_from_its_declaration_to_its_end(workshop, open_page):
 
 
 def test_a_purge_that_would_take_more_than_was_shown_is_refused(workshop, open_page):
-    workshop.put("/rush/")
-    workshop.put("/rush/queues/hour/")
-    queue_urls(workshop, "rush", "hour", 1)
-    page = open_page(workshop, "/admin/queues?app=rush")
+    workshop.put("/surge/")
+    workshop.put("/surge/queues/hour/")
+    queue_urls(workshop, "surge", "hour", 1)
+    page = open_page(workshop, "/admin/queues?app=surge")
     page.watch.allow("reply: POST .*purge.*: 409")  # type: ignore[attr-defined]
     press(page.get_by_role("row", name="hour"), "Purge")
     asked = dialog(page, "Purge 1 message from hour?")
-    queue_urls(workshop, "rush", "hour", 110)
+    queue_urls(workshop, "surge", "hour", 110)
     asked.get_by_role("textbox").fill("hour")
     press(asked, "Purge 1")
     told(page, "Nothing was purged: the queue grew meanwhile")
-    reply = workshop.ask("GET", "/rush/queues/hour/stats/")
+    reply = workshop.ask("GET", "/surge/queues/hour/stats/")
     assert reply.member("depth") == 111
 
 

@@ -163,7 +163,7 @@ def test_what_beat_sent_is_taken_over_and_changed_where_it_stands(workshop, open
     expect(
         page.get_by_text("This schedule comes from the beat_schedule of its application")
     ).to_be_visible()
-    expect(page.get_by_text("sending: stamp receives before_task_publish")).to_be_visible()
+    expect(page.get_by_text("is sent: stamp receives before_task_publish")).to_be_visible()
     press(page, "Edit")
     form = dialog(page, "Change Send-bills")
     expect(form.get_by_label("Task")).to_have_count(0)

@@ -47,13 +47,13 @@ def test_a_url_is_queued_and_followed_to_its_result(workshop, open_page, target,
     expect(page.locator(".task-answer")).to_contain_text("HTTP 400")
     expect(page.locator(".task-outcome")).to_contain_text("urn:cyme:problem:invalid-request")
 
-    queue_url(page, f"{target.url}/hook", Verb="POST", Body='{"order": 7}')
+    queue_url(page, f"{target.url}/hook", Method="POST", Body='{"order": 7}')
     state(page, "done")
     expect(page.locator(".task-answer")).to_contain_text("HTTP 200")
     assert [seen.body for seen in target.requests_of("POST")] == [b'{"order": 7}']
     assert violations(page, axe) == []
 
-    queue_url(page, "http://127.0.0.1:1/nobody", Verb="HEAD")
+    queue_url(page, "http://127.0.0.1:1/nobody", Method="HEAD")
     state(page, "failed")
     expect(page.locator(".task-outcome")).to_contain_text(
         "WebhookFailed: http://127.0.0.1:1/nobody"

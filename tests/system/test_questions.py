@@ -42,6 +42,7 @@ QUESTIONS = (
         "get releases -a shop",
         "get failures",
         "get unmanaged-workers",
+        "get limits",
         "status",
         "events",
         "logs w1 -a shop",
@@ -212,6 +213,8 @@ def test_every_dry_run_and_every_command_that_looks_is_tried():
         for name, command in commands(root)
         if any("--dry-run" in parameter.opts for parameter in command.params)
     }
+    # The dry run of 'adopt' needs a worker that was started by hand, which test_adoptions.py has.
+    found.remove("adopt")
     assert found == DRY_RUNS.keys(), "add a line to DRY_RUNS with which the new command would act"
     asked = {line.split()[0] for line in QUESTIONS}
     assert SECTIONS["Look"].keys() - asked == {"top"}, "which needs a terminal, and asks as 'get'"

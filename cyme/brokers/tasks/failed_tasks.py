@@ -40,7 +40,9 @@ ANSWER_S = 15.0
 def failed_tasks(broker: Broker, connection_name: str) -> Iterator[FailedTasks]:
     """Begin a pass over what is kept at a broker; its end gives back what was not sent."""
     if broker.scheme not in AMQP_SCHEMES | REDIS_SCHEMES:
-        raise NotSupported(f"Workers cannot keep failed tasks on a {broker.scheme} broker.")
+        raise NotSupported(
+            f"Workers cannot keep failed tasks on a broker of the type {broker.scheme}."
+        )
     connection = connection_to(broker, connection_name)
     is_amqp = broker.scheme in AMQP_SCHEMES
     in_peace = False

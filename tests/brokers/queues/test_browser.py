@@ -57,7 +57,7 @@ def test_all_tasks_are_read_in_their_order_and_stay(request, broker, monkeypatch
     assert (tasks[-2].name, tasks[-1].name) == ("mail", "mail")
     assert sum(each.groups == ("g",) for each in tasks) == 20
     line.waits(21)
-    assert line.read(timeout_s=-1.0)[1] == {line.queue.name: 21}
+    assert line.read(timeout_s=-1.0)[1][line.queue.name] == 21
     assert [each.properties["correlation_id"] for each in line.take_all()] == ids
 
 
