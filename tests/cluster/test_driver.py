@@ -161,6 +161,7 @@ def test_what_was_written_by_a_wrong_clock_is_told_anew_once_it_is_right(driver,
         driver.on_published(wire.pack(beat, cluster=TAG))
         driver._stamp_anew()
 
+    _hear(driver, hello("a"))  # a branch that knows no other one sends no gossip
     write("before")
     clock._wall_s += days_s
     write("wrong")

@@ -81,7 +81,7 @@ def tasks(cyme, target):
     """A URL is queued, and its answer and the worker's log are seen."""
     ran = cyme("queue", "shop", "orders", f"{target.url}/import?a=1", "-d", "b=2", "--wait")
     assert ran.err.splitlines()[1].startswith("200 ")
-    task = ran.err.split("task ")[1].split(".")[0]
+    task = ran.err.split("task id is ")[1].split(".")[0]
     assert cyme.data("wait", "task", task, "-a", "shop")["state"] == "SUCCESS"
     eventually(lambda: task in cyme("logs", "w1").out)
     eventually(lambda: task in cyme("get", "tasks", "-o", "name").out)

@@ -151,7 +151,7 @@ def test_a_token_is_asked_for_without_echo(branch, room):
         terminal.type(f"cyme login {url}", "Enter")
         terminal.wait_for("Token for")
         terminal.type(token, "Enter")
-        screen = terminal.wait_for("used from now on")
+        screen = terminal.wait_for("now the current context")
         assert token not in screen.replace("\n", "")
         config = room / ".config" / "cyme" / "config.toml"
         assert stat.S_IMODE(config.stat().st_mode) == 0o600

@@ -176,7 +176,7 @@ def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_pat
         shop.until(lambda: shop.names("end") == ["b"] and shop.names("other") == ["free"])
         shop.until(lambda: shop.usage() == (1, 19))
         shop.set_limit(at_once=2)  # the task that runs counts under the new limit, too
-        shop.until(lambda: shop.usage() == (2, 18))
+        shop.until(lambda: shop.usage() == (2, 18) and len(shop.names("start")) >= 3)
         shop.stays(lambda: len(shop.names("start")) == 3, 0.5)
         shop.set_limit(at_once=None, starts=4, period_s=1.0)
         shop.open("secret-a")

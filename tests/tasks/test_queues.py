@@ -92,7 +92,7 @@ def test_what_is_not_said_has_its_default(monkeypatch):
 def test_a_broker_that_is_away_is_not_asked_but_waited_for(monkeypatch, caplog):
     said = declaration(exchange_type="fanout")
     assert said["name"] in consumed(celery_app(NOWHERE), [said], monkeypatch)
-    assert "away" in caplog.text
+    assert "cannot be reached" in caplog.text
 
 
 def test_no_declarations_change_nothing(monkeypatch):

@@ -77,8 +77,9 @@ class Worker:
         eventually(lambda: self.log.read_text().count("Connected to") > before, WAIT_S)
 
     def set_limit(self, most):
-        told = {"destination": [self.node], "reply": True, "timeout": WAIT_S}
-        assert self.celery.control.autoscale(most, 1, **told)
+        # Redis drops a command that comes before the worker has subscribed again.
+        told = {"destination": [self.node], "reply": True, "timeout": 5.0}
+        eventually(lambda: self.celery.control.autoscale(most, 1, **told), WAIT_S)
 
 
 @contextmanager
