@@ -76,7 +76,7 @@ class MoveReply(msgspec.Struct, frozen=True, kw_only=True):
     source: str
     target: str | None
     reason: str
-    pinned: bool
+    # Add no field: the client of Cyme 0.1 refuses a move with an unknown one.
 
 
 def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None) -> BranchReply:

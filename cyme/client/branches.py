@@ -78,7 +78,8 @@ class Move:
 
 def moves(calls: Calls, method: str, path: str, **query: Any) -> list[Move]:
     """Make a request that moves instances, and return the moves."""
-    return [Move(**each) for each in calls.infos(method, path, query=query)]
+    listed = calls.infos(method, path, query=query)
+    return [Move(each.instance, each.source, each.target, each.reason) for each in listed]
 
 
 @dataclass(frozen=True, slots=True)

@@ -81,7 +81,7 @@ class Calls:
         """
         fields = dict(headers or {})
         if members is not None:
-            body = json.dumps(plain(members), default=_moment_text).encode()
+            body = _body_of(members)
             fields["Content-Type"] = "application/json"
         if is_idempotent is None:
             is_idempotent = method in _IDEMPOTENT and not _is_conditional(fields)
@@ -198,10 +198,12 @@ def _no_branch(reply: Reply, said: str) -> BadReply:
     return BadReply(detail, status=reply.status, url=reply.url)
 
 
-def _moment_text(value: Any) -> str:
-    if not hasattr(value, "isoformat"):
-        raise TypeError(f"A {type(value).__name__} cannot be sent as JSON.")
-    return str(value.isoformat())
+def _body_of(members: Mapping[str, Any]) -> bytes:
+    # Only ``until`` may be a datetime. A task would receive one in its arguments as a string.
+    body = plain(members)
+    if hasattr(body.get("until"), "isoformat"):
+        body["until"] = body["until"].isoformat()
+    return json.dumps(body).encode()
 
 
 def _is_conditional(headers: Mapping[str, str]) -> bool:

@@ -212,7 +212,6 @@ class PlannedMove:
     source: BranchId
     target: BranchId | None  # the branch that is to own it, None if there is none
     reason: str = ""  # why there is none
-    pinned: bool = False
 
 
 def rebalance(
@@ -288,7 +287,7 @@ def evacuate(instances: Sequence[Instance], candidates: Sequence[Candidate]) -> 
         able = [branch for branch in fitting[_kind_of(each)] if others[branch].free]
         if each.pinned or not able:
             reason = _why_it_stays(each, list(others.values()))
-            moves.append(PlannedMove(each.name, each.owner, None, reason, each.pinned))
+            moves.append(PlannedMove(each.name, each.owner, None, reason))
             continue
         target = min(able, key=lambda branch: (-left[branch], branch))
         others[target] = others[target].with_more(1)

@@ -67,7 +67,7 @@ delete apps --all --yes -a shop | 2 | Use 'cyme delete app shop'
 start | 2 | Which instances?
 start w1 --all | 2 | Name instances, or choose
 restart w1 --at-a-time 0 | 2 | give a number, or all
-drain branch2 | 3 | 'cyme get branches' lists those that are there. Did you mean 'branch1'?
+drain branch2 | 3 | 'cyme get branches' lists the existing ones. Did you mean 'branch1'?
 -a x queues.add q e direct k [1] | 2 | must be a JSON object
 -a x queues.add q e direct k { | 2 | are not JSON
 queue shop orders shop.example/x | 2 | must begin with http:// or https://, as http://host/path

@@ -103,7 +103,7 @@ def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
     stuck = [move for move in moves if not move.get("target")]
     if stuck:
         session.say(f"{len(stuck)} cannot move.")
-    if any(move.get("pinned") for move in stuck):
+    if any("pinned" in str(move.get("reason")) for move in stuck):
         session.say(
             "'cyme move INSTANCE BRANCH' moves a pinned instance; 'cyme set instance INSTANCE "
             "pinned=false' lets Cyme move it."
