@@ -55,6 +55,8 @@ def role_meant(verb, template):
     is_alert_target = template == "/cluster/alert-targets/{name}"
     if template.startswith(TOKENS) or is_alert_target:
         return "admin"
+    if template.startswith("/cluster/adoptions") and (verb == "POST" or "candidates" in template):
+        return "admin"  # which reads the processes of the machine, and chooses code
     if template == "/cluster/trial":  # which writes nothing
         return "viewer"
     is_told_to_operators = template.startswith(QUEUES_URLS) or template.endswith("/stack")
