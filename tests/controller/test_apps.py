@@ -125,3 +125,10 @@ def test_an_app_with_instances_is_deleted_by_force_alone_and_all_at_once(house):
     ):
         with pytest.raises(NotFound):
             find()
+
+
+def test_the_policies_of_an_app_are_deleted_with_it(house):
+    _put(house)
+    limit = house.operator.limits.put("shop", "shop.call", {"at_once": 2}).record
+    house.operator.apps.delete("shop")
+    assert house.records.same(limit).deleted

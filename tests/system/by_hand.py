@@ -38,12 +38,13 @@ SECRET = "only-in-the-environment"
 
 
 @contextmanager
-def started_by_hand(room, redis_url):
+def started_by_hand(room, redis_url, **variables):
     """Yield the process of a worker that a shell would have started."""
     (room / "shop.py").write_text(SHOP)
     name = f"old-{uuid.uuid4().hex[:8]}@%h"
     words = ["-A", "shop", "worker", "-n", name, "-Q", "orders", "-c", "2", "--without-mingle"]
     env = {**clean_environment(room), "SHOP_BROKER": redis_url, "SHOP_SECRET": SECRET}
+    env |= variables
     with (room / "old.log").open("w") as log:
         process = subprocess.Popen(
             [sys.executable, "-m", "celery", *words],

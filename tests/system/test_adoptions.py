@@ -78,3 +78,21 @@ def test_an_adoption_survives_a_broken_twin_and_the_death_of_its_branch(
     shown = json.dumps([branch.get("/cluster/adoptions/"), dict(planned)], default=str)
     assert SECRET not in shown + branch.log.read_text()
     assert SECRET not in (branch.directory / "adoptions.json").read_text()
+
+
+@pytest.mark.slow
+@pytest.mark.redis
+@pytest.mark.timeout(180)
+def test_a_worker_that_drops_its_tasks_at_term_finishes_them_too(start_branch, room, redis_url):
+    with started_by_hand(room, redis_url, REMAP_SIGTERM="SIGQUIT") as old:
+        branch = start_branch()
+        with Celery(broker=redis_url, set_as_current=False) as app:
+            app.send_task("work", ("long", "long-may-end"), queue="orders")
+        eventually((room / "long.began").exists, 60)
+        (room / "twin-may-start").touch()
+        Client(branch.url, token=branch.admin_token).adoptions.add(pid=old.pid)
+        eventually(lambda: " shutdown" in (room / "old.log").read_text(), 90)
+        (room / "long-may-end").touch()
+        old.wait(60)
+        assert "Cold shutdown" not in (room / "old.log").read_text()
+        assert (room / "long").read_text() == f"old {SECRET}"

@@ -9,6 +9,7 @@ from cyme.models.changes import tombstone
 from cyme.models.records import BranchId, Stamp
 from cyme.testing import WALL_S
 from tests.rules import records
+from tests.rules.cluster import known
 from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN
 
 
@@ -107,3 +108,13 @@ def test_stamps_are_later_than_everything_seen(record_store, clock):
         assert record_store.next_stamp() == Stamp(ahead_ms, counter + 1, "b1")
     clock.advance(120.0)
     assert record_store.next_stamp().counter == 0
+
+
+def test_a_new_app_has_no_policy_of_a_deleted_one_with_its_name(record_store):
+    # Cyme 0.1 deletes an app and leaves its policies.
+    policy = replace(known.policy(), app_created_at=APP.created_at)
+    record_store.commit([policy], 1.0)
+    assert record_store.policies_of("shop") == [policy]
+    again = replace(APP, created_at=APP.created_at + 60, stamp=record_store.next_stamp())
+    record_store.commit([again], 1.0)
+    assert (record_store.policies_of("shop"), record_store.policy("shop", "scaling")) == ([], None)
