@@ -15,6 +15,7 @@ from cyme.api.operations import ApiRequest, Operation, Route, operation
 from cyme.http.problems import MEDIA_TYPE as PROBLEM_TYPE
 from cyme.http.problems import Problem
 
+_RELEASED_NAMES = {"TimedStopParameters.stop_timeout": "StopParameters.stop_timeout"}
 _NAME_IN_PATH = re.compile(r"{(\w+)(?::\w+)?}")
 _FORM = "application/x-www-form-urlencoded"
 
@@ -101,7 +102,7 @@ class _Schemas:
                     entry["schema"] = schema
                 if rule.is_list:
                     entry |= {"style": "form", "explode": False}
-                self.parameters[f"{kind.__name__}.{name}"] = entry
+                self.parameters[_parameter_name(kind, name)] = entry
 
     def content(self, types: Mapping[str, Any]) -> dict[str, Any]:
         """Return what OpenAPI says of a body whose types are given by media type."""
@@ -143,9 +144,14 @@ def _parameters(template: str, described: Operation) -> list[dict[str, Any]]:
     ]
     if described.takes is None:
         return in_path + in_headers
-    kind = described.takes.type.__name__
-    refs = [{"$ref": f"#/components/parameters/{kind}.{name}"} for name in described.takes.rules]
-    return in_path + in_headers + refs
+    names = (_parameter_name(described.takes.type, name) for name in described.takes.rules)
+    return in_path + in_headers + [{"$ref": f"#/components/parameters/{name}"} for name in names]
+
+
+def _parameter_name(kind: type, name: str) -> str:
+    """Return the name of a parameter's component. Generated clients depend on it."""
+    full_name = f"{kind.__name__}.{name}"
+    return _RELEASED_NAMES.get(full_name, full_name)
 
 
 def _responses(schemas: _Schemas, described: Operation) -> dict[str, Any]:

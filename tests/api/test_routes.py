@@ -157,3 +157,10 @@ def test_what_an_application_names_as_it_likes_is_reached_by_that(branch, name):
     assert client.delete(f"/foo/instances/w1/queues/{quoted}").status_code == 200
     limits = client.put(f"/foo/tasks/{quoted}/?rate_limit=1/s")
     assert "There is nothing at" not in limits.text
+
+
+def test_the_time_limit_of_a_stop_keeps_the_name_that_was_released(client):
+    document = client.get("/openapi.json").json
+    stop = document["paths"]["/{app}/instances/{name}/stop/"]["put"]
+    assert {"$ref": "#/components/parameters/StopParameters.stop_timeout"} in stop["parameters"]
+    assert "StopParameters.stop_timeout" in document["components"]["parameters"]
