@@ -63,13 +63,13 @@ class NewInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[c
 
 
 class StopParameters(msgspec.Struct, kw_only=True):
-    """How long the tasks of a worker have that is told to stop; the limit that is set, if None."""
+    """The time limit for the tasks of a stopping worker; None keeps the configured limit."""
 
     stop_timeout: Delay | None = None
 
 
 class TimedStopParameters(StopParameters, kw_only=True):
-    """The same, and when the instance starts again; never, if None."""
+    """The time limit of a stop, and when the instance starts again; None for never."""
 
     until: Until | None = None
 

@@ -164,10 +164,7 @@ def export(
         return
     if env_file is not None:
         write_file(Path(env_file), variables_text(exported.variables), mode=0o600)
-        session.say(
-            f"{env_file} contains the variables that the fleet file refers to; only you can read "
-            "it."
-        )
+        session.say(f"{env_file} contains the values of the variables; only you can read it.")
     else:
         session.warn(
             f"It refers to the variables {', '.join(exported.variables)}. --env-file FILE writes "
