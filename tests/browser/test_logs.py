@@ -132,9 +132,9 @@ def test_logs_of_several_instances_come_in_the_order_of_their_writing(workshop, 
 
 
 def test_a_pattern_that_takes_too_long_is_given_up_and_the_page_lives_on(workshop, open_page):
-    workshop.put("/slow/")
-    workshop.put("/slow/instances/sloth/", pool="threads")
-    workshop.running("slow", "sloth")
+    workshop.put("/sleepy/")
+    workshop.put("/sleepy/instances/sloth/", pool="threads")
+    workshop.running("sleepy", "sloth")
     page = open_page(workshop, "/admin/logs?instance=sloth&q=/^(.%2B)%2B~$/&only=1")
     fault = page.get_by_text("This pattern takes too long")
     expect(fault).to_be_visible()

@@ -45,7 +45,8 @@ def test_an_administrator_adopts_a_worker(workshop, open_page, axe, redis_url, t
         page = open_page(workshop, "/admin/instances", alone=True)
         log_in(page, workshop, "admin")
         panel = page.locator(".unmanaged-workers")
-        panel.get_by_role("button", name="Adopt").click(timeout=WORKER_MS)
+        row = panel.locator(".notice", has_text="old-")  # another test's worker may be listed too
+        row.get_by_role("button", name="Adopt").click(timeout=WORKER_MS)
         dialog = page.get_by_role("dialog")
         expect(dialog).to_contain_text(str(tmp_path), timeout=WORKER_MS)
         expect(dialog).to_contain_text("SHOP_SECRET")
