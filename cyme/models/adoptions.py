@@ -153,6 +153,7 @@ class Adoption:
     new_queues: tuple[str, ...] = ()
     is_term_cold: bool = False
     has_answered: bool = False
+    restarts: int = 0  # the twin's at the last look; an earlier twin may have left some
     others: tuple[Process, ...] = ()
 
     def is_return(self, worker: ForeignWorker) -> bool:
@@ -171,8 +172,10 @@ def after_start(adoption: Adoption, twin: InstanceStatus | None, now: float) -> 
     """Return an adoption after a look at its twin, which is None if it has no instance."""
     if twin is None:
         why = "the twin's instance is gone"
-    elif twin.state in _HOPELESS or twin.restarts:
+    elif twin.state in _HOPELESS:
         why = f"the twin does not run: {twin.reason}"
+    elif twin.restarts != adoption.restarts:
+        return replace(adoption, has_answered=False, restarts=twin.restarts)
     elif twin.state is InstanceState.RUNNING and adoption.has_answered:
         reason = "the twin answers, and the old worker finishes its tasks"
         return adoption.at(AdoptionState.STOPPING, reason, now)

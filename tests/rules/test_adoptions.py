@@ -64,12 +64,20 @@ def test_the_old_worker_stops_only_after_two_answers_in_a_row():
 
 @pytest.mark.parametrize(
     ("status", "now"),
-    [(None, 1), (twin("backoff"), 1), (twin("running", 1), 1), (twin("starting"), START_S + 1)],
+    [(None, 1), (twin("backoff"), 1), (twin("starting"), START_S + 1)],
 )
 def test_a_twin_that_does_not_stay_up_fails_the_adoption(status, now):
     failed = after_start(replace(STARTING, has_answered=True), status, now)
     assert failed.state is AdoptionState.FAILED
     assert failed.reason.startswith("the old worker is untouched")
+
+
+def test_a_restart_of_the_twin_begins_the_count_of_answers_again():
+    adoption, states = replace(STARTING, has_answered=True), []
+    for _ in range(3):
+        adoption = after_start(adoption, twin("running", restarts=1), 1.0)
+        states.append(adoption.state)
+    assert states == ["starting", "starting", "stopping"]
 
 
 def test_an_adoption_is_done_while_the_manager_keeps_the_old_worker_away():

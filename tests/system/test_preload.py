@@ -3,6 +3,7 @@
 import os
 import signal
 import sys
+from functools import partial
 
 import pytest
 from celery import Celery
@@ -110,6 +111,9 @@ def test_a_worker_over_its_memory_limit_finishes_beside_its_successor(
     shop, gate = Shop(branch, tmp_path, redis_url, max_memory="160M"), tmp_path / "gate"
     shop.app.instances.add("w1", max_concurrency=2)
     old, _, _ = shop.worker("w1")
+    # The first measurement counts as the size of a fresh worker.
+    vitals = partial(branch.get, "/cluster/vitals/")
+    eventually(lambda: vitals()["instances"].get("w1", {}).get("proportional_bytes"), WAIT_S)
     with Celery(broker=redis_url, set_as_current=False) as celery:
         celery.send_task("leak", (str(gate),), queue="dq.w1")
     new, _, server = shop.worker("w1", but=old)
