@@ -72,6 +72,9 @@ class Workers(Protocol):
         This takes milliseconds for each process; other greenlets run meanwhile.
         """
 
+    def fresh_memory(self, process: Process) -> int | None:
+        """Return the same for a whole worker just before its first task; None if it had none."""
+
     def signal(self, instance: str, process: Process, signal: str) -> None:
         """Send ``TERM``, ``QUIT`` or ``KILL``; KILL reaches the whole process tree.
 

@@ -68,8 +68,9 @@ class MemoryMonitor(PeriodicTask):
             processes=len(by_pid),
         )
         managed.last_sample = MemorySample(process, now, by_pid, floors, status.memory_bytes)
+        fresh = None if before else self._instances.workers.fresh_memory(process)
         managed.memory = measured(
-            managed.desired, managed.memory, used_bytes=used, age_s=status.age_s
+            managed.desired, managed.memory, used_bytes=used, age_s=status.age_s, fresh_bytes=fresh
         )
         if managed.desired.max_memory_bytes is not None:
             self._instances.touch(managed.name)

@@ -32,6 +32,7 @@ from cyme.tasks.control import speak_json
 from cyme.tasks.events import tell_at_once, tell_groups
 from cyme.tasks.failed_tasks import keep_failed_tasks
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
+from cyme.tasks.fresh_memory import record_fresh_memory
 from cyme.tasks.handover import make_room
 from cyme.tasks.limits.limiter import apply_limits
 from cyme.tasks.queues import consume_declared, try_later_queues
@@ -75,6 +76,7 @@ ADDED = (
     tell_release,
     take_runs_once,
     tell_stacks,
+    record_fresh_memory,
     apply_limits,
 )
 

@@ -43,6 +43,7 @@ class FakeWorker:
     children: tuple[int, ...] = ()
     resident_bytes: int = MEMORY_BYTES  # of each of its processes, as the next one
     proportional_bytes: int = MEMORY_BYTES // 2
+    fresh_bytes: int | None = None  # of all its processes, before its first task
     begun: int = 0  # how many tasks it has begun
     held: int = 0  # how many it has received and not ended
     waits_for_events: bool = False
@@ -157,6 +158,10 @@ class FakeWorkers:
     def proportional_memory(self, pids: Sequence[int]) -> dict[int, int]:
         workers = (each for each in self._workers.values() if each.process.pid in pids)
         return {pid: each.proportional_bytes for each in workers for pid in pids}
+
+    def fresh_memory(self, process: Process) -> int | None:
+        worker = self._of(process)
+        return worker.fresh_bytes if worker else None
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
         worker = self._of(process)

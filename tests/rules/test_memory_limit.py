@@ -54,6 +54,15 @@ def test_a_fresh_worker_over_the_limit_is_reported_and_goes_on():
     assert not why_limit_too_low(replace(LIMITED, runs=False), memory)
 
 
+@pytest.mark.parametrize(("fresh", "is_replaced"), [(100, True), (550, False)])
+@pytest.mark.parametrize("age_s", [1, 900])
+def test_the_size_before_the_first_task_decides_if_a_restart_helps(fresh, is_replaced, age_s):
+    before = Memory(process=PROCESS)
+    memory = measured(LIMITED, before, used_bytes=600 * M, age_s=age_s, fresh_bytes=fresh * M)
+    assert bool(why_restart(LIMITED, memory)) is is_replaced
+    assert bool(why_limit_too_low(LIMITED, memory)) is not is_replaced
+
+
 def test_workers_that_go_over_the_limit_at_once_are_replaced_once_a_minute():
     memory, quick = None, ((1, 100), (5, 600))
     for _ in range(3):

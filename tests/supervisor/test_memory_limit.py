@@ -65,3 +65,13 @@ def test_a_worker_over_the_limit_does_not_wait_for_another_one(world):
     both = [grow(world, 210, name) for name in ("w1", "w2")]
     world.pass_time(5)
     assert [each.signals for each in both] == [["TERM"], ["TERM"]]
+
+
+def test_a_worker_whose_first_task_took_it_over_the_limit_is_replaced(world):
+    world.put("w1", max_memory=200 * M)
+    world.pass_time(0.5)
+    old = grow(world, 210)
+    old.fresh_bytes = 50 * M
+    world.pass_time(5)
+    assert old.signals == ["TERM"]
+    assert not world.supervisor.trouble("w1")

@@ -3,7 +3,6 @@
 import os
 import signal
 import sys
-from functools import partial
 
 import pytest
 from celery import Celery
@@ -32,7 +31,7 @@ def report(**_):
 @app.task(name="leak")
 def leak(gate):
     kept.append(os.urandom(150_000_000))
-    Path(gate).touch()
+    Path(gate).write_text(str(os.getppid()))
     while Path(gate).exists():
         time.sleep(0.05)
     Path(gate + ".done").touch()
@@ -109,13 +108,11 @@ def test_a_worker_over_its_memory_limit_finishes_beside_its_successor(
 ):
     branch = start_branch()
     shop, gate = Shop(branch, tmp_path, redis_url, max_memory="160M"), tmp_path / "gate"
-    shop.app.instances.add("w1", max_concurrency=2)
-    old, _, _ = shop.worker("w1")
-    # The first measurement counts as the size of a fresh worker.
-    vitals = partial(branch.get, "/cluster/vitals/")
-    eventually(lambda: vitals()["instances"].get("w1", {}).get("proportional_bytes"), WAIT_S)
+    # The task allocates before the branch first measures the worker.
     with Celery(broker=redis_url, set_as_current=False) as celery:
         celery.send_task("leak", (str(gate),), queue="dq.w1")
+    shop.app.instances.add("w1", max_concurrency=2)
+    old = int(eventually(lambda: gate.exists() and gate.read_text(), WAIT_S))
     new, _, server = shop.worker("w1", but=old)
     assert lives(old)
     gate.unlink()

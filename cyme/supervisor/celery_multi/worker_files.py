@@ -4,6 +4,7 @@
 Cyme gave it (the application chooses any others), and how long its start took. The next start is
 allowed at least that long. ``leaving.json`` names the earlier workers, which finish their tasks.
 Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.tasks.finishing``).
+``worker.fresh`` has the worker's memory before its first task (``cyme.tasks.fresh_memory``).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from cyme.models.workers import Finishing, FinishingTask, Process
+from cyme.supervisor.rules.worker_memory import pages_in, sizes_of
 
 logger = logging.getLogger(__name__)
 
@@ -26,6 +28,7 @@ PID_FILE = "worker.pid"
 
 _WORKER = "worker.json"
 _LEAVING = "leaving.json"
+_FRESH = "worker.fresh"
 
 
 def facts(place: Path) -> Mapping[str, Any]:
@@ -68,6 +71,17 @@ def finishing(place: Path, pid: int) -> Finishing | None:
         return None
 
 
+def fresh_bytes(place: Path, pid: int) -> int | None:
+    """Return the memory of a worker before its first task; None if it has not recorded that."""
+    try:
+        pages = {int(each): pages_in(text) for each, text in _read(place / _FRESH).items()}
+    except (AttributeError, KeyError, TypeError, ValueError):
+        return None
+    if pages.get(pid) is None:
+        return None
+    return sum(sizes_of({each: found for each, found in pages.items() if found}).values())
+
+
 def _moment(value: Any) -> float | None:
     return None if value is None else float(value)
 
@@ -83,7 +97,7 @@ def forget_finishing(place: Path, but: Collection[int]) -> None:
 
 def forget(place: Path) -> None:
     """Remove what says who the worker was, the pid file that it may have left included."""
-    for name in (_WORKER, PID_FILE):
+    for name in (_WORKER, PID_FILE, _FRESH):
         (place / name).unlink(missing_ok=True)
 
 

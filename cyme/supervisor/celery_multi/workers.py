@@ -56,6 +56,7 @@ from cyme.supervisor.celery_multi.worker_files import (
     finishing,
     forget,
     forget_finishing,
+    fresh_bytes,
     recorded,
     recorded_leaving,
     remember,
@@ -385,6 +386,10 @@ class CeleryMulti:
 
     def proportional_memory(self, pids: Sequence[int]) -> Mapping[int, int]:
         return self._processes.proportional_memory(pids)
+
+    def fresh_memory(self, process: Process) -> int | None:
+        worker = self._worker(process)
+        return fresh_bytes(worker.place, worker.known_main(self._processes).pid) if worker else None
 
     # --- end ------------------------------------------------------------------------------------
 

@@ -13,9 +13,9 @@ A temporary error (a full disk, an unreachable broker, a slow import) does not c
 The worker is retried after short pauses for as long as it takes. The same applies to a failure
 while an earlier worker still runs, because that worker may own a resource that its successor needs.
 
-A worker that uses more than ``max_memory`` is replaced, unless it has exceeded the limit since its
-start: its successor would do the same. Workers that repeatedly exceed the limit soon after their
-start are replaced at most once a minute.
+A worker that uses more than ``max_memory`` is replaced, unless it exceeded the limit before its
+first task: its successor would do the same. Workers that repeatedly exceed the limit soon after
+their start are replaced at most once a minute.
 """
 
 from __future__ import annotations
@@ -88,15 +88,28 @@ def why_not_forked(memory: Memory) -> str:
     return "the worker before it failed to start" if is_doubtful else ""
 
 
-def measured(desired: DesiredState, memory: Memory, *, used_bytes: int, age_s: float) -> Memory:
-    """Return what is remembered after a measurement of the present worker."""
+def measured(
+    desired: DesiredState,
+    memory: Memory,
+    *,
+    used_bytes: int,
+    age_s: float,
+    fresh_bytes: int | None = None,
+) -> Memory:
+    """Return the supervisor's memory after a measurement of the present worker.
+
+    Args:
+        fresh_bytes: The size of the worker before its first task, if it has had one.
+    """
     use, limit = memory.use, desired.max_memory_bytes
     ran_s = max(0.0, age_s - memory.start_took_s)
     if use.process != memory.process:
+        if fresh_bytes is None:
+            fresh_bytes = used_bytes if ran_s <= FRESH_S else 0
         use = MemoryUse(
             process=memory.process,
             limit_bytes=use.limit_bytes,
-            least_bytes=used_bytes if ran_s <= FRESH_S else 0,
+            least_bytes=fresh_bytes,
             short_lives=use.short_lives + 1 if use.exceeded_after_s < SHORT_LIFE_S else 0,
         )
     if use.limit_bytes != limit:

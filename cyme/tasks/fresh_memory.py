@@ -1,0 +1,29 @@
+"""Records the memory of a worker just before its first task.
+
+The branch first measures a worker about a second after its start. By then a task may have
+allocated much, and the branch would conclude that no fresh worker fits under ``max_memory``.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from contextlib import suppress
+from pathlib import Path
+from typing import Any
+
+from celery.signals import task_received
+
+
+def record_fresh_memory(_app: Any) -> None:
+    task_received.connect(_on_first_task, weak=False)
+
+
+def _on_first_task(sender: Any, **_: object) -> None:
+    task_received.disconnect(_on_first_task)
+    rollups = {}
+    for pid in dict.fromkeys((os.getpid(), *sender.pool.info.get("processes", ()))):
+        with suppress(OSError):  # the process has ended, or the kernel hides its figures
+            rollups[pid] = Path(f"/proc/{pid}/smaps_rollup").read_text(encoding="ascii")
+    with suppress(OSError):  # the branch then uses its own measurement
+        Path(os.environ["CYME_WORKER"], "worker.fresh").write_text(json.dumps(rollups), "ascii")
