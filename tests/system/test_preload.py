@@ -112,7 +112,10 @@ def test_a_worker_over_its_memory_limit_finishes_beside_its_successor(
     with Celery(broker=redis_url, set_as_current=False) as celery:
         celery.send_task("leak", (str(gate),), queue="dq.w1")
     shop.app.instances.add("w1", max_concurrency=2)
+    eventually(lambda: branch.instance("shop", "w1")["pids"], WAIT_S)
+    branch.pause()
     old = int(eventually(lambda: gate.exists() and gate.read_text(), WAIT_S))
+    branch.wake()
     new, _, server = shop.worker("w1", but=old)
     assert lives(old)
     gate.unlink()
