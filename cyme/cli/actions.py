@@ -1,4 +1,4 @@
-"""What the command does to a cluster: one function an action, for all spellings of a command."""
+"""Actions on a cluster. All spellings of a command share one function for each action."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from cyme.cli.session import Session
     from cyme.cli.text.tables import Row
 
-#: What has names that are unique in an app alone.
+#: Kinds whose names are unique only within an app.
 _NAMED_IN_APP = frozenset({kinds.QUEUES, kinds.SCHEDULES})
 
-#: The status that a branch answers with where it created nothing.
+#: The HTTP status of a write that created nothing.
 _NOTHING_NEW = 200
 MOVE_TIMEOUT_S = 75.0
 
@@ -36,7 +36,7 @@ def create(
     may_exist: bool,
     app: str | None = None,
 ) -> Row:
-    """Create something of an app, or an app; an instance without a name is named by the branch."""
+    """Create an app or an object of an app. The branch names an instance that has no name."""
     app = str(name) if kind is kinds.APPS else app or session.need_app()
     if kind is kinds.INSTANCES:
         row_of(session, kinds.APPS, app)  # or the API would create it
@@ -80,7 +80,7 @@ def change(
     *,
     what: str = "is changed",
 ) -> Row:
-    """Change parameters of what exists; ``If-Match: *`` so that nothing is created by a typo."""
+    """Change an existing object. ``If-Match: *`` keeps a typo from creating a new one."""
     path = _path(session, kind, app, name)
     try:
         written: Row = session.calls.value("PUT", path, members=members, headers={"If-Match": "*"})
@@ -99,7 +99,7 @@ def change(
 
 
 def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = False) -> None:
-    """Delete an app or something of one."""
+    """Delete an app or an object of an app."""
     stop_timeout_s = session.given.stop_timeout_s
     app, answer = name, None
     try:
@@ -108,7 +108,7 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
         path = _path(session, kind, app, name)
         answer = session.calls.value("DELETE", path, query={"force": force or None})
     except (ClientError, CommandFailed) as exc:
-        # An instance that is deleted already may still finish its tasks, and these can be dropped.
+        # The worker of a deleted instance may still run tasks, which --stop-timeout can drop.
         if stop_timeout_s is None or exit_of(exc) is not Exit.NOT_FOUND:
             raise
     if stop_timeout_s is not None:
@@ -117,7 +117,7 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
 
 
 def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> Row:
-    """Have an instance consume from a queue, or no more."""
+    """Make an instance start or stop consuming from a queue."""
     app = app_of(session, name)
     path = (app, "instances", name, "queues", queue)
     session.calls.value(
@@ -136,7 +136,7 @@ def set_limits(session: Session, name: str, limits: Mapping[str, int]) -> Mappin
 
 
 def start(session: Session, row: Row) -> None:
-    """Start an instance; one that its branch has given up is given another chance."""
+    """Start an instance. Also try again if it is disabled or in backoff."""
     path = (str(row["app"]), "instances", str(row["name"]))
     if not row.get("is_enabled", True):
         session.calls.value("PUT", path_of(*path), members={"is_enabled": True})
@@ -146,10 +146,10 @@ def start(session: Session, row: Row) -> None:
 
 
 def stop(session: Session, row: Row) -> None:
-    """Stop an instance until it is started; say what its worker finishes first."""
+    """Stop an instance until it is started, and report the tasks that its worker finishes."""
     try:
         _stop_worker(session, row, "stop", "will stop")
-    except NotFound:  # an older branch knows no such verb, and no limit
+    except NotFound:  # an older branch has no stop endpoint and no time limits
         if session.given.stop_timeout_s is not None or session.given.for_s is not None:
             raise
         app, name = str(row["app"]), str(row["name"])
@@ -169,7 +169,7 @@ def _stop_worker(session: Session, row: Row, verb: str, what: str) -> None:
 
 
 def _finishing(answer: Any, verb: str) -> str:
-    """Say which tasks a worker finishes first, and how they are cut; nothing if it runs none."""
+    """Describe the tasks that a worker finishes and how to drop them; empty if it runs none."""
     tasks = answer.get("tasks") if isinstance(answer, dict) else None
     if not tasks:
         return ""
@@ -182,7 +182,7 @@ def _finishing(answer: Any, verb: str) -> str:
 
 
 def move(session: Session, name: str, branch: str | None) -> Row:
-    """Move an instance; to whichever branch is fit if none is named."""
+    """Move an instance. Without ``branch``, the cluster chooses a suitable one."""
     before = instance(session, name)
     moved: Row = session.calls.value(
         "POST",
@@ -205,11 +205,11 @@ def each_of(
     *,
     missing_ok: bool = False,
 ) -> Exit:
-    """Do something to each of several things, whatever becomes of the others.
+    """Apply an action to each item, and continue after failures.
 
-    One thing that fails raises its error, and so does a branch that cannot be reached. Otherwise
-    failures are told, and the exit code is theirs where none succeeded, else PARTLY. With
-    ``missing_ok`` it is as good as done where the thing is not there.
+    The error is raised if there is only one item, or if the branch is unreachable before any item
+    succeeded. Other errors are printed. The exit code is then PARTLY, or the first error's code if
+    no item succeeded. With ``missing_ok``, a missing item counts as done.
     """
     done, codes = 0, []
     for thing in things:
@@ -235,7 +235,7 @@ def app_of(session: Session, instance_name: str) -> str:
 
 
 def _path(session: Session, kind: ResourceKind, app: str, name: str) -> str:
-    """Return the path of a write, in its asynchronous spelling if nobody wants to wait."""
+    """Return the path of a write; with ``--nowait``, its asynchronous form."""
     segments = (name,) if kind is kinds.APPS else (app, kind.plural, name)
     return written_path(*segments, nowait=session.given.nowait)
 

@@ -1,4 +1,4 @@
-"""What the workers of an app run with, and who says so: read from a branch, and told."""
+"""Reads and prints the settings of an app's workers, and the source of each setting."""
 
 from __future__ import annotations
 
@@ -33,14 +33,14 @@ _ORDERS = {
 
 
 def warn_of(session: Session, app: Row) -> None:
-    """Say at once why the application of an app cannot run, or not as somebody may expect."""
+    """Warn if an app's application cannot run, or may behave unexpectedly."""
     if app.get("celery_app") and not session.given.nowait:
         for each in _notes(_read(session, str(app["name"]))):
             session.warn(each)
 
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
-    """Yield what the workers of an app run with."""
+    """Yield the settings, queues and tasks of an app's application."""
     said = _read(session, app)
     if said is None:
         return
@@ -64,10 +64,10 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
 
 
 def _notes(said: Row | None) -> Sequence[str]:
-    """Return what somebody should know who expects the application to run as it is."""
+    """Return the application's load errors and warnings."""
     if not said:
         return []
-    failures = said.get("load_failures", ())  # which an earlier release does not report
+    failures = said.get("load_failures", ())  # an older branch does not report them
     notes = [f"Since {clock_time(each['since'])} {each['summary']}" for each in failures]
     is_repeated = any(each["error"] == said["error"] for each in failures)
     return [
@@ -77,6 +77,6 @@ def _notes(said: Row | None) -> Sequence[str]:
 
 def _read(session: Session, app: str) -> Row | None:
     said: Row | None = None
-    with suppress(ClientError):  # one of an older release among them
+    with suppress(ClientError):  # an older branch also answers with an error
         said = session.get(app, "application")
     return said

@@ -1,4 +1,4 @@
-"""The commands and what the overview says of them; it loads none, so it comes at once."""
+"""The commands and their summaries. It imports no command, so the overview prints quickly."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 
 class Entry(NamedTuple):
-    """A command; its module below ``cyme.cli.commands`` has its name unless another is given."""
+    """A command. Its module in ``cyme.cli.commands`` defaults to the command's name."""
 
     summary: str
     module: str | None = None

@@ -1,4 +1,4 @@
-"""Completion of types and names: quick, and silent where the branch does not answer."""
+"""Completion of types and names. It is quick, and silent if the branch does not answer."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
     from cyme.cli.kinds import ResourceKind
     from cyme.cli.session import Session
 
-#: Nobody waits longer than that for a Tab.
+#: A completion must feel immediate.
 TIMEOUT_S = 0.5
 _COUNT_MAX = 500
 
-#: What is offered: a shell may take a completion as if it had been typed, and who sends tasks
-#: chooses their ids.
+#: Only such names are offered. A shell may treat a completion as typed input, and the sender of a
+#: task chooses its id.
 _HARMLESS = re.compile(r"[A-Za-z0-9_][A-Za-z0-9_.:@+-]*", re.ASCII)
 
 
 def names(ctx: click.Context, kind: str, incomplete: str) -> list[str]:
-    """Return the names of a kind that begin so."""
-    from cyme.cli.session import Session  # noqa: PLC0415 - only where names are wanted
+    """Return the names of a kind that start with ``incomplete``."""
+    from cyme.cli.session import Session  # noqa: PLC0415 - only to complete names
 
     session = Session(replace(given_in(ctx), timeout_s=TIMEOUT_S, loglevel=None, logfile=None))
     try:

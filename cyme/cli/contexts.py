@@ -1,6 +1,6 @@
-"""Contexts: branches that the user has named, kept in ``$XDG_CONFIG_HOME/cyme/config.toml``.
+"""Contexts: named branches, stored in ``$XDG_CONFIG_HOME/cyme/config.toml``.
 
-The file holds tokens, so it is readable for its owner alone, and it is replaced as a whole::
+The file contains tokens, so only its owner may read it. It is always replaced as a whole::
 
     current = "prod"
 
@@ -52,7 +52,7 @@ class Config:
         )
 
     def with_context(self, name: str, context: Context, *, use: bool) -> Config:
-        """Return the same with one context more, or changed."""
+        """Return a copy with a context added or replaced."""
         if not _NAME.match(name):
             raise BadUsage(
                 f"{name!r} is not a valid context name: use letters, digits, '.', '_' and '-'."
@@ -66,7 +66,7 @@ class Config:
 
 
 def read_config() -> Config:
-    """Return what the file holds, unless others could read the tokens in it."""
+    """Read the file. Refuse it if it contains tokens and other users have access to it."""
     path = config_path()
     try:
         with path.open("rb") as file:
@@ -76,7 +76,7 @@ def read_config() -> Config:
         return Config()
     except OSError as exc:
         raise BadUsage(f"{path} cannot be read: {exc.strerror}.") from exc
-    import tomllib  # noqa: PLC0415 - most commands meet no file
+    import tomllib  # noqa: PLC0415 - usually there is no file
 
     try:
         config = _config_of(tomllib.loads(decoded(content)))
@@ -89,8 +89,8 @@ def read_config() -> Config:
 
 
 def write_config(config: Config) -> None:
-    """Replace the file, readable for its owner alone."""
-    from cyme.client.fleet.toml import document, value_text  # noqa: PLC0415 - not for what reads
+    """Replace the file, and make it readable only by its owner."""
+    from cyme.client.fleet.toml import document, value_text  # noqa: PLC0415 - only for writing
     from cyme.store.files import replace_file  # noqa: PLC0415 - as above
 
     tables: dict[tuple[str, ...], dict[str, Any]] = {
@@ -111,7 +111,7 @@ def write_config(config: Config) -> None:
 def _config_of(data: Mapping[str, Any]) -> Config:
     current, contexts = data.get("current"), data.get("contexts", {})
     if not isinstance(current, str | None):
-        raise ValueError("'current' is not a text")  # noqa: TRY004 - told as all other faults of it
+        raise ValueError("'current' is not a text")  # noqa: TRY004 - reported like its other faults
     if not isinstance(contexts, dict) or not all(
         isinstance(one, dict) for one in contexts.values()
     ):

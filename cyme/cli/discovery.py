@@ -1,12 +1,11 @@
-"""Which branch a command talks to, and why that one.
+"""Chooses the branch that a command talks to, and records the reason.
 
-In this order: ``--url`` or ``CYME_URL``; the context of ``--context``, of ``CYME_CONTEXT`` or the
-current one; a branch of this user that runs on this machine. The command never guesses
-an address: any program of any user may listen there.
+The order is: ``--url`` or ``CYME_URL``; the context in ``--context`` or ``CYME_CONTEXT``, or the
+current context; a branch of this user that runs on this machine. The command never guesses an
+address, because any program of any user may listen there.
 
-A token is only ever sent to the URL that it belongs to: that of ``CYME_TOKEN`` to whatever was
-chosen, that of a context to the URLs of the context, and the administrator's token in a branch's
-directory to that branch.
+A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
+context's URLs, and the administrator's token in a branch's directory to that branch.
 """
 
 from __future__ import annotations
@@ -27,7 +26,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Chosen:
-    """What a command talks to, and why."""
+    """The branches that a command talks to, and the reason for the choice."""
 
     urls: tuple[str, ...]  # branches of one cluster, the preferred one first
     why: str
@@ -64,7 +63,7 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     if state_dir is not None and url is None and context is None:
         text = None  # an option takes precedence over variables and the current context
     if url is not None and not url.strip():
-        text = None  # as from a script whose variable is not set: the branch of this machine
+        text = None  # probably an unset shell variable; use the local branch
     kept, name = Context(), None
     nearby: Mapping[str, RunningBranch] = {}
     if text is None:
@@ -98,7 +97,7 @@ def _urls(texts: Sequence[str], source: str) -> tuple[str, ...]:
 
 
 def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
-    """Return the branches of the first cluster of this user on this machine, and why these."""
+    """Return the local branches of this user's first cluster, and the reason for the choice."""
     running = _running(state_dir)
     if not running:
         return {}, f"no branch of this user runs with the state directory {_state(state_dir)}"
@@ -109,7 +108,7 @@ def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
 
 
 def _on_this_machine(urls: Sequence[str], state_dir: str | None) -> Mapping[str, RunningBranch]:
-    """Return those of the URLs that are branches of this user on this machine."""
+    """Return this user's local branches among the URLs."""
     wanted = {_place(url): url for url in urls}
     if not any(host == "loopback" for host, _ in wanted):
         return {}
@@ -118,20 +117,20 @@ def _on_this_machine(urls: Sequence[str], state_dir: str | None) -> Mapping[str,
 
 
 def _tokens_of(branches: Mapping[str, RunningBranch]) -> tuple[Mapping[str, str], str]:
-    """Return the token of each URL that has one, and the file that the first is from."""
+    """Return the tokens by URL, and the file of the first token."""
     tokens = {url: token for url, branch in branches.items() if (token := branch.token)}
     return tokens, next((str(branches[url].token_file) for url in tokens), "")
 
 
 def _state(given: str | None) -> Path | None:
-    from cyme.branch import registry  # noqa: PLC0415 - not where a URL or a context is given
+    from cyme.branch import registry  # noqa: PLC0415 - only for local branches
 
     return Path(given).expanduser().absolute() if given else registry.state_dir(whole())
 
 
 def _running(state_dir: str | None) -> Mapping[str, RunningBranch]:
     """Return the branches of this user that run on this machine and serve HTTP, by URL."""
-    from cyme.branch import registry  # noqa: PLC0415 - not where a URL or a context is given
+    from cyme.branch import registry  # noqa: PLC0415 - only for local branches
 
     state = _state(state_dir)
     found = registry.running(state) if state is not None else []
@@ -139,6 +138,6 @@ def _running(state_dir: str | None) -> Mapping[str, RunningBranch]:
 
 
 def _place(url: str) -> tuple[str, int]:
-    """Return where a URL leads, all the names of this machine being one."""
+    """Return a URL's host and port. All loopback names count as one host."""
     address = address_of(url)
     return ("loopback" if address.host in LOOPBACK else address.host, address.port)

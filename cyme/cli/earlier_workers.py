@@ -1,4 +1,4 @@
-"""Earlier workers in the command: shown with their tasks, and ended."""
+"""Shows earlier workers with their tasks, and ends them."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def lines_of(session: Session, instance: str) -> Iterator[str]:
 
 
 def end(session: Session, words: Sequence[str]) -> int:
-    """End the earlier workers of the instance that ``words`` begin with, or those of some pids."""
+    """End earlier workers. ``words`` are an instance and, optionally, the pids to end."""
     if not words or not all(word.isascii() and word.isdigit() for word in words[1:]):
         raise BadUsage("Use: cyme delete earlier-workers INSTANCE [PID]...")
     instance, *pids = words

@@ -1,7 +1,7 @@
-"""The variables that the command reads, and what it knows of the terminal: all in one place.
+"""The command's environment variables and terminal.
 
-``CYME_URL``, ``CYME_TOKEN``, ``CYME_CA``, ``CYME_CONTEXT`` and ``CYME_APP`` say what to talk to;
-``CYME_DEBUG`` shows tracebacks; ``NO_COLOR`` leaves colours out (https://no-color.org).
+``CYME_URL``, ``CYME_TOKEN``, ``CYME_CA``, ``CYME_CONTEXT`` and ``CYME_APP`` select the branch and
+the app. ``CYME_DEBUG`` shows tracebacks. ``NO_COLOR`` turns colours off (https://no-color.org).
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _WIDTH_MIN = 20
 
 
 def variable(name: str) -> str | None:
-    """Return a variable without blanks around it, as files leave them; empty, it says nothing."""
+    """Return a variable, or None if it is empty. Strip it, as values from files have newlines."""
     return os.environ.get(name, "").strip() or None
 
 
@@ -25,7 +25,7 @@ def whole() -> Mapping[str, str]:
 
 
 def config_path() -> Path:
-    """Return where the contexts are kept, whether the file exists or not."""
+    """Return the path of the contexts file, which may not exist."""
     base = Path(os.environ.get("XDG_CONFIG_HOME", ""))
     if not base.is_absolute():
         base = Path.home() / ".config"
@@ -37,7 +37,7 @@ def wants_tracebacks() -> bool:
 
 
 def is_terminal(stream: IO[str]) -> bool:
-    """Tell whether a person reads, or types, at the other end."""
+    """Return whether the stream is a terminal."""
     try:
         return stream.isatty()
     except ValueError:  # it is closed
@@ -45,21 +45,21 @@ def is_terminal(stream: IO[str]) -> bool:
 
 
 def takes_colour(stream: IO[str]) -> bool:
-    """Tell whether what reads a stream shows colours, and wants to."""
+    """Return whether output to the stream should be coloured."""
     if os.environ.get("NO_COLOR") or os.environ.get("TERM") == "dumb":
         return False
     return is_terminal(stream)
 
 
 def width_of(stream: IO[str]) -> int | None:
-    """Return the columns of the terminal at the other end, None if there is none."""
+    """Return the terminal's width, or None if the stream is not a terminal."""
     if not is_terminal(stream):
         return None
-    import shutil  # noqa: PLC0415 - it loads what packs archives
+    import shutil  # noqa: PLC0415 - it imports the compression modules
 
     return max(_WIDTH_MIN, shutil.get_terminal_size().columns)
 
 
 def may_ask() -> bool:
-    """Tell whether a person can be asked and would see the question."""
+    """Return whether the command can prompt the user."""
     return is_terminal(sys.stdin) and is_terminal(sys.stderr)

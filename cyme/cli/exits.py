@@ -1,4 +1,4 @@
-"""How the command ends: with an exit code, and where it failed with a sentence that says why."""
+"""The command's exit codes and error messages."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cyme.errors import CymeError, worded
 
 
 class Exit(IntEnum):
-    """What the command returns to its caller, and what that means."""
+    """An exit code and its meaning."""
 
     meaning: str
 
@@ -69,8 +69,8 @@ _REMEDIES = {
     "queue-url": "http://host/path?query",
 }
 
-#: By the names of classes: those of ``cyme.errors`` and ``cyme.client.errors`` mean the same, and
-#: neither has to be loaded here.
+#: Exit codes by class name. The names mean the same in ``cyme.errors`` and ``cyme.client.errors``,
+#: and neither set of classes has to be imported here.
 _EXITS = {
     **dict.fromkeys(("InvalidRequest", "TooLarge", "NotSupported"), Exit.USAGE),
     "NotFound": Exit.NOT_FOUND,
@@ -91,19 +91,19 @@ class CommandFailed(CymeError):
 
 
 class BadUsage(CommandFailed):
-    """The command line cannot be accepted."""
+    """The command line is invalid."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(detail, Exit.USAGE)
 
 
 def told(error: CymeError) -> str:
-    """Return what went wrong, in the words of the command."""
+    """Return an error's message, with its remedies worded for the command line."""
     return worded(error.detail, error.remedies, _REMEDIES)
 
 
 def exit_of(error: CymeError) -> Exit:
-    """Return the exit code of an error: the client's, or one that a branch's own code raised."""
+    """Return the exit code for an error of the client or of a branch's own code."""
     if isinstance(error, CommandFailed):
         return error.exit_code
     names = [each.__name__ for each in type(error).__mro__]
@@ -111,8 +111,8 @@ def exit_of(error: CymeError) -> Exit:
 
 
 def did_you_mean(wrong: str, known: Iterable[str]) -> str:
-    """Return ``" Did you mean 'x'?"`` for a word that is nearly a known one, else nothing."""
-    import difflib  # noqa: PLC0415 - only after a slip
+    """Return ``" Did you mean 'x'?"`` if a known word is similar, else an empty string."""
+    import difflib  # noqa: PLC0415 - only after a typo
 
     by_lower = {each.lower(): each for each in known}
     close = difflib.get_close_matches(wrong.lower(), by_lower, n=1, cutoff=_CLOSE)

@@ -1,7 +1,7 @@
-"""What people saved in a file, or send to standard input: text, and variables of an environment.
+"""Reads text and environment variables from a file or from standard input.
 
-A line of a file of variables is ``NAME=value``, quoted as for a shell: a ``#`` begins a comment
-where a word could begin, within one it is meant. ``export`` before the name does nothing.
+Each line of a variables file is ``NAME=value``, with shell quoting. A ``#`` starts a comment only
+at the start of a word. An ``export`` before the name is ignored.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*=")
 
 
 def read_bytes(name: str) -> bytes:
-    """Return what is in a file; ``-`` is standard input."""
+    """Return a file's content; ``-`` is standard input."""
     try:
         if name != "-":
             with Path(name).open("rb") as file:
@@ -49,7 +49,7 @@ def _illegible(name: str, why: object) -> BadUsage:
 
 
 def read_variables(path: str) -> dict[str, str]:
-    """Return the variables in a file; no error tells a value."""
+    """Return the variables in a file. Error messages never contain a value."""
     text = read_text(path)
     found = {}
     end = 0

@@ -1,4 +1,4 @@
-"""The kinds of things there are: their names and what a table shows of them."""
+"""The resource kinds, with their names and table columns."""
 
 from __future__ import annotations
 
@@ -17,12 +17,12 @@ from cyme.client.durations import duration_text
 
 @dataclass(frozen=True, slots=True, eq=False)
 class ResourceKind:
-    """A kind of things: their names, and what a table shows of them."""
+    """A resource kind: its names and its table columns."""
 
     plural: str
     singular: str
     short: tuple[str, ...]
-    key: str  # the member that names one
+    key: str  # the field that identifies an object
     columns: Sequence[Column]
 
     @property
@@ -30,7 +30,7 @@ class ResourceKind:
         return (self.plural, self.singular, *self.short)
 
     def name_of(self, row: Row) -> str:
-        """Return the name of one, as ``-o name`` prints it."""
+        """Return an object's name as ``-o name`` prints it."""
         return f"{self.singular}/{row.get(self.key)}"
 
     def columns_for(self, *, wide: bool) -> Sequence[Column]:
@@ -41,7 +41,7 @@ class ResourceKind:
 
 
 def text_of(value: object) -> str:
-    """Return a member as a cell shows it; nothing where there is nothing."""
+    """Return a value as the text of a cell; a missing value is empty."""
     match value:
         case None | "":
             return ""
@@ -57,7 +57,7 @@ def text_of(value: object) -> str:
 
 
 def sorted_by(member: str, rows: Sequence[Row], *, reverse: bool) -> list[Row]:
-    """Return rows by a member of any type: what is missing first, figures before texts."""
+    """Sort rows by a field of any type: missing values first, then numbers, then strings."""
 
     def rank(row: Row) -> tuple[int, float, str]:
         value = row.get(member)
@@ -75,7 +75,7 @@ def json_text(value: object) -> str:
 def column(
     name: str, title: str | None = None, write: Callable[[Any], str] = text_of, **options: Any
 ) -> Column:
-    """Return a column that shows a member, whose name is the title unless there is another."""
+    """Return a column for a field. The title defaults to the field's name."""
 
     def value(row: Row) -> str:
         found = row.get(name)
@@ -119,7 +119,7 @@ def _count(name: str) -> Column:
 
 
 def _subject(row: Row) -> str:
-    """Return what an event is about, as ``instance/w1``."""
+    """Return an event's subject, such as ``instance/w1``."""
     if row.get("instance"):
         return f"instance/{row['instance']}"
     data = row.get("data") or {}
@@ -127,13 +127,13 @@ def _subject(row: Row) -> str:
         return f"{data['alert'].partition('-')[0]}/{text_of(data.get('subject'))}"
     nouns = ["queue", "schedule", "app"]
     if str(row.get("kind")).startswith(("branch", "cluster")):
-        nouns.append("branch")  # of any other event it is the one that saw it
+        nouns.append("branch")  # in other events, the branch is only the observer
     names = ((noun, data.get(noun) or row.get(noun)) for noun in nouns)
     return next((f"{noun}/{name}" for noun, name in names if name), "")
 
 
 def when(row: Row) -> str:
-    """Return when a schedule runs, as its maker said it."""
+    """Return when a schedule runs, in the form in which it was defined."""
     if row.get("every") is not None:
         return f"every {duration_text(row['every'])}"
     if row.get("at"):
@@ -150,7 +150,7 @@ def _next_run(row: Row) -> str:
 
 
 def _of_last_run(title: str, column: Column) -> Column:
-    """Return a column that shows of a schedule what another shows of a run."""
+    """Return a schedule column that applies a run column to the last run."""
 
     def value(row: Row) -> str:
         return column.value(row["last_runs"][0]) if row.get("last_runs") else ""
@@ -219,7 +219,7 @@ QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
     column("options", flexible=True, wide=True),
     column("trouble", flexible=True, folds=True),
 ))  # fmt: skip
-#: What is told of a run of a schedule that was due.
+#: The columns for a schedule's past runs.
 PAST_RUNS = (
     column("due", write=figures.clock_time),
     state(),
@@ -281,7 +281,7 @@ TASKS = ResourceKind("tasks", "task", ("t",), "uuid", (
     column("url", "URL", wide=True, flexible=True),
     column("exception", flexible=True),
 ))  # fmt: skip
-#: What a worker holds at this moment.
+#: The columns for a worker's current tasks.
 HELD_TASKS = (
     column("uuid"),
     column("name", flexible=True),
@@ -396,7 +396,7 @@ KINDS = (
     ADOPTIONS,
 )
 _BY_NAME: Mapping[str, ResourceKind] = {name: kind for kind in KINDS for name in kind.names}
-#: What begins a word that names a queue with its type; ``a/b`` is the name of a queue.
+#: The types that may prefix a queue's name. ``a/b`` is a queue's name, not the app ``b``.
 _BEFORE_QUEUES = {*QUEUES.names, *(each for kind in KINDS for each in (kind.plural, kind.singular))}
 
 
@@ -412,7 +412,7 @@ def kind_named(word: str) -> ResourceKind:
 
 
 def has_type(queue: str) -> bool:
-    """Tell whether a word says more of a queue than its name, which may have a slash in it."""
+    """Return whether a word has a type prefix. A queue's own name may contain a slash."""
     first, slash, _ = queue.partition("/")
     return bool(slash) and first.lower() in _BEFORE_QUEUES
 

@@ -50,10 +50,10 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _ids(client: Client, broker: str | None) -> list[str]:
-    """Return the ids, sorted; with a broker only of those that own instances on it."""
+    """Return the sorted ids. With a broker, return only branches that own instances on it."""
     if broker is None:
         return sorted(client.branches)
-    from cyme.urls import masked, normal  # noqa: PLC0415 - few ask for it
+    from cyme.urls import masked, normal  # noqa: PLC0415 - only for --broker
 
     wanted = masked(normal(broker))
     return sorted(

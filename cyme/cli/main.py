@@ -1,4 +1,4 @@
-"""``cyme``: the program's first and last lines."""
+"""``cyme``: the entry point and the top-level error handling."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
 from cyme.errors import CymeError
 
-#: Why what is printed cannot be written: its reader left, or what it goes to is full or broken.
+#: Output errors: the reader closed the pipe, or the device is full or broken.
 _UNWRITABLE = frozenset({errno.EPIPE, errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO})
 _FORESEEN = (click.exceptions.Exit, click.ClickException, CymeError)
 
@@ -26,10 +26,10 @@ def main() -> None:
     """Run the command line of this process and exit with its code."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:  # it was closed before the program began
-            setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - until the end
+            setattr(sys, name, open(os.devnull, mode))  # noqa: PTH123, SIM115 - open until exit
     for stream in (sys.stdout, sys.stderr):
         with suppress(AttributeError, ValueError):
-            # What a terminal of another encoding cannot show is escaped, and no reason to fail.
+            # Escape characters that the terminal's encoding lacks, instead of failing.
             stream.reconfigure(errors="backslashreplace")  # type: ignore[union-attr]
     code = run(sys.argv[1:])
     with suppress(OSError, ValueError):
@@ -38,7 +38,7 @@ def main() -> None:
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run a command line and return its exit code; no error passes as a traceback."""
+    """Run a command line and return its exit code. Errors become messages, not tracebacks."""
     try:
         code = _dispatch(arguments)
     except (click.Abort, EOFError, KeyboardInterrupt):
@@ -48,16 +48,16 @@ def run(arguments: Sequence[str]) -> int:
             return _unwritten(exc)
         if wants_tracebacks() and not isinstance(exc, _FORESEEN):
             raise
-        _flushed(Exit.FAILED)  # what was printed before comes first
+        _flushed(Exit.FAILED)  # earlier output precedes the error message
         code = _told(exc)
     return _flushed(code)
 
 
 def _dispatch(arguments: Sequence[str]) -> int:
-    """Run a command line; click's own ``main`` would hide a reader who is gone."""
+    """Run a command line without click's ``main``, which would hide a broken pipe."""
     asked = os.environ.get(COMPLETE_VARIABLE)
     if asked:
-        from click.shell_completion import shell_complete  # noqa: PLC0415 - only for a Tab
+        from click.shell_completion import shell_complete  # noqa: PLC0415 - only for completion
 
         return shell_complete(root, {}, PROGRAM, COMPLETE_VARIABLE, asked)
     with root.make_context(PROGRAM, list(arguments)) as ctx:
@@ -66,7 +66,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
 
 
 def _told(error: Exception) -> int:
-    """Say what went wrong, and return the exit code."""
+    """Print an error, and return its exit code."""
     match error:
         case click.exceptions.Exit():
             return error.exit_code
@@ -78,7 +78,7 @@ def _told(error: Exception) -> int:
             return Exit.FAILED
         case CymeError():
             if wants_tracebacks():
-                import traceback  # noqa: PLC0415 - only for a programmer
+                import traceback  # noqa: PLC0415 - only with CYME_DEBUG
 
                 traceback.print_exception(error)
             _say(told(error))
@@ -97,7 +97,7 @@ def _say(text: str) -> None:
 
 
 def _flushed(code: int) -> int:
-    """Write what was printed; return the code, or that of what cannot be written."""
+    """Flush standard output. Return ``code``, or the exit code of a failed write."""
     try:
         sys.stdout.flush()
     except OSError as exc:
@@ -106,8 +106,8 @@ def _flushed(code: int) -> int:
 
 
 def _unwritten(error: OSError) -> int:
-    """Say that what was printed is lost, unless its reader left, and return the exit code."""
-    # Python flushes once more at its end, and would tell of the trouble again.
+    """Report a failed write, unless it is a broken pipe, and return the exit code."""
+    # Python flushes again at exit, and would report the error a second time.
     with suppress(OSError, ValueError):
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):

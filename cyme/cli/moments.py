@@ -1,6 +1,6 @@
-"""Moments on the command line: ``90s``, ``10m``, ``2h``, ``1d`` ago, or an ISO 8601 text.
+"""Times on the command line: ``90s``, ``10m``, ``2h`` or ``1d`` ago, or ISO 8601.
 
-One without a time zone is meant by the clock here, by which the command shows moments, too.
+A time without a zone is local time, which the command also uses for its output.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def until(what: str) -> Decorator:
     return option("--until WHEN", f"Show {what} older than this.", type=when_in)
 
 
-#: When a task that is sent may run: ``countdown_s``, ``eta`` and ``expires``.
+#: The options that time a sent task: ``countdown_s``, ``eta`` and ``expires``.
 WHEN_IT_RUNS = together(
     option("--countdown SECONDS", "Wait this many seconds before it may run.", name="countdown_s"),
     option("--eta MOMENT", "Do not run it before this time.", type=_moment_in),

@@ -1,7 +1,7 @@
-"""How a command is made, and the options that several take.
+"""The decorator that defines a command, and the options that commands share.
 
-A new command is a function as this one, in a module of ``cyme.cli.commands``, and a line in
-``cyme.cli.catalogue``::
+A new command needs a line in ``cyme.cli.catalogue``, and a function like this in a module of
+``cyme.cli.commands``::
 
     @command("undrain", "Have a drained branch take instances again.")
     @click.argument("branch", type=BRANCH)
@@ -33,7 +33,7 @@ Decorator = Callable[[Any], Any]
 
 #: More than any cluster has.
 COUNT_MAX = 1_000_000
-#: So long ``--wait`` waits for instances, in seconds.
+#: The default timeout of ``--wait`` for instances, in seconds.
 WAIT_S = 120
 CONTEXT_SETTINGS: dict[str, Any] = {
     "help_option_names": ["-h", "--help"], "max_content_width": 100,
@@ -42,7 +42,7 @@ CONTEXT_SETTINGS: dict[str, Any] = {
 
 @dataclass(slots=True)
 class Given:
-    """The options that every command takes, before its name or after it, and that many take."""
+    """The values of the shared options. Global options may precede or follow a command's name."""
 
     app: str | None = None
     url: str | None = None
@@ -67,7 +67,7 @@ class Given:
 
 
 def given_in(ctx: click.Context) -> Given:
-    """Return what was given so far, which all contexts of one command line share."""
+    """Return the options parsed so far. All click contexts of a command line share them."""
     found: Given = ctx.meta.setdefault("cyme.cli.given", Given())
     return found
 
@@ -82,10 +82,10 @@ def session_in(ctx: click.Context) -> Session:
     return found
 
 
-class Named(click.ParamType):  # type: ignore[type-arg] # it takes one in later releases alone
-    """The name of a thing: a shell completes it, and it may be written as ``-o name`` prints it.
+class Named(click.ParamType):  # type: ignore[type-arg] # generic only in later click versions
+    """The name of an object. A shell completes it, and it may have the form of ``-o name``.
 
-    It may be of one of ``others``, too, which are not completed.
+    The type prefix may also be one of ``others``. Names of those kinds are not completed.
     """
 
     def __init__(self, kind: str, *others: str) -> None:
@@ -136,7 +136,7 @@ def _seconds(given: object) -> float:
 
 
 def _wait_seconds(given: object) -> float:
-    """Return how long to wait: for ever, or not at all where a script works out less than 0."""
+    """Parse a timeout. It may be infinite, and a negative value from a script means no wait."""
     try:
         seconds = float(str(given))
     except ValueError:
@@ -169,7 +169,7 @@ def option(spelling: str, text: str, *, name: str | None = None, **settings: Any
 
 
 def kept(spelling: str, text: str, **settings: Any) -> Decorator:
-    """Return an option whose value the function does not get: ``Given`` has a field of its name."""
+    """Return an option that is stored in a field of ``Given``, not passed to the function."""
     word, _, metavar = spelling.rpartition("--")[2].partition(" ")
     field = word.replace("-", "_") + ("_s" if metavar == "SECONDS" else "")
 
@@ -215,7 +215,7 @@ OUTPUT = kept(
         if name.startswith(begun)
     ],
 )
-#: How things are printed that may be a table.
+#: For commands that may print a table.
 NO_HEADERS = kept("--no-headers", "Do not print the table header.")
 LISTED = together(OUTPUT, NO_HEADERS)
 YES = kept("-y, --yes", "Do not ask.")
@@ -237,7 +237,7 @@ def wait_timeout(text: str, default: int = WAIT_S) -> Decorator:
 
 
 WAIT_TIMEOUT = wait_timeout("Give up after this many seconds.")
-#: For what sends a task.
+#: For commands that send a task.
 WAIT_FOR_RESULT = together(
     kept("--wait", "Wait for the task's result and print it."),
     wait_timeout("Give up after this many seconds.", 60),
@@ -266,12 +266,12 @@ def selector(text: str) -> Decorator:
 
 
 class Command(click.Command):
-    """A command: its examples stand as they are written, and it takes the common options too."""
+    """A command that prints its examples verbatim and also accepts the global options."""
 
     def __init__(self, *args: Any, examples: str = "", **settings: Any) -> None:
         settings.setdefault("context_settings", CONTEXT_SETTINGS)
         super().__init__(*args, **settings)
-        #: Command lines, each with what it does after a wide gap.
+        #: Command lines, each with an optional explanation after a wide gap.
         self.examples = [line.strip() for line in examples.split("\n") if line.strip()]
         known = {name for param in self.params for name in param.opts}
         for decorate in (APP, *CONNECTION):
@@ -293,13 +293,13 @@ class Command(click.Command):
 
 
 class Group(Command, click.Group):
-    """A command with commands."""
+    """A command with subcommands."""
 
 
 def command(
     name: str, description: str, examples: str = "", *, group: click.Group | None = None
 ) -> Callable[[Callable[..., Any]], click.Command]:
-    """Make a command, or one of a group, of a function that takes the session first."""
+    """Make a command, optionally in a group, from a function that takes the session first."""
 
     def decorate(function: Callable[..., Any]) -> click.Command:
         @functools.wraps(function)

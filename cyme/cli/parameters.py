@@ -1,9 +1,9 @@
 """Parameters on the command line: ``max_concurrency=4``, ``every=5m``, ``password=@FILE``.
 
-A word is a name, ``=`` and a value. An empty value resets the parameter. ``@FILE`` takes the value
-from a file, ``@-`` from standard input, so that a secret stands in no history and no list of
-processes. A dot in the name sets one member of a map and leaves the others. What a value must be
-is the branch's business, which also knows the names.
+Each word is ``NAME=VALUE``. An empty value resets the parameter. ``@FILE`` reads the value from a
+file and ``@-`` from standard input, which keeps a secret out of the shell history and the process
+list. A dot in the name sets one member of a map and keeps the others. The branch validates names
+and values.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from cyme.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
 _MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT)
-#: Maps whose values are any that JSON has.
+#: Maps whose values may be any JSON value.
 _JSON_MAPS = parameters_of_kind(Kind.JSON_OBJECT)
 _BROKER_PARTS = ("port", "userid", "password", "virtual_host", "vhost")
 
@@ -31,7 +31,7 @@ _BROKER_PARTS = ("port", "userid", "password", "virtual_host", "vhost")
 def parameters_in(words: Sequence[str], before: Mapping[str, Any] | None = None) -> dict[str, Any]:
     """Return the parameters in words such as ``pool=threads``.
 
-    ``before`` is what is so now, for what changes one member of a map only.
+    ``before`` has the current parameters. A word that changes one member of a map needs them.
     """
     found: dict[str, Any] = {}
     for word in words:
@@ -69,7 +69,7 @@ def json_object(text: str | None, what: str) -> dict[str, Any] | None:
 
 
 def _with_whole_broker(found: dict[str, Any], before: Mapping[str, Any]) -> dict[str, Any]:
-    """Return parameters in which a password without a host is that of the broker's URL."""
+    """Return the parameters, with a password that has no hostname applied to the broker's URL."""
     parts = [name for name in _BROKER_PARTS if found.get(name) is not None]
     if not parts or "hostname" in found:
         return found
@@ -83,7 +83,7 @@ def _with_whole_broker(found: dict[str, Any], before: Mapping[str, Any]) -> dict
     password = str(found["password"])
     if "broker" in found:
         return {**rest, "broker": with_password(url, quote(password, safe=""))}
-    # What replies mask stays as it is; the branch puts the password in its place.
+    # The branch keeps the masked parts of the URL, and inserts the new password.
     return {**rest, "broker": {"url": with_password(url, MASK), "password": password}}
 
 
@@ -102,7 +102,7 @@ def _set_member(
 
 
 def json_or_text(text: str) -> Any:
-    """Return what a text says in JSON, else the text; that has no NaN and no Infinity."""
+    """Parse a text as JSON, or return it unchanged. NaN and Infinity are not JSON."""
     try:
         value = json.loads(text)
         json.dumps(value, allow_nan=False)
@@ -115,7 +115,7 @@ def _value(name: str, text: str) -> Any:
     if not text:
         return None
     if name == "args" and not text.startswith(("[", "@")):
-        # Of a list of words the branch makes texts, and nobody means 42 to be one.
+        # The branch would turn a list of words into strings, but 42 is meant as a number.
         raise BadUsage(f"args must be a JSON list, such as args='[{text}]'.")
     if name == "cron" or not text.startswith("@"):  # @daily is no file
         return _number(name, text) if name in NOTATIONS else text

@@ -1,8 +1,7 @@
-"""The forms of output: ``table``, ``wide``, ``json``, ``yaml``, ``name``, ``jsonpath=TEMPLATE``.
+"""The output formats: ``table``, ``wide``, ``json``, ``yaml``, ``name``, ``jsonpath=TEMPLATE``.
 
-Several things are a list in JSON and YAML: an object whose member ``items`` holds them, so that one
-template of JSONPath fits whatever their number. One thing that was asked for by its name is that
-thing alone.
+In JSON and YAML, a list is an object with the member ``items``, so that one JSONPath template works
+for any number of items. A single object that was requested by name is printed by itself.
 """
 
 from __future__ import annotations
@@ -25,7 +24,7 @@ FORMS = ("table", "wide", "json", "yaml", "name", "jsonpath")
 
 @dataclass(frozen=True, slots=True)
 class Form:
-    """How something is written: one of ``FORMS``, and what fills a template of JSONPath."""
+    """An output format: one of ``FORMS`` and, for JSONPath, the compiled template."""
 
     name: str
     fill: Callable[[Any], str] | None = None
@@ -37,7 +36,7 @@ class Form:
 
 
 def form_of(session: Session) -> Form:
-    """Return how the user wants output written."""
+    """Return the output format that the user chose."""
     text = session.given.output
     if text is None:
         return Form("table")
@@ -66,12 +65,12 @@ def print_rows(
     is_part: bool = False,
     nothing: str = "",
 ) -> None:
-    """Print things of one kind in the form that the user wants.
+    """Print objects of one kind in the chosen format.
 
     Args:
-        single: Whether one was asked for by its name.
-        is_part: Whether others may be there that were not asked for.
-        nothing: What is said where there are none.
+        single: Whether one object was requested by name.
+        is_part: Whether a filter may have excluded other objects.
+        nothing: The message for an empty table.
     """
     form = form_of(session)
     if form.name == "name":
@@ -104,7 +103,7 @@ def table(
 def print_told(
     session: Session, data: Any, lines: Iterable[str], *, names: Iterable[str] | None = None
 ) -> None:
-    """Print data in the form that the user wants: as these lines for people, or these names."""
+    """Print ``data`` in the chosen format: ``lines`` for a table, ``names`` for ``-o name``."""
     form = form_of(session)
     if form.name == "name" and names is not None:
         session.out_lines(names)
@@ -115,7 +114,7 @@ def print_told(
 
 
 def print_next(session: Session, kind: ResourceKind, row: Row, form: Form) -> None:
-    """Print one of the things that come one by one, so that a reader can tell them apart."""
+    """Print one row of a stream, delimited so that a program can separate the rows."""
     if form.name == "name":
         session.out(one_line(kind.name_of(row)))
     elif form.name == "json":
@@ -135,7 +134,7 @@ def print_data(session: Session, data: Any, form: Form | None = None) -> None:
         session.out(to_yaml(data).rstrip("\n"))
     elif form.fill is not None:
         text = form.fill(data).rstrip("\n")
-        # A program gets what was asked for as it is; a terminal obeys some of it.
+        # A pipe gets the exact text. Escape it for a terminal, which interprets control codes.
         session.out(text if session.width is None else harmless(text))
     else:
         indent = None if session.given.format == "json" else 2
@@ -143,7 +142,7 @@ def print_data(session: Session, data: Any, form: Form | None = None) -> None:
 
 
 def print_written(session: Session, kind: ResourceKind, data: Any) -> None:
-    """Print what a write answered, where the user asked for data; words have told the rest."""
+    """Print the reply to a write, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, data, Form("json"))
     elif session.given.output is not None:

@@ -1,4 +1,4 @@
-"""What a branch says of the things of one kind, as rows."""
+"""Reads the objects of each kind from a branch, as rows."""
 
 from __future__ import annotations
 
@@ -21,43 +21,43 @@ if TYPE_CHECKING:
     from cyme.cli.session import Session
 
 
-#: A run of a schedule that no worker took for so long is late, in seconds.
+#: A schedule's run is late if no worker has received it after this many seconds.
 LATE_S = 60.0
-#: What is told of a queue beyond those that are watched.
-#: Older figures of a queue show their age, in seconds.
+#: Figures of a queue that are older than this many seconds are shown with their age.
 _FRESH_S = 2.0
 
+#: The figures of a queue that the cluster does not watch.
 _UNWATCHED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
-#: Where those of all apps are listed.
+#: The paths that list the objects of all apps.
 _EVERYWHERE = {
     kinds.QUEUES: ("queues",),
     kinds.SCHEDULES: ("cluster", "schedules"),
     kinds.LIMITS: ("cluster", "limits"),
 }
-#: A branch lists so many tasks at most, and says where the next ones are.
+#: A branch returns at most this many tasks, with a link to the next page.
 _TASKS_MAX = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Wanted:
-    """Which of the things of a kind; all where nothing is said."""
+    """A filter for the objects of a kind. The default matches all of them."""
 
     names: Sequence[str] = ()
     labels: Mapping[str, str] = field(default_factory=dict)
-    queue: str | None = None  # tasks of it; instances and consumers that take from it
+    queue: str | None = None  # its tasks; instances and consumers that consume from it
     state: str | None = None
-    text: str | None = None  # tasks in which this is found
-    name: str | None = None  # tasks that are called so
+    text: str | None = None  # tasks that contain this text
+    name: str | None = None  # tasks with this name
     failure: str | None = None  # tasks of this group of failures
     release: str | None = None  # tasks of workers that run it
-    since: float | datetime | None = None  # tasks that were heard of last then or later
-    until: float | datetime | None = None  # tasks that were heard of last before that
-    limit: int | None = None  # so many tasks or events at most
+    since: float | datetime | None = None  # tasks whose last event is at this time or later
+    until: float | datetime | None = None  # tasks whose last event is before this time
+    limit: int | None = None  # the most tasks, events or releases
     branch: str | None = None
     with_vitals: bool = False  # queues come with depths and rates, branches with their load
 
     def fits(self, row: Row) -> bool:
-        """Tell whether an app, an instance or a branch is one of them, by all but its name."""
+        """Return whether an app, instance or branch matches the filter, ignoring ``names``."""
         own = row.get("labels") or {}
         return (
             all(own.get(name) == value for name, value in self.labels.items())
@@ -68,7 +68,7 @@ class Wanted:
 
 
 def rows_of(session: Session, kind: ResourceKind, wanted: Wanted) -> list[Row]:
-    """Return the things of a kind that are wanted, if all that are named are there."""
+    """Return the objects that match the filter. Fail if a named object does not exist."""
     rows = _READERS[kind](session, wanted)
     by_fit = kind in {kinds.APPS, kinds.INSTANCES, kinds.BRANCHES}
     return [row for row in rows if wanted.fits(row)] if by_fit else rows
@@ -79,12 +79,12 @@ def row_of(session: Session, kind: ResourceKind, name: str) -> Row:
 
 
 def instance(session: Session, name: str) -> Row:
-    """Return an instance, of the app that was named if one was."""
+    """Return an instance. With ``-a``, look only in that app."""
     return _things_in(session, [name], *_of_app(session.given.app), "instances")[0]
 
 
 def instances_app(session: Session, wanted: Wanted) -> str | None:
-    """Return the app whose instances are meant, None for those of all."""
+    """Return the app whose instances are selected, or None for all apps."""
     return session.given.app if wanted.names else session.app
 
 
@@ -102,7 +102,10 @@ def _branches(session: Session, wanted: Wanted) -> list[Row]:
 
 
 def _in_apps(session: Session, kind: ResourceKind, names: Sequence[str]) -> list[Row]:
-    """Return queues or schedules of the app, else of all; what is named must be in one alone."""
+    """Return the queues, schedules or limits of the app, or of all apps.
+
+    Without an app, the first name must exist in exactly one app.
+    """
     app = session.app
     if app is None:
         rows: list[Row] = session.get(*_EVERYWHERE[kind])
@@ -129,19 +132,19 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
     if wanted.names:
         asked = [_queue_vitals(session, row["app"], row["name"], found) for row in rows]
         found = {**found, "queues": asked}
-    # Of a queue that is on several brokers, as while an app changes to another, the fullest.
+    # A queue is on several brokers while its app changes broker. Show the fullest one.
     told = sorted(queues_in(found), key=lambda each: each.get("waiting") or 0)
     known = {(each.get("app"), each.get("name")): each for each in told}
     rows = [{**known.pop((row["app"], row["name"]), _UNWATCHED), **row} for row in rows]
     if wanted.names:
         return rows
-    # Applications consume from queues, too, that nobody declared to Cyme.
+    # Applications also consume from queues that are not declared in Cyme.
     theirs = [row for (of, _), row in known.items() if of and session.app in {None, of}]
     return sorted([*rows, *theirs], key=lambda row: (str(row["app"]), str(row["name"])))
 
 
 def _queue_vitals(session: Session, app: str, name: str, vitals: Mapping[str, Any]) -> Row:
-    """Return how a queue does; it is asked for by itself if the watched ones do not tell."""
+    """Return a queue's figures. Request them separately if ``vitals`` has no depth for it."""
     rows: list[Row] = [row for row in vitals["queues"] if (row["app"], row["name"]) == (app, name)]
     if rows and rows[0]["depth"] is not None:
         return rows[0]
@@ -158,7 +161,7 @@ def _schedules(session: Session, wanted: Wanted) -> list[Row]:
 
 
 def _trouble_of(schedule: Row) -> str:
-    """Return what went wrong with the last run of a schedule, nothing if all is well."""
+    """Return the problem with a schedule's last run, or an empty string."""
     if not schedule["last_runs"]:
         return ""
     run = schedule["last_runs"][0]
@@ -285,16 +288,16 @@ def _unmanaged_workers(session: Session, wanted: Wanted) -> list[Row]:
 
 
 def vitals(session: Session) -> Mapping[str, Any]:
-    """Return how the cluster does: instances, queues, tasks, branches and alerts."""
+    """Return the cluster's figures: instances, queues, tasks, branches and alerts."""
     found: Mapping[str, Any] = session.get("cluster", "vitals")
     return found
 
 
 def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
-    """Return the queues of what ``vitals`` returned, each with its ``trouble`` in words.
+    """Return the queues in ``vitals``, each with ``trouble`` and ``alerts``.
 
-    That is why it cannot be read, and what its alerts say; empty where all is well. The kinds
-    of these are in ``alerts``.
+    ``trouble`` describes a read error, stale figures and the queue's alerts. It is empty for a
+    healthy queue. ``alerts`` has the kinds of those alerts.
     """
     told: dict[tuple[Any, Any], list[Row]] = {}
     for alert in vitals.get("alerts", []):
@@ -317,7 +320,7 @@ def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
 
 
 def here(session: Session) -> str:
-    """Return the id of the branch that is asked."""
+    """Return the id of the connected branch."""
     return str(session.get("cluster")["branch"])
 
 
@@ -326,7 +329,7 @@ def _of_app(app: str | None) -> tuple[str, ...]:
 
 
 def _things_in(session: Session, names: Sequence[str], *collection: str) -> list[Row]:
-    """Return what is named in a collection, else all of it; suggest names for what is missing."""
+    """Return the named objects of a collection, or all. Suggest a name for a missing one."""
     if not names:
         found: list[Row] = session.get(*collection, details=True)
         return found

@@ -28,7 +28,7 @@ ROLLING_WATCH_S = 5.0
 #: When a step has taken this long, the command says which instances it waits for, in seconds.
 SLOW_S = 20.0
 
-#: By then all branches have read a change of an app, in seconds.
+#: All branches have read a change of an app after this many seconds.
 SEEN_S = 5.0
 
 
@@ -42,9 +42,9 @@ def open_release(session: Session, app: str) -> Row | None:
 
 
 def check_outcome(session: Session, release: Row) -> None:
-    """Raise ``CommandFailed`` if a release that was open goes back, or has failed.
+    """Raise ``CommandFailed`` if a release that was open is rolled back or has failed.
 
-    A deploy is waited for, because instances do not show that it has yet to reach them.
+    Wait for a deploy to end, because instances do not show that it has yet to reach them.
     """
     if release["kind"] == "change":
         release = session.get(release["app"], "releases", str(release["number"]))

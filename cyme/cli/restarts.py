@@ -1,4 +1,4 @@
-"""Restarts instances a few at a time, so that the others go on with the work meanwhile."""
+"""Restarts instances a few at a time, so that the others keep working."""
 
 from __future__ import annotations
 
@@ -17,9 +17,10 @@ if TYPE_CHECKING:
 
 
 def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None]) -> Exit:
-    """Restart some instances by an action, and go on when each of them runs anew.
+    """Restart instances with ``action``. Start each turn when the previous turn's workers run.
 
-    If one does not, the others are left alone. That is PARTLY, or an error if none runs anew.
+    If an instance does not come back, skip the rest. Then return PARTLY, or raise if no turn was
+    completed.
     """
     if not names:
         return Exit.OK
@@ -51,12 +52,12 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
 def _take(
     session: Session, turn: Sequence[str], action: Callable[[Row], None], asked: list[str]
 ) -> None:
-    """Restart instances and wait for them; ``asked`` gets those that were not refused."""
+    """Restart instances and wait for them. Add those that were not refused to ``asked``."""
     before = {}
 
     def tell(name: str) -> None:
         before[name] = instance(session, name)
-        if name not in asked:  # as it is where the branch was away
+        if name not in asked:  # it is already there on a retry
             asked.append(name)
         try:
             action(before[name])
@@ -75,7 +76,7 @@ def _take(
         if row is not None and all(
             row.get(member) == before[name].get(member) for member in ("state", "since", "pids")
         ):
-            return False  # its branch has not got round to it yet
+            return False  # its branch has not acted yet
         if row is not None and row.get("state") == "backoff":
             raise CommandFailed(
                 f"The instance {name} did not come back: {row.get('reason')}. 'cyme logs {name}' "

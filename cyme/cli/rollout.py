@@ -46,7 +46,7 @@ class Rollout:
     done: list[Change] = field(default_factory=list)
 
     def perform(self) -> Exit:
-        """Return OK; PARTLY if some of it was done; else the code of the first failure."""
+        """Return OK. After a failure, return PARTLY if any change was made, else its code."""
         for (kind, app), group in groupby(self.plan.changes, self._rolled):
             changes = list(group)
             try:

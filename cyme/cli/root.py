@@ -1,4 +1,4 @@
-"""The command itself: its own options, its overview, and how it finds what it is asked for."""
+"""The root command: its options, its overview, and the lookup of subcommands."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 PROGRAM = "cyme"
 
-#: Set by a shell that wants to know what may follow.
+#: A shell sets this variable to request completions.
 COMPLETE_VARIABLE = "_CYME_COMPLETE"
 
 _HELP = """\
@@ -70,7 +70,7 @@ class Root(click.Group):
         return name, command, [action, *rest] if action else rest
 
     def shell_complete(self, ctx: click.Context, incomplete: str) -> list[CompletionItem]:
-        """Return what may follow; only ``instances.`` loads a command."""
+        """Return the completions. Only a dotted word (``instances.``) loads a command."""
         from click.shell_completion import CompletionItem  # noqa: PLC0415 - only for completion
 
         if incomplete.startswith("-"):
@@ -114,7 +114,7 @@ def _with_aliases(name: str) -> str:
 
 def _show_version(ctx: click.Context, _option: click.Parameter, is_asked: bool) -> None:
     if is_asked and not ctx.resilient_parsing:
-        from cyme.build import build_version  # noqa: PLC0415 - it asks git
+        from cyme.build import build_version  # noqa: PLC0415 - it runs git
 
         click.echo(f"{PROGRAM} {build_version()}")
         ctx.exit()

@@ -1,4 +1,4 @@
-"""Words for an app's scaling policy and for the scaler's figures."""
+"""Formats an app's scaling policy and the scaler's figures."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def policy_text(policy: Mapping[str, Any]) -> str:
 
 
 def clock_time(moment: str) -> str:
-    """Return a moment by the local clock, with its date unless that is today."""
+    """Format a time in the local zone, with its date unless it is today."""
     at, now = datetime.fromisoformat(moment).astimezone(), datetime.now().astimezone()
     return at.strftime("%H:%M" if at.date() == now.date() else "%Y-%m-%d %H:%M")
 
@@ -65,7 +65,7 @@ def lines_of(session: Session, app: str) -> Iterator[str]:
 
 
 def mark_text(mark: Mapping[str, Any]) -> str:
-    """Return what the scaler does with an instance."""
+    """Describe the scaler's mark on an instance."""
     parts = (
         mark["is_added"] and "added by the scaler",
         mark["is_retiring"] and "finishes its tasks and is then deleted",

@@ -1,6 +1,6 @@
-"""One run of the command: what it talks to, what it says, and what it asks.
+"""One run of the command: its connection, its output and its prompts.
 
-Data goes to standard output, words to standard error.
+Data goes to standard output, and messages go to standard error.
 """
 
 from __future__ import annotations
@@ -25,35 +25,35 @@ if TYPE_CHECKING:
     from cyme.cli.options import Given
     from cyme.client import Client
 
-#: What is raised while a branch is away for a moment, as when it is restarted.
+#: The errors of a branch that is briefly unavailable, for example during a restart.
 AWAY = (ConnectionFailed, Timeout, Unavailable)
-#: Where a branch asks for a longer wait than this, its reason is told and nobody waits.
+#: If a branch's Retry-After is longer than this, report its reason instead of waiting.
 GRACE_S = 2.0
-#: From so many things on, a script must say that it means it.
+#: A script needs --yes for this many objects or more.
 MANY = 2
 
 
 class Session:
-    """What a command works with."""
+    """A command's options, connection and output."""
 
     def __init__(self, given: Given) -> None:
         self.given = given
 
-    # --- what it talks to -------------------------------------------------------------------------
+    # --- connection -------------------------------------------------------------------------------
 
     @cached_property
     def chosen(self) -> Chosen:
-        from cyme.cli.discovery import choose  # noqa: PLC0415 - not for what works locally
+        from cyme.cli.discovery import choose  # noqa: PLC0415 - not needed with --local
 
         return choose(self.given.url, self.given.context, self.given.state_dir)
 
     @cached_property
     def calls(self) -> Calls:
-        """What asks the branch, or its directory."""
+        """Sends requests to the branch or, with ``--local``, to its directory."""
         self._log()
         if self.given.local:
             return self.client.calls
-        from cyme.client.connections import Connections  # noqa: PLC0415 - only where HTTP is spoken
+        from cyme.client.connections import Connections  # noqa: PLC0415 - not needed with --local
 
         chosen = self.chosen
         addresses = [address_of(url) for url in chosen.need_urls()]
@@ -62,7 +62,7 @@ class Session:
 
     @cached_property
     def client(self) -> Client:
-        """The client of Python programs, over the same connections."""
+        """The Python client, which uses the same connections."""
         if self.given.local:
             from cyme.branch.offline import open_directory  # noqa: PLC0415 - it loads a whole branch
 
@@ -83,7 +83,7 @@ class Session:
 
     @property
     def app(self) -> str | None:
-        """The app that the command is about, None if none was named."""
+        """The command's app, or None if none was named."""
         return self.given.app or (None if self.given.local else self.chosen.app)
 
     def need_app(self) -> str:
@@ -92,31 +92,31 @@ class Session:
         return self.app
 
     def check_app(self) -> None:
-        """Refuse an empty ``-a`` for what cannot be undone: the variable in it may not be set."""
+        """Refuse an empty ``-a`` in a destructive command: it may be an unset shell variable."""
         if self.given.app == "":
             raise BadUsage("-a is empty; leave it out to mean all apps.")
 
     def get(self, *segments: str, **query: Any) -> Any:
-        """Return what is at a path."""
+        """GET a path, and return the reply's value."""
         return self.calls.value("GET", path_of(*segments), query=query)
 
     def post(self, *segments: str, **query: Any) -> Any:
-        """Have something done, and return the answer."""
+        """POST to a path, and return the reply's value."""
         return self.calls.value("POST", path_of(*segments), query=query)
 
     def delete(self, *segments: str, **query: Any) -> Any:
-        """Delete, and return the answer."""
+        """DELETE a path, and return the reply's value."""
         return self.calls.value("DELETE", path_of(*segments), query=query)
 
     def close(self) -> None:
-        if vars(self).keys() & {"calls", "client"}:  # they are made when something is asked
+        if vars(self).keys() & {"calls", "client"}:  # they are created at the first request
             self.calls.transport.close()
 
-    # --- what it says -----------------------------------------------------------------------------
+    # --- output -----------------------------------------------------------------------------------
 
     @property
     def width(self) -> int | None:
-        """The columns of the terminal that reads the data, None if none does."""
+        """The terminal's width, or None if standard output is not a terminal."""
         return environment.width_of(sys.stdout)
 
     @property
@@ -124,7 +124,7 @@ class Session:
         return environment.takes_colour(sys.stdout)
 
     def painted(self, text: str, paint: Paint | None) -> str:
-        """Return a part of the data in a colour, where its reader is shown colours."""
+        """Return the text in a colour, if standard output shows colours."""
         return painted(text, paint, colour=self.colour)
 
     def out(self, text: str) -> None:
@@ -135,31 +135,30 @@ class Session:
         sys.stdout.writelines(line + "\n" for line in lines)
 
     def flush(self) -> None:
-        """Have what was written be read, before something is waited for."""
+        """Flush standard output. Call it before a wait, so that the reader gets the data."""
         sys.stdout.flush()
 
     def say(self, text: str, paint: Paint | None = None) -> None:
-        """Write words for a person."""
+        """Write a message to standard error."""
         colour = environment.takes_colour(sys.stderr)
         sys.stdout.flush()
         sys.stderr.write(painted(one_line(text), paint, colour=colour) + "\n")
         sys.stderr.flush()
 
     def warn(self, text: str) -> None:
-        """Write words that a person should not miss."""
+        """Write a highlighted message to standard error."""
         self.say(text, Paint.BUSY)
 
-    # --- what it asks -----------------------------------------------------------------------------
+    # --- prompts ----------------------------------------------------------------------------------
 
     def confirm(self, action: str, count: int) -> None:
-        """Go on only if the user means it, as --yes says.
+        """Raise ``CommandFailed`` unless the user confirms or gave ``--yes``.
 
-        A person at a terminal is asked. A script is taken at its word for one thing; for more it
-        must say --yes.
+        On a terminal, prompt the user. A script may act on one object without ``--yes``.
 
         Args:
-            action: What is going to happen, as ``Delete 3 instances``.
-            count: How many things it happens to; for none nobody is asked.
+            action: The action in words, such as ``Delete 3 instances``.
+            count: The number of affected objects. Zero needs no confirmation.
         """
         if self.given.yes or count < 1:
             return

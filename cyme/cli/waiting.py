@@ -1,4 +1,4 @@
-"""Waiting until instances are as they should be, and telling meanwhile how they are."""
+"""Waits until instances reach a state, and reports their progress."""
 
 from __future__ import annotations
 
@@ -15,17 +15,18 @@ from cyme.models.status import ChangeState, change_in
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
-#: The workers of a drained branch finish their tasks first, for which they have so long.
+#: How long to wait for the workers of a drained branch to finish their tasks.
 DRAIN_WAIT_S = 24 * 3600.0
 _POLL_S = 0.25
 _POLL_S_MAX = 1.0
-#: A branch that is restarted is back by then.
+#: A restarting branch is back within this time.
 _AWAY_S_MAX = 60.0
 #: More instances than this are read in one list.
 _ALONE_MAX = 5
 _NAMES_MAX = 5
 
-#: Is it done with an instance, whose row is None where there is none? Raises where it never will.
+#: Returns whether an instance has reached the goal, and raises if it never will. The row is None if
+#: the instance does not exist.
 Goal = Callable[[str, "Row | None"], bool]
 
 
@@ -36,9 +37,10 @@ def until(
     *,
     answered_at: float = -math.inf,
 ) -> None:
-    """Poll until it is done, as ``poll`` returns; given True, it must raise, as the time is up.
+    """Call ``poll`` until it returns True.
 
-    A branch that answered before may be away for a while, as it is when it is restarted.
+    Its argument is True when the time is up; it must then succeed or raise. A branch that has
+    answered before may be unavailable for a while, for example during a restart.
     """
     deadline = time.monotonic() + timeout_s
     is_away = False
@@ -61,7 +63,7 @@ def until(
 
 
 def over_restarts(session: Session, action: Callable[[], object]) -> None:
-    """Do something, again while the branch that is to do it is away, as when it is restarted."""
+    """Run an action, and retry while the branch is unavailable, for example during a restart."""
 
     def poll(_is_last: bool) -> bool:
         action()
@@ -91,7 +93,7 @@ def change_of(row: Row) -> str:
 
 
 def check_taken_up(name: str, row: Row) -> None:
-    """Raise an error where a worker runs on, as nothing runs with what it was changed to."""
+    """Raise if the old worker keeps running because no worker can run with the change."""
     if row.get("state") == "running" and change_of(row) == ChangeState.BLOCKED:
         raise CommandFailed(f"The instance {name} keeps running unchanged: {row['reason']}")
 
@@ -105,9 +107,9 @@ def is_gone(_name: str, row: Row | None) -> bool:
 
 
 def runs_anew(before: Mapping[str, Sequence[int]], *, alone: bool = False) -> Goal:
-    """Return the goal that workers run as other processes than before.
+    """Return the goal that each instance runs with a new worker process.
 
-    With ``alone`` the earlier ones must have finished their tasks.
+    With ``alone``, the earlier worker must also have finished its tasks.
     """
 
     def goal(name: str, row: Row | None) -> bool:
@@ -132,7 +134,7 @@ def in_state(state: str) -> Goal:
 
 
 def wait_for(session: Session, names: Sequence[str], goal: Goal, what: str) -> None:
-    """Wait until all instances have reached a goal, which is ``what`` in words."""
+    """Wait until all instances have reached a goal. ``what`` names the goal in messages."""
     timeout_s = session.given.wait_timeout_s
     left = list(names)
     first: dict[str, Row] = {}
@@ -163,7 +165,7 @@ def _state(row: Row) -> tuple[str, str]:
 
 
 def _why_not(name: str, first: Row, last: Row) -> str:
-    """Return how an instance is, and whether its worker ended meanwhile, which may not show."""
+    """Describe an instance's state, and any restarts during the wait, which the state may hide."""
     state, reason = _state(last)
     told = f"{name} is {state}{f' ({reason})' if reason else ''}."
     restarts = int(last.get("restarts") or 0) - int(first.get("restarts") or 0)
@@ -189,7 +191,7 @@ def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | N
 
 
 def wait_until_empty(session: Session, branch: str) -> None:
-    """Wait until no worker is left on a drained branch, and tell meanwhile which are."""
+    """Wait until no worker is left on a drained branch, and report the remaining ones."""
     told = ""
 
     def poll(is_last: bool) -> bool:
@@ -210,10 +212,10 @@ def wait_until_empty(session: Session, branch: str) -> None:
 
 
 def _left(row: Row) -> str:
-    """Return what is left on a branch, in words; nothing if nothing is."""
+    """Describe the workers that remain on a branch; empty if there are none."""
     names = row.get("leaving")
     if names is None:
-        # It cannot be asked, or runs an earlier version.
+        # The branch is unreachable, or runs an earlier version.
         return f"{row.get('instances')} instances" if row.get("instances") else ""
     more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
     return f"workers of {', '.join(names[:_NAMES_MAX])}{more}" if names else ""

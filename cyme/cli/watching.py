@@ -1,7 +1,6 @@
-"""``-w``: what there is now, then every row that changes.
+"""``-w``: prints the current rows, then every row that changes.
 
-Rows come with the cluster's stream of events; from a branch that has none they are asked for at
-intervals.
+Changes come from the cluster's event stream. A branch without a stream is polled.
 """
 
 from __future__ import annotations
@@ -26,23 +25,23 @@ from cyme.client.streams import EventStream
 
 POLL_S = 2.0
 
-#: What a stream tells rows of; the rest, such as depths of queues, is asked for at intervals.
+#: The kinds whose rows the stream carries. Other data, such as queue depths, is polled.
 _STREAMED = frozenset({kinds.INSTANCES, kinds.APPS, kinds.BRANCHES})
 
 #: How many past events are shown before new ones.
 EVENTS_FIRST = 10
 
-#: What a column takes from the beginning, as it will change.
+#: Initial widths for columns whose values will change.
 _ROOM = {"STATE": len("unresponsive")}
 _ROOM_OF_EVENTS = {"KIND": len("instance.disabled"), "SUBJECT": 16}
 
-#: What changes at every poll.
+#: Fields that change at every poll, and so do not count as a change.
 _RESTLESS = frozenset(
     {"as_of", "heard_s", "load", "hub_lag_s", "memory_bytes", "oldest_s", "in_rate", "out_rate"}
     | {"seen_at", "uptime_s"}
 )
 
-#: Rows by what tells them apart.
+#: Rows by their identifying fields.
 _Rows = Mapping[tuple[object, ...], Row]
 
 
@@ -81,7 +80,7 @@ def follow_events(session: Session, query: Mapping[str, Any]) -> None:
 def _as_they_change(
     session: Session, kind: ResourceKind, wanted: Wanted, rows: _Rows
 ) -> Iterator[_Rows]:
-    """Yield all rows whenever some may have changed; a limit on the first holds for all."""
+    """Yield all rows whenever some may have changed. The limit applies to every poll."""
     if kind in _STREAMED:
         try:
             yield from _streamed(session, kind, wanted, rows)
@@ -107,7 +106,7 @@ def _streamed(session: Session, kind: ResourceKind, wanted: Wanted, rows: _Rows)
     with stream:
         for each in stream:
             row = plain(each.data)
-            if each.kind in {"hello", "dropped"}:  # what changed before may not be told any more
+            if each.kind in {"hello", "dropped"}:  # earlier changes may have been missed
                 with suppress(*AWAY):
                     now = dict(by_name(kind, rows_of(session, kind, wanted)))
             elif each.kind == f"{kind.singular}-gone":
@@ -131,7 +130,7 @@ def differences(kind: ResourceKind, seen: _Rows, now: _Rows) -> Iterator[Row]:
         known = seen.get(name)
         if row is not known and _what_matters(row) != _what_matters(known):
             yield row
-    if kind is not kinds.TASKS:  # older ones only make room for new ones
+    if kind is not kinds.TASKS:  # old tasks only drop off the list
         yield from ({**row, "state": "gone"} for name, row in seen.items() if name not in now)
 
 
@@ -140,12 +139,12 @@ def _what_matters(row: Row | None) -> str:
 
 
 def printer(session: Session, kind: ResourceKind) -> Callable[[Sequence[Row]], None]:
-    """Return what prints rows as they come, in columns as wide as all that was seen."""
+    """Return a function that prints rows as they arrive. Columns grow to fit them."""
     form = form_of(session)
     columns = list(kind.columns_for(wide=form.name == "wide"))
     room = _ROOM_OF_EVENTS if kind is kinds.EVENTS else _ROOM
     if kind is not kinds.EVENTS and "STATE" not in {column.title for column in columns}:
-        columns.insert(1, kinds.state())  # which tells what is gone
+        columns.insert(1, kinds.state())  # to show "gone" for deleted rows
     headers = not session.given.no_headers
     table = Table(columns, headers=headers, width=session.width, colour=session.colour, room=room)
 

@@ -1,1 +1,1 @@
-"""The commands, each in a module that is loaded when it is called."""
+"""The commands. A module is imported only when one of its commands is called."""

@@ -89,13 +89,13 @@ def adopt(
         for line in (line for each in plans for line in _described(each)):
             session.say(line)
         session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
-        # By now a name may stand for another process than the one that was confirmed.
+        # Use pids: a node name may now belong to another process than the confirmed one.
         requests = [{**shared, "pid": each["pid"], "branch": each["branch"]} for each in plans]
     return _adopt_all(session, requests)
 
 
 def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
-    """Start the twins one after the other, up to the first that fails; then wait for the rest."""
+    """Start the twins in order until one fails, then wait for the old workers to end."""
     rows: list[Row] = []
     try:
         for request in requests:
@@ -125,7 +125,7 @@ def _post(session: Session, members: Row) -> Row:
 
 
 def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = False) -> Row:
-    """Report each step of an adoption while it is in one of the states; return the last one."""
+    """Report an adoption's steps while it is in one of ``states``, and return its last row."""
     deadline = time.monotonic() + session.given.wait_timeout_s
     if is_new:
         session.say(f"{row['node']}: {row['reason']} as {row['app']}/{row['instance']}")
@@ -143,7 +143,10 @@ def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = Fals
 
 
 def _print_lines(session: Session, rows: Sequence[Row]) -> None:
-    """Print the lines for the old managers; they are the command's only data."""
+    """Print the commands that disable the old workers in their process managers.
+
+    Nothing else goes to standard output.
+    """
     managed = [
         each for each in rows if each["manager"] and each["state"] not in {"starting", "failed"}
     ]

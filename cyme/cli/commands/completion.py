@@ -1,4 +1,4 @@
-"""``cyme completion``: what makes a shell complete commands, types and names."""
+"""``cyme completion``: the shell script that completes commands, types and names."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``cyme context``: branches that have a name; ``cyme login``: a token for them."""
+"""``cyme context`` manages named branches, and ``cyme login`` stores their tokens."""
 
 from __future__ import annotations
 
@@ -97,7 +97,7 @@ def set_context(
         raise BadUsage("The context needs the URL of a branch. Use: cyme context set NAME URL.")
     after = Context(
         urls=given or before.urls,
-        # A token belongs to the branches that it was given for.
+        # Drop the token if a URL is new, so that it is never sent to another branch.
         token=before.token if not given or set(given) <= set(before.urls) else None,
         ca=before.ca if ca is None else ca or None,
         app=before.app if default_app is None else default_app or None,
@@ -196,7 +196,7 @@ def login(
 
 
 def _from_anywhere(path: str | None) -> str | None:
-    """Return a path as it is kept: the context is used in other directories, too."""
+    """Return an absolute path, because the context is also used from other directories."""
     return path and str(Path(path).absolute())
 
 

@@ -102,7 +102,7 @@ def _chosen(
     *,
     everything: bool,
 ) -> list[str]:
-    """Return the names of what is chosen by a rule."""
+    """Return the names that ``--all`` or ``--selector`` selects."""
     if kind is kinds.BRANCHES and not names:
         raise BadUsage("Which branches? Name them.")
     if names:
@@ -119,7 +119,7 @@ def _chosen(
 
 
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:
-    """Delete a branch, and show where what it ran is going to run."""
+    """Delete a branch, and show where its instances move."""
     moves = session.delete("branches", name, force=force or None)
     session.say(f"The branch {name} is deleted.")
     if moves:

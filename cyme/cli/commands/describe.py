@@ -1,4 +1,4 @@
-"""``cyme describe``: all that is known of one thing."""
+"""``cyme describe``: the details of an object."""
 
 from __future__ import annotations
 
@@ -33,9 +33,9 @@ _DESCRIBED = (
     kinds.TASKS,
     kinds.TOKENS,
 )
-#: What is asked for first.
+#: Fields that are shown first.
 _FIRST = ("state", "reason", "since", "trouble", "when")
-#: What to do about a state, by kind.
+#: Advice for each kind and state.
 _ADVICE: Mapping[kinds.ResourceKind, Mapping[str, str]] = {
     kinds.INSTANCES: {
         "disabled": "'cyme logs {0}' shows its worker's log; fix the cause, then 'cyme start {0}'",
@@ -54,29 +54,29 @@ _ADVICE: Mapping[kinds.ResourceKind, Mapping[str, str]] = {
         "delete branch {0}'",
     },
 }
-#: What to do about a queue, by the kind of its alert.
+#: Advice for each kind of queue alert.
 _OF_QUEUES = {
     "queue-unconsumed": "'cyme create consumer INSTANCE {0}' makes an instance consume from it, "
     "'cyme purge {0} -a {1}' deletes its messages",
     "queue-deep": "'cyme why {0}' shows why; 'cyme scale {1} N' adds instances, 'cyme autoscale "
     "INSTANCE MAX' lets one run more tasks at a time",
 }
-#: What instances belong to, which are listed with it.
+#: Kinds whose description lists their instances.
 _WITH_INSTANCES = frozenset({kinds.APPS, kinds.QUEUES, kinds.BRANCHES})
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "QUEUES", "RESTARTS", "REASON")
 _OF_PROCESSES = (
     kinds.number("pid"),
     kinds.number("proportional_bytes", "MEMORY (PSS)", figures.size),
 )
-#: Members that are shown in another way.
+#: Fields that are shown in another form.
 _TOLD_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
 )
-#: Moments, which are shown with how long ago they were.
+#: Timestamps, which are shown with their age.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: Labels for the members whose names in the API do not explain them.
 _LABELS = {"told": "set explicitly", "own": "set explicitly", "proportional_bytes": "memory (PSS)"}
-#: How numbers are written.
+#: Formatters for numeric fields.
 _MEASURES: Mapping[str, Callable[[float], str]] = {
     "cpu": lambda cores: f"{cores:.2f} cores",
     **dict.fromkeys(("memory_bytes", "proportional_bytes"), figures.size),
@@ -122,7 +122,7 @@ def print_details(session: Session, kind: kinds.ResourceKind, names: Sequence[st
 def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator[str]:
     if kind is kinds.SCHEDULES:
         row = {"when": kinds.when(row), **row, **_arguments(row)}
-        del row["at"]  # which is told by then
+        del row["at"]  # "when" already shows it
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     if kind is kinds.INSTANCES and row.get("scaling"):
         row = {**row, "scaling": scaling.mark_text(row["scaling"])}
@@ -191,13 +191,13 @@ def _text(name: str, value: object) -> str:
 
 
 def _arguments(schedule: Row) -> Row:
-    """Return the arguments of a schedule as they can be typed; a viewer is told none."""
+    """Return a schedule's arguments as JSON text. The branch hides them from viewers."""
     given = {name: schedule[name] for name in ("args", "kwargs")}
     return {name: value and kinds.json_text(value) for name, value in given.items()}
 
 
 def _runs(session: Session, row: Row) -> Iterator[str]:
-    """Yield the next runs of a schedule, by the clocks of its zone and of here, and the last."""
+    """Yield a schedule's next runs, in its time zone and in local time, and its last runs."""
     zone = _zone_named(str(row["timezone"]))
     there = kinds.column("at", str(row["timezone"]), lambda at: figures.clock_time(at, zone))
     here = kinds.column("at", "HERE", figures.clock_time)
@@ -214,8 +214,8 @@ def _runs(session: Session, row: Row) -> Iterator[str]:
 
 
 def _zone_named(name: str) -> tzinfo | None:
-    """Return a time zone, None where this machine does not know it."""
-    from cyme.scheduler.zones import zone_named  # noqa: PLC0415 - for schedules alone
+    """Return a time zone, or None if this machine does not know it."""
+    from cyme.scheduler.zones import zone_named  # noqa: PLC0415 - only for schedules
 
     try:
         return zone_named(name)
@@ -233,7 +233,7 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     app = name if kind is kinds.APPS else row.get("app")
     rows = rows_of(session, kinds.INSTANCES, wanted)
     rows = [each for each in rows if app in {None, each.get("app")}]
-    # Those that name no queue may consume from it, too, where an application says so.
+    # An instance without queues may still consume from it, through its application's settings.
     nobody = "no instance is set to consume from it" if kind is kinds.QUEUES else "no instances"
     yield "instances" if rows else nobody
     if rows:
@@ -241,7 +241,7 @@ def _instances(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
 
 
 def _figures(session: Session, row: Row) -> Iterator[str]:
-    """Yield what the worker uses; nothing where no branch can say."""
+    """Yield the worker's resource usage; nothing if no branch reports it."""
     with suppress(ClientError):
         measured = vitals(session).get("instances", {}).get(row["name"])
         if measured:
@@ -253,7 +253,7 @@ def _figures(session: Session, row: Row) -> Iterator[str]:
 
 
 def _running(session: Session, row: Row) -> Iterator[str]:
-    """Yield the tasks that the worker holds, those that run first."""
+    """Yield the worker's current tasks, the running ones first."""
     with suppress(ClientError):
         (worker,) = session.get("cluster", "tasks", "running", instance=row["name"])
         if worker["tasks"]:
@@ -262,7 +262,7 @@ def _running(session: Session, row: Row) -> Iterator[str]:
 
 
 def _history(session: Session, row: Row) -> Iterator[str]:
-    """Yield what happened to an instance, or what others know of that if its branch is away."""
+    """Yield an instance's events. If its branch is unavailable, use the cluster's events."""
     app, name = str(row["app"]), str(row["name"])
     with suppress(ClientError):
         try:

@@ -1,4 +1,4 @@
-"""``cyme events``: what happened and what happens, with its reasons."""
+"""``cyme events``: past and live events, with their reasons."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``cyme apply``, ``diff``, ``export``: a cluster as a file says."""
+"""``cyme apply``, ``diff`` and ``export``: manage a cluster with a fleet file."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from cyme.client.fleet.procfile import as_procfile
 
 _PAINTS = {"+": Paint.GOOD, "-": Paint.BAD, "~": Paint.BUSY}
 
-#: What the cluster is to be: ``file``, ``env_file`` and ``prune``.
+#: The options that define the desired state: ``file``, ``env_file`` and ``prune``.
 _WANTED = together(
     option(
         "-f, --file FILE",
@@ -117,7 +117,7 @@ def apply(
                 session.warn(f"not made: {change.title}")
         return code
     session.say(f"{len(done)} {'change is' if len(done) == 1 else 'changes are'} made.")
-    # Those that were created, changed or moved, if they are to run.
+    # --wait waits for the enabled instances that were created, changed or moved.
     names = {
         change.name
         for change in done
@@ -181,7 +181,7 @@ def export(
 def _plan(
     session: Session, file: str, env_file: str | None, prune: str | None, *, to_apply: bool
 ) -> Plan:
-    """Return what there is to do, if all of it would be accepted; tell all that would not."""
+    """Return the plan. If any part would be refused, print all faults and fail."""
     environ = {**environment.whole(), **(read_variables(env_file) if env_file else {})}
     faults: list[FleetFault] = []
     wanted: Fleet | None
@@ -253,7 +253,7 @@ def write_file(path: Path, text: str, *, mode: int = 0o666) -> None:
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC
     try:
         with os.fdopen(os.open(path, flags, mode), "w", encoding="utf-8") as file:
-            if path.is_file():  # the mode of a device is not for us to change
+            if path.is_file():  # do not change the mode of a device
                 os.fchmod(file.fileno(), os.fstat(file.fileno()).st_mode & mode)
             file.write(text)
     except OSError as exc:
@@ -269,5 +269,5 @@ def variables_text(variables: Mapping[str, str | None]) -> str:
 
 
 def _quoted(text: str) -> str:
-    """Return a value as a shell and systemd's EnvironmentFile both take it."""
+    """Quote a value for both a shell and systemd's EnvironmentFile."""
     return "'" + text.replace("'", "'\\''") + "'"

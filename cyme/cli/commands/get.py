@@ -1,4 +1,4 @@
-"""``cyme get``: lists, and the events that change them."""
+"""``cyme get``: lists objects, and watches them for changes."""
 
 from __future__ import annotations
 
@@ -27,12 +27,12 @@ _STATES = (
     "FAILURE", "LOST", "PENDING", "RECEIVED", "RETRY", "REVOKED", "STARTED", "SUCCESS",
 )  # fmt: skip
 
-#: What is listed by what it is about, of which there may be several.
+#: Kinds for which a name selects a subject, so one name may match several rows.
 _ABOUT_NAMES = frozenset(
     {kinds.CONSUMERS, kinds.EVENTS, kinds.ALERTS, kinds.EARLIER_WORKERS, kinds.RELEASES}
 )
 
-#: What things can be chosen by: the option, and the kinds of those that have it.
+#: For each filter: its option, and the kinds that support it.
 _CHOICES: Mapping[str, tuple[str, Sequence[kinds.ResourceKind]]] = {
     "labels": ("--selector", (kinds.APPS, kinds.INSTANCES, kinds.CONSUMERS, kinds.BRANCHES)),
     "state": (
@@ -119,7 +119,7 @@ def get(
 
 
 def _refuse(kind: kinds.ResourceKind, given: Set[str]) -> None:
-    """Refuse a choice that things of a kind do not have, before all of them pass for chosen."""
+    """Refuse a filter that the kind does not support, because it would match every row."""
     for name in sorted(given):
         option, chosen = _CHOICES[name]
         if kind not in chosen:

@@ -1,4 +1,4 @@
-"""``cyme import``: the files of another process manager as a fleet file."""
+"""``cyme import``: translates the files of another process manager into a fleet file."""
 
 from __future__ import annotations
 

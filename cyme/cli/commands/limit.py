@@ -42,7 +42,7 @@ def limit(session: Session, task: str, **options: str | None) -> None:
         print_rows(session, LIMITS, [row_of(session, LIMITS, task)], single=True)
         return
     for name, value in given.items():
-        if not value.strip():  # the variable in it may not be set
+        if not value.strip():  # probably an unset shell variable
             raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
     members = {name: None if value.lower() == _NONE else value for name, value in given.items()}
     row = session.calls.value("PUT", path_of(app, "limits", task), members=members)

@@ -1,7 +1,7 @@
-"""``cyme logs``: what workers log, whichever branches they are on, as one stream of lines.
+"""``cyme logs``: the logs of workers on any branch, merged into one stream.
 
-What was written is put in the order of time, by the moments that Celery begins its lines with; a
-line without one belongs to the line before it. What is being written comes as it comes.
+Past lines are sorted by the timestamp at the start of each line. A line without a timestamp stays
+with the previous line. Followed lines are printed in the order of arrival.
 """
 
 from __future__ import annotations
@@ -30,19 +30,19 @@ from cyme.client.errors import ClientError, NotFound
 from cyme.client.logs import LogStream
 from cyme.client.messages import path_of
 
-#: So many logs are asked for at a time, and so many followed at most.
+#: The most logs that are requested concurrently, and the most that are followed.
 _AT_A_TIME = 8
 FOLLOWED_MAX = 100
-#: So many lines may wait to be printed; who reads more waits.
+#: Readers block when this many lines wait to be printed.
 _LINES_WAITING_MAX = 10_000
 _POLL_S = 5.0
 _TICK_S = 0.5
 _PAUSE_S = 1.0
 _PAUSE_S_MAX = 15.0
-#: A break that is over at the next attempt is nothing to tell of.
+#: Warn after this many failures, so that a brief disconnection goes unreported.
 _FAILURES_TOLD = 2
 
-#: As Celery begins its lines, or as the first value of a line in JSON or logfmt.
+#: A timestamp at the start of Celery's lines, or as the first value of a JSON or logfmt line.
 _MOMENT = re.compile(
     r"\W{0,3}(?:[\w@.-]{1,20}\"?\s?[:=]\s?\"?)?(\d{4}-\d\d-\d\d[ T]\d\d:\d\d:\d\d[,.]?\d*)"
 )
@@ -117,7 +117,7 @@ def logs(
 
 
 class LogPrinter:
-    """Prints lines, each marked with its instance in a colour of its own where that is wanted."""
+    """Prints lines. With ``marked``, each starts with its instance's name in its own colour."""
 
     def __init__(self, session: Session, *, marked: bool) -> None:
         self._session = session
@@ -125,7 +125,7 @@ class LogPrinter:
         self._names: list[str] = []
 
     def expect(self, sources: Sequence[Source]) -> None:
-        """Make room for the names of instances."""
+        """Register instances, so that the prefix is wide enough for their names."""
         self._names += [source.name for source in sources if source.name not in self._names]
 
     def line(self, source: Source, text: str) -> None:
@@ -139,7 +139,7 @@ class LogPrinter:
 def _show(
     session: Session, printer: LogPrinter, sources: Sequence[Source], tail: int, since: When
 ) -> None:
-    """Print what was logged, and tell what of it could not be had."""
+    """Print past lines, and report the logs that could not be read."""
     printer.expect(sources)
 
     def read(source: Source) -> list[str] | ClientError:
@@ -153,7 +153,7 @@ def _show(
         text = reply.body.decode("utf-8", "replace")
         return text.removesuffix("\n").split("\n") if text else []
 
-    # Unlike an executor it lets the program end by Ctrl-C while a branch says nothing.
+    # Unlike an executor, ThreadPool lets Ctrl-C end the program while a request hangs.
     with ThreadPool(_AT_A_TIME) as pool:
         logs = list(zip(sources, pool.map(read, sources), strict=True))
     for source, line in in_order([(s, each) for s, each in logs if isinstance(each, list)]):
@@ -167,7 +167,7 @@ def _show(
 
 
 def in_order(logs: Sequence[tuple[Source, Sequence[str]]]) -> list[tuple[Source, str]]:
-    """Return the lines of several logs in the order of time."""
+    """Return the lines of several logs in chronological order."""
     entries: list[tuple[str, Source, str]] = []
     for source, lines in logs:
         moment = ""
@@ -180,9 +180,9 @@ def in_order(logs: Sequence[tuple[Source, Sequence[str]]]) -> list[tuple[Source,
 
 
 def _follow(followed: Followed, *, poll: Callable[[], Sequence[Source]] | None) -> None:
-    """Print what is logged until Ctrl-C, or until no instance is left.
+    """Print new lines until Ctrl-C, or until no instance is left.
 
-    ``poll`` returns whose logs there are by now; it is None where that does not change.
+    ``poll`` returns the current instances. It is None if the set of instances is fixed.
     """
     polled_at = time.monotonic()
     while followed.sources or poll is not None:
@@ -197,11 +197,11 @@ def _follow(followed: Followed, *, poll: Callable[[], Sequence[Source]] | None) 
                 )
                 poll = None
             except AWAY:
-                pass  # the logs tell of it
+                pass  # the log readers report it
 
 
 class Followed:
-    """Logs that are followed: a thread reads each, and queues what the main one does with it."""
+    """Followed logs. One thread reads each log, and queues actions for the main thread."""
 
     def __init__(self, session: Session, printer: LogPrinter, tail: int) -> None:
         self.session = session
@@ -242,14 +242,14 @@ class Followed:
                 return
 
     def _read(self, source: Source, since: When) -> None:
-        """Read a log as it is written, over breaks of the connection, until it is deleted."""
+        """Follow a log until its instance is deleted, and reconnect after a disconnection."""
         query = {"lines": self._tail, "since": since, "follow": 1}
         heard_at: float | None = None
         failures = 0
         pause_s = _PAUSE_S
         while not self._is_over.is_set():
             if heard_at is not None:
-                # What was logged since then. It is asked for by its age: clocks may differ.
+                # Request the missed lines by age, because the clocks may differ.
                 query |= {"lines": TAIL_MAX, "since": time.monotonic() - heard_at}
             try:
                 opened = self.session.calls.open(_path(source), query=query, headers=_AS_TEXT)

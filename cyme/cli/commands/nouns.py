@@ -1,7 +1,7 @@
 """``cyme apps``, ``cyme instances.add``, ``cyme queues delete`` ...: commands by noun.
 
-They do through the same functions what ``get``, ``create`` and ``delete`` do. Their arguments stand
-in a fixed order, and adding what exists already changes it.
+They call the same functions as ``get``, ``create`` and ``delete``. Their arguments are positional,
+and ``add`` updates an object that already exists.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from cyme.cli.session import Session, present
 
 
 class Noun(Group):
-    """A noun with its actions; without one it lists."""
+    """A noun with its actions. The default action is ``list``."""
 
     def resolve_command(
         self, ctx: click.Context, args: list[str]
@@ -44,7 +44,7 @@ class Noun(Group):
         word, *rest = args
         found = self.get_command(ctx, {"all": "list"}.get(word, word))
         if found is None and self is consumers:
-            # What stands after this noun is an instance, whose consumers are listed.
+            # The word after ``consumers`` is then the instance whose consumers are listed.
             return "list", self.commands["list"], args
         if found is None and not ctx.resilient_parsing:
             known = [*self.commands, "all"]
@@ -69,9 +69,9 @@ def _noun(kind: ResourceKind, description: str) -> Noun:
 
 
 def _things(kind: ResourceKind, description: str, *members: str) -> Noun:
-    """Return a noun whose things can be listed and shown one by one.
+    """Return a noun with the actions ``list`` and ``get``.
 
-    With members, which ``add`` takes in this order, they can be added and deleted too.
+    With ``members``, it also has ``add`` and ``delete``. ``add`` takes the members in this order.
     """
     noun = _noun(kind, description)
     name = click.argument("name", type=Named(kind.singular))
@@ -126,7 +126,7 @@ def _list(session: Session, kind: ResourceKind, wanted: Wanted) -> None:
 
 
 def _print_ok(session: Session, kind: ResourceKind, name: str) -> None:
-    """Print what the API replies to a deletion, where data is wanted."""
+    """Print the API's reply to a deletion, if the user asked for an output format."""
     if session.given.format is not None:
         print_data(session, {"ok": "ok"}, Form("json"))
     elif session.given.output is not None:

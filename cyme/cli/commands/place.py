@@ -1,4 +1,4 @@
-"""``cyme move``, ``drain``, ``undrain``, ``rebalance``: where instances are."""
+"""``cyme move``, ``drain``, ``undrain`` and ``rebalance``: the placement of instances."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ def rebalance(session: Session, dry_run: bool) -> int:
 
 
 def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
-    """Print moves; an instance that cannot move is a failure."""
+    """Print moves, and return 1 if an instance cannot move."""
     print_rows(session, _MOVES, moves, nothing="No instance moves.")
     stuck = [move for move in moves if not move.get("target")]
     if stuck:

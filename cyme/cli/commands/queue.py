@@ -1,4 +1,4 @@
-"""``cyme queue``: a URL for a worker to request, and what became of it; ``pause``, ``purge``."""
+"""``cyme queue``, which queues a URL task, and ``pause``, ``resume``, ``peek`` and ``purge``."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ _WAITING = kinds.ResourceKind("tasks", "task", (), "uuid", (
     kinds.column("kwargs", wide=True, flexible=True),
 ))  # fmt: skip
 
-#: A branch that waits for a task is asked anew after so long, as it may be restarted meanwhile.
+#: Renew the request for a result after this long, because the branch may restart meanwhile.
 _ASKED_S = 10.0
 
 _FORM = "application/x-www-form-urlencoded"
@@ -124,7 +124,7 @@ def _type_of(body: bytes | None) -> str | None:
 
 
 def print_sent(session: Session, task: Task) -> int:
-    """Print the id of a task that was sent, or what it returned if that is waited for."""
+    """Print the id of a sent task or, with ``--wait``, its result."""
     if session.given.wait:
         session.say(f"The task id is {task.uuid}.")
         return finish(session, task.app, task.uuid)
@@ -133,7 +133,7 @@ def print_sent(session: Session, task: Task) -> int:
 
 
 def app_of_task(session: Session, task: str) -> str:
-    """Return the app of a task: the one that was named, or that its events tell."""
+    """Return the app that the user named, or else the app in the task's events."""
     if session.app is not None:
         return session.app
     try:
@@ -146,7 +146,7 @@ def app_of_task(session: Session, task: str) -> str:
 
 
 def finish(session: Session, app: str, task: str) -> int:
-    """Wait for a task, print what it returned, and return 0 if it succeeded, else 1."""
+    """Wait for a task, print its result, and return 0 if it succeeded, else 1."""
     timeout_s = session.given.wait_timeout_s
     ends_at = time.monotonic() + timeout_s
     results: list[TaskResult] = []
@@ -180,7 +180,7 @@ def finish(session: Session, app: str, task: str) -> int:
 
 
 def _lines(session: Session, value: Any) -> Iterator[str]:
-    """Yield what a task returned; of a URL that was requested, the body."""
+    """Yield a task's result. For a URL task, yield the response body."""
     if isinstance(value, dict) and "status_code" in value:
         session.say(f"{value['status_code']} {value.get('url', '')}")
         value = str(value.get("content", ""))
@@ -206,7 +206,7 @@ def _words(metavar: str, *others: kinds.ResourceKind) -> Decorator:
 def _named(
     session: Session, words: Sequence[str], *others: kinds.ResourceKind
 ) -> tuple[kinds.ResourceKind, str, str]:
-    """Return the kind, the app and the name of what is meant; a queue needs no type."""
+    """Return the kind, app and name in ``words``. The kind defaults to a queue."""
     if kinds.has_type(words[0]) or any(words[0] in {each.singular, each.plural} for each in others):
         kind, found = kinds.split_types(words, (kinds.QUEUES, *others))
         apps: Sequence[str] = ()
@@ -308,8 +308,8 @@ def purge(session: Session, words: Sequence[str]) -> int:
 
 
 def _warn_of_taken(session: Session, app: str, queue: str) -> None:
-    """Say how many tasks of a queue wait in workers, where a purge does not reach them."""
-    with suppress(ClientError):  # the purge is done, whatever becomes of this question
+    """Warn of the queue's tasks that workers have reserved, because a purge misses them."""
+    with suppress(ClientError):  # the purge has succeeded even if this request fails
         taken = session.client.cancel_tasks(app=app, queue=queue, state="RECEIVED", dry_run=True)
         if taken:
             session.warn(

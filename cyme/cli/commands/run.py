@@ -43,7 +43,7 @@ _ON_INSTANCES = together(
 
 
 def _on_instances(name: str, description: str, examples: str) -> Decorator:
-    """Make a command of a function that takes instances, and whether they were named one by one."""
+    """Make a command from a function that takes instances and whether the user named them."""
 
     def decorate(function: Callable[..., int]) -> click.Command:
         @functools.wraps(function)
@@ -80,7 +80,7 @@ def _on_instances(name: str, description: str, examples: str) -> Decorator:
     """,
 )
 def start(session: Session, rows: Sequence[Row], are_named: bool) -> int:
-    del are_named  # nobody is asked
+    del are_named  # starting needs no confirmation
     return _run(session, rows, actions.start, waiting.is_running, "running")
 
 

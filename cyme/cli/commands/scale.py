@@ -1,4 +1,4 @@
-"""``cyme scale``: so many instances of an app; ``cyme autoscale``: so many tasks of one."""
+"""``cyme scale``: an app's number of instances; ``cyme autoscale``: an instance's concurrency."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 COUNT_MAX = 1000
 
-#: Which of the instances go first: those that do least.
+#: Scaling down deletes instances in these states first, in this order.
 _IDLE_FIRST = ("disabled", "stopped", "backoff", "unknown", "unresponsive", "pending", "starting")
 
 
@@ -179,7 +179,7 @@ def _scale_to(
     queues: str | None,
     for_s: float | None,
 ) -> int:
-    session.get(app_name)  # or it is told that there is none
+    session.get(app_name)  # raises if there is no such app
     everything = session.get("instances", details=True)
     if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
         session.say(f"The {len(added)} workers that the scaling policy added do not count here.")
@@ -232,7 +232,7 @@ def _scale_to(
 
 
 def _surplus(group: Sequence[Row], count: int) -> Sequence[Row]:
-    """Return those that go: first what does not run, then the youngest."""
+    """Return the instances to delete: not running first, then temporary, then the youngest."""
     ranks = {state: rank for rank, state in enumerate(_IDLE_FIRST)}
     youngest_first = sorted(group, key=_birth, reverse=True)
     return sorted(
@@ -246,11 +246,11 @@ def _birth(row: Row) -> str:
 
 
 def _own(model: Row | None) -> dict[str, Any]:
-    """Return the parameters that an instance has of its own, and its queues."""
+    """Return the parameters that are set on the instance itself, and its queues."""
     if model is None:
         return {}
     members = {name: model[name] for name in model["own"]}
-    members.pop("is_enabled", None)  # a new one is wanted to run
+    members.pop("is_enabled", None)  # a new instance should run
     if members.get("arguments"):  # two beats send each periodic task twice
         members["arguments"] = without_beat(members["arguments"]) or None
     if model.get("queues"):

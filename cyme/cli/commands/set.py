@@ -1,4 +1,4 @@
-"""``cyme set``: parameters of what exists."""
+"""``cyme set``: changes the parameters of existing objects."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def _tell_of_release(session: Session, app: str) -> None:
 
 
 def _tell_of_own(session: Session, app: str, members: Iterable[str]) -> None:
-    """Name the instances that a change of their app does not reach."""
+    """Warn of instances that override a changed parameter of their app."""
     if session.given.nowait:
         return
     rows = session.get(app, "instances", details=True)

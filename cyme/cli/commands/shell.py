@@ -1,4 +1,4 @@
-"""``cyme shell``: Python with the client and the models at hand."""
+"""``cyme shell``: a Python shell with a connected client and the client's classes."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def shell(session: Session, code: str | None, plain: bool) -> int:
     if code is not None or not sys.stdin.isatty():
         source = code if code is not None else sys.stdin.read()
         try:
-            exec(compile(source, "<cyme shell>", "exec"), names)  # noqa: S102 - what a shell is for
+            exec(compile(source, "<cyme shell>", "exec"), names)  # noqa: S102 - the user's own code
         except CymeError:
             raise
         except Exception as exc:
@@ -51,7 +51,7 @@ def shell(session: Session, code: str | None, plain: bool) -> int:
 
 
 def _names(session: Session) -> dict[str, Any]:
-    from cyme import client as models  # noqa: PLC0415 - all of the client, only here
+    from cyme import client as models  # noqa: PLC0415 - only the shell needs the whole client
 
     names: dict[str, Any] = {name: getattr(models, name) for name in getattr(models, "__all__", ())}
     names.update(__name__="__main__", client=session.client)
@@ -65,7 +65,7 @@ def _start_ipython(names: dict[str, Any], banner: str) -> bool:
         from IPython import start_ipython  # type: ignore[import-not-found]  # noqa: PLC0415
     except ImportError:
         return False
-    print(banner, file=sys.stderr)  # noqa: T201 - words for the person at the terminal
+    print(banner, file=sys.stderr)  # noqa: T201 - the shell's banner
     start_ipython(argv=[], user_ns=names, display_banner=False)
     return True
 

@@ -1,4 +1,4 @@
-"""``cyme status``: is all well? The verdict is that of ``cyme why``."""
+"""``cyme status``: the health of the cluster, by the same diagnosis as ``cyme why``."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ from cyme.client.errors import ClientError, NotSupported, Unavailable
 #: States before a worker has answered.
 _STARTING = frozenset({"starting", "pending"})
 
-#: So many findings are printed; ``cyme why`` prints all.
+#: The most findings to print; ``cyme why`` prints all.
 _FINDINGS_MAX = 5
 
-#: What is shown of those that are not well.
+#: The columns for unhealthy branches and instances.
 _OF_BRANCHES = ("ID", "STATE", "URL", "INSTANCES", "IN STATE")
 _OF_INSTANCES = ("NAME", "STATE", "BRANCH", "RESTARTS", "IN STATE", "REASON")
 
@@ -73,14 +73,14 @@ def _cluster(session: Session) -> dict[str, Any]:
     findings: Sequence[Row] = diagnosis.get("findings", [])
     lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES]
     here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})
-    # A branch whose directory is read without it catches up with nobody.
+    # With --local the branch is not running and cannot sync, so its fence is no problem.
     is_fenced = bool(cluster.get("fenced")) and here.get("state") != "left"
     is_ok = not findings and diagnosis.get("is_whole", True)
     if "as_of" in diagnosis:
         down = (each for each in findings if each["cause"] == "instance-not-running")
         named = {name for each in down for name in each["instances"]}
         bad = [row for row in instances if row["name"] in named]
-    else:  # the branch does not run, or its release diagnoses queues alone
+    else:  # the branch does not run, or is an older one that diagnoses only queues
         bad = [row for row in instances if not _seems_well(row)]
         is_ok = is_ok and not (bad or lost or alerts or unheard or is_fenced)
     return {
@@ -100,7 +100,7 @@ def _cluster(session: Session) -> dict[str, Any]:
 
 
 def _diagnosis(session: Session) -> Row:
-    """Return the diagnosis; it is empty where the branch does not run."""
+    """Return the diagnosis, which is empty if the branch does not run."""
     try:
         found: Row = session.get("cluster", "why")
     except NotSupported:

@@ -1,4 +1,4 @@
-"""``cyme send``, ``run``, ``take-over``, ``retry`` and ``cancel``: what is done with tasks."""
+"""``cyme send``, ``run``, ``take-over``, ``retry`` and ``cancel``: commands for tasks."""
 
 from __future__ import annotations
 
@@ -147,7 +147,7 @@ def take_over(session: Session, app_name: str, dry_run: bool) -> int:
 
 
 _TASKS = click.argument("uuids", nargs=-1, metavar="[TASK]...", type=TASK)
-#: What tasks are chosen by.
+#: The options that select tasks.
 _FILTERS = together(
     option("--all", "Choose all tasks of the cluster.", name="is_all"),
     option("--state STATE", "Choose tasks in this state."),
@@ -168,7 +168,7 @@ _FILTERS = together(
 def _chosen(
     session: Session, uuids: Sequence[str], filters: Mapping[str, Any], *, dry_run: bool
 ) -> dict[str, Any]:
-    """Return the filters that were given; nothing where tasks are named."""
+    """Return the given filters. Refuse a mix of filters and task ids."""
     is_all = filters["is_all"]
     chosen = present({**filters, "is_all": None})
     if uuids and (chosen or is_all):
@@ -223,7 +223,7 @@ def retry(
     def again(uuid: str) -> None:
         retries = session.client.retry(uuid)
         is_one = all(each["ended_at"] for each in retries) and _sum(retries, "sent") == 1
-        if retries and not is_one:  # a group, or a broker that takes its time
+        if retries and not is_one:  # a group, or a slow broker
             _tell(session, retries if session.given.nowait else _ended(session, retries))
             return
         session.say(f"The task {uuid} runs again.")
@@ -252,7 +252,7 @@ def _sum(retries: Sequence[Info], name: str) -> int:
 
 
 def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
-    """Wait for the end of retries and report their progress. They go on if the wait is ended."""
+    """Wait for retries and report their progress. They continue if the wait is interrupted."""
     ids = {each["id"] for each in retries}
     reported_at = time.monotonic()
 

@@ -57,7 +57,7 @@ def create(session: Session, name: str, role: str, branch: str | None, all_branc
         )
 
     made = know(first)
-    # It is shown before the others are told, so that it is not lost if one cannot be.
+    # Print the token first, so that it is not lost if sharing it with another branch fails.
     session.say(f"This is the token {name!r} of the branch {first}, with the role {role}.")
     if environment.is_terminal(sys.stdout):
         session.say("Keep it: it is not shown again.")
@@ -103,7 +103,7 @@ def revoke(
 
 
 def _branches(session: Session, branch: str | None, *, all_branches: bool) -> list[str]:
-    """Return the branches that are meant, the one that is asked first."""
+    """Return the selected branches. With ``all_branches``, the connected branch comes first."""
     if not all_branches:
         return [branch or here(session)]
     if branch is not None:

@@ -1,4 +1,4 @@
-"""``cyme top``: branches, instances and queues, live; once where nobody looks on."""
+"""``cyme top``: a live view of branches, instances and queues. Without a terminal, a snapshot."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``cyme version``: of this program, and of the branch that it talks to."""
+"""``cyme version``: the versions of this program and of the connected branch."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""``cyme wait``: until something is so."""
+"""``cyme wait``: waits until an object is in a state."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
 
 
 def _unseen_s(app: Row, instance: Row) -> float:
-    """Return for how long a worker may still seem to run with what its app was changed to."""
+    """Return how long an instance's state may still predate the last change of its app."""
     changed, seen = parsed(app.get("updated_at")), parsed(instance.get("as_of"))
     if changed is None or seen is None or app.get("version") == 1:
         return 0.0

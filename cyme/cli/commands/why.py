@@ -16,7 +16,7 @@ from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint
 from cyme.client.errors import InvalidRequest
 
-#: Evidence that is older than this says so, in seconds.
+#: Evidence older than this many seconds is shown with its age.
 _FRESH_S = 2.0
 _SUBJECT = Named("queue", "instance", "app", "schedule", "task")
 

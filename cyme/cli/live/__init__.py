@@ -1,1 +1,1 @@
-"""Screens that go on: what ``cyme top`` shows."""
+"""The live screen of ``cyme top``."""

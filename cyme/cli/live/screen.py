@@ -1,7 +1,7 @@
-"""A whole terminal as a screen, and the loop that shows ``cyme top`` on it.
+"""The full-screen terminal and the main loop of ``cyme top``.
 
-Figures are asked for in a thread of their own, so that keys are obeyed while a branch is silent.
-Whatever ends the program, the terminal is as it was before.
+A separate thread polls the branch, so keys work while the branch does not answer. The terminal is
+restored however the program ends.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _LEAVE = "\x1b[?7h\x1b[?25h\x1b[?1049l"
 _HOME, _LINE_END, _REST = "\x1b[H", "\x1b[K", "\x1b[J"
 _KEY_BYTES_MAX = 16
 _CTRL_Z = "\x1a"
-_CONTROL_CHARACTERS = 6  # their place in the mode of a terminal
+_CONTROL_CHARACTERS = 6  # their index in the termios attributes
 
 _KEYS = {
     "\x1b[A": "up", "\x1b[B": "down", "\x1b[5~": "page-up", "\x1b[6~": "page-down",
@@ -45,7 +45,7 @@ _BY_KEY = {key: name for name, (key, _, _) in SORTS.items()}
 
 
 class Screen:
-    """The terminal of standard input and output, while it is a screen."""
+    """A context manager that puts the terminal into full-screen mode."""
 
     def __init__(self) -> None:
         self.output = sys.stdout
@@ -56,7 +56,7 @@ class Screen:
         signal.signal(signal.SIGTERM, lambda *_: sys.exit(128 + signal.SIGTERM))
         self._before = termios.tcgetattr(self._input)
         tty.setcbreak(self._input)
-        # Ctrl-Z is a key here, so that the terminal can be given back first.
+        # Read Ctrl-Z as a key, so that the terminal can be restored before suspending.
         mode = termios.tcgetattr(self._input)
         mode[_CONTROL_CHARACTERS][termios.VSUSP] = b"\0"
         termios.tcsetattr(self._input, termios.TCSANOW, mode)
@@ -69,7 +69,7 @@ class Screen:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
     def suspend(self) -> None:
-        """Stop the program as Ctrl-Z does, until it is continued."""
+        """Suspend the program as Ctrl-Z does, and return when it is continued."""
         self.__exit__()
         os.kill(0, signal.SIGTSTP)
         self.__enter__()
@@ -80,7 +80,7 @@ class Screen:
         self._write(_HOME + shown + _LINE_END + _REST)
 
     def key(self, wait_s: float) -> str | None:
-        """Return the key that is pressed within a time, None if none is."""
+        """Return the next key, or None if no key is pressed within ``wait_s``."""
         try:
             readable, _, _ = select.select([self._input], [], [], wait_s)
         except InterruptedError:
@@ -98,7 +98,7 @@ class Screen:
 
 
 def run(session: Session, view: View, period_s: float) -> None:
-    """Show the screen until it is ended by q or Ctrl-C."""
+    """Show the screen until the user presses q or Ctrl-C."""
     snapshot = poll(session)
     polled_at = time.monotonic()
     polling: AsyncResult[Snapshot] | None = None

@@ -1,4 +1,4 @@
-"""What the screen of ``cyme top`` shows: a snapshot of the cluster, and how it becomes lines."""
+"""The content of ``cyme top``: takes a snapshot of the cluster and renders it as lines."""
 
 from __future__ import annotations
 
@@ -19,31 +19,31 @@ from cyme.client.errors import NotFound
 if TYPE_CHECKING:
     from cyme.cli.session import Session
 
-#: Of a low screen branches and queues take so many lines at most, of a high one more.
+#: Branches and queues each get this many rows on a short screen, and more on a tall one.
 _SECTION_ROWS_MIN = 3
 _SECTION_PART = 5
 _ALERTS_MAX = 2
 _WIDE_COLUMNS = 110
-#: States that somebody should know the reason of.
+#: States whose reason is shown.
 _LAME = frozenset({"unknown", "unresponsive", "backoff", "disabled"})
 
 
 @dataclass(frozen=True, slots=True)
 class Snapshot:
-    """How a cluster does at one moment: rows with what was measured of them."""
+    """The cluster's rows and their measurements at one moment."""
 
     cluster: str
-    branch: str  # the branch that told it
+    branch: str  # the branch that answered
     branches: Sequence[Row]
     instances: Sequence[Row]
     queues: Sequence[Row]
     tasks: Mapping[str, Any] = field(default_factory=dict)  # rates and totals
     alerts: Sequence[Row] = ()
-    at: float = 0.0  # in seconds of the system's clock
+    at: float = 0.0  # Unix time
 
 
 def poll(session: Session) -> Snapshot:
-    """Ask how the cluster does."""
+    """Fetch a snapshot of the cluster."""
     app = session.app
     cluster = session.get("cluster")
     instances = session.get(*((app,) if app else ()), "instances", details=True)
@@ -65,7 +65,7 @@ def poll(session: Session) -> Snapshot:
     )
 
 
-#: What instances can be sorted by: the key that chooses it, the member, whether most is first.
+#: For each sort order of instances: its key, its field, and whether it is descending.
 SORTS: Mapping[str, tuple[str, str, bool]] = {
     "cpu": ("c", "cpu", True),
     "memory": ("m", "memory_bytes", True),
@@ -84,11 +84,11 @@ HELP = (
 
 @dataclass(slots=True)
 class View:
-    """What the person at the screen chose."""
+    """The user's display settings."""
 
     sort: str = "cpu"
     reverse: bool = False
-    skip: int = 0  # so many instances are scrolled past
+    skip: int = 0  # the scroll offset, in instances
     is_paused: bool = False
     shows_help: bool = False
     trouble: str = ""  # why there are no new figures
@@ -147,7 +147,7 @@ def view_lines(
     upper = page.section(_BRANCHES, branches, rows_max) + page.section(of_queues, queues, rows_max)
     left = None if height is None else max(2, height - len(lines) - len(upper) - 3)
     _, member, descending = SORTS[view.sort]
-    in_order = shown.instances[:: -1 if view.reverse else 1]  # of those that are equal, too
+    in_order = shown.instances[:: -1 if view.reverse else 1]  # reverse ties too
     instances = sorted_by(member, in_order, reverse=descending is not view.reverse)
     view.skip = max(0, min(view.skip, len(instances) - (left or len(instances))))
     lines += upper + page.section(_INSTANCES, instances, left, skip=view.skip, sort=view.sort)
@@ -155,7 +155,7 @@ def view_lines(
 
 
 class _Page:
-    """Writes for a terminal of so many columns, or for none."""
+    """Renders lines for a terminal's width, or without a limit."""
 
     def __init__(self, width: int | None, colour: bool) -> None:
         self._width = width
@@ -216,7 +216,7 @@ def _told(alert: Row) -> str:
 
 
 def _lame(shown: Snapshot) -> list[str]:
-    """Return why instances do not run, that no alert tells of, where the table has no room."""
+    """Return the reasons of troubled instances without an alert. A narrow table omits them."""
     told = {alert.get("subject") for alert in shown.alerts}
     return [
         f"{row.get('name')} is {row.get('state')}: {row.get('reason')}"
@@ -226,7 +226,7 @@ def _lame(shown: Snapshot) -> list[str]:
 
 
 def _first(texts: Sequence[str], command: str) -> list[str]:
-    """Return the first of some texts, and which command shows the others."""
+    """Return the first few texts, and a line with the command that shows the rest."""
     more = len(texts) - _ALERTS_MAX
     return [*texts[:_ALERTS_MAX], *([f"and {more} more: {command}"] if more > 0 else [])]
 

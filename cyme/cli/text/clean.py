@@ -1,8 +1,7 @@
-"""Text that came from elsewhere, made safe for a terminal.
+"""Makes untrusted text safe for a terminal.
 
-A reason, a log line or a name may hold whatever somebody could write into it. A terminal obeys
-control characters, and shows text in another order where Unicode's directions say so; neither
-reaches one from here.
+A reason, a log line or a name may contain any character. A terminal interprets control characters,
+and Unicode's bidirectional controls reorder text. These functions escape both.
 """
 
 from __future__ import annotations
@@ -10,39 +9,39 @@ from __future__ import annotations
 import re
 import unicodedata
 
-#: C0 and C1, line and paragraph separators, directions, invisible marks and half characters.
+#: C0 and C1, line and paragraph separators, bidirectional controls, invisible marks and surrogates.
 _HARM = (
     "\x00-\x08\x0a-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069\ufeff"
     "\ud800-\udfff"
 )
 _HOSTILE = re.compile(f"[\t{_HARM}]")
 _HOSTILE_BUT_TAB = re.compile(f"[{_HARM}]")
-#: Colours, as a worker's log may hold them.
+#: Colour codes, which a worker's log may contain.
 _COLOUR = re.compile("\x1b\\[[0-9;]*m")
 _NAMED = {"\n": "\\n", "\r": "\\r", "\t": "\\t"}
 _BYTE_MAX = 0xFF
 _CUT = "…"
-#: Marks that stand on the letter before them, as vowels of Thai and Hindi do, and joiners.
+#: Combining marks, such as the vowels of Thai and Hindi, and joiners.
 _WITHOUT_WIDTH = frozenset({"Mn", "Me", "Cf"})
 
 
 def one_line(text: str) -> str:
-    """Return a text in one line, what a terminal would obey written as an escape."""
+    """Return the text as one line, with control characters escaped."""
     return _HOSTILE.sub(_escape, text)
 
 
 def log_line(text: str) -> str:
-    """Return a line of a log: without its colours, its tabs kept, the rest as escapes."""
+    """Return a log line without colours, and with control characters other than tabs escaped."""
     return _HOSTILE_BUT_TAB.sub(_escape, _COLOUR.sub("", text))
 
 
 def harmless(text: str) -> str:
-    """Return a text of any number of lines, its tabs kept, what a terminal would obey escaped."""
+    """Return the text with control characters escaped, except newlines and tabs."""
     return "\n".join(_HOSTILE_BUT_TAB.sub(_escape, line) for line in text.split("\n"))
 
 
 def json_safe(text: str) -> str:
-    """Return a JSON text, in which what a terminal would obey is escaped as JSON does it."""
+    """Return a JSON text with control characters as JSON escapes."""
     return _HOSTILE.sub(
         lambda found: found[0] if found[0] in "\n\t" else f"\\u{ord(found[0]):04x}", text
     )
@@ -56,7 +55,7 @@ def columns_of(text: str) -> int:
 
 
 def cut(text: str, columns: int) -> str:
-    """Return a clean text that takes at most so many columns, marked where it was cut."""
+    """Truncate a clean text to ``columns``, and mark the cut with an ellipsis."""
     if columns_of(text) <= columns:
         return text
     if columns < 1:
@@ -71,7 +70,7 @@ def cut(text: str, columns: int) -> str:
 
 
 def folded(text: str, columns: int) -> list[str]:
-    """Return a clean text as lines of at most so many columns, broken between words if it can be.
+    """Wrap a clean text into lines of at most ``columns``, between words if possible.
 
     Args:
         columns: At least 1.
@@ -97,7 +96,7 @@ def folded(text: str, columns: int) -> list[str]:
 
 
 def padded(text: str, columns: int, *, right: bool = False) -> str:
-    """Return a clean text filled up with spaces to so many columns."""
+    """Pad a clean text with spaces to ``columns``."""
     fill = " " * (columns - columns_of(text))
     return fill + text if right else text + fill
 

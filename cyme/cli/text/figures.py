@@ -1,4 +1,4 @@
-"""Ages, sizes and rates as a person reads them."""
+"""Formats ages, sizes and rates for people."""
 
 from __future__ import annotations
 
@@ -25,20 +25,20 @@ def age(seconds: float) -> str:
     ):
         if whole >= unit_s:
             rest = whole % unit_s // part_s
-            # After ten of a unit its parts say nothing.
+            # From ten of a unit on, the smaller unit adds little.
             exact = rest and whole < _TEN * unit_s
             return f"{whole // unit_s}{unit}{rest}{part}" if exact else f"{whole // unit_s}{unit}"
     return f"{whole}s"
 
 
 def age_since(moment: object, now: datetime) -> str:
-    """Return how long ago a moment was that a branch wrote, ``-`` if it is none."""
+    """Return the age of a branch's timestamp, or ``-`` if it is not a timestamp."""
     at = parsed(moment)
     return age((now - at).total_seconds()) if at is not None else NOTHING
 
 
 def parsed(moment: object) -> datetime | None:
-    """Return the moment in an ISO 8601 text, None if there is none in it."""
+    """Parse an ISO 8601 text. Return None if it is not one."""
     if not isinstance(moment, str):
         return None
     try:
@@ -49,7 +49,7 @@ def parsed(moment: object) -> datetime | None:
 
 
 def clock_time(moment: object, zone: tzinfo | None = None) -> str:
-    """Return a moment as time of day in a zone (here if None), with its day unless it is today."""
+    """Format a time in a zone (local if None), with its date unless it is today."""
     at = parsed(moment)
     if at is None:
         return NOTHING

@@ -1,10 +1,10 @@
 r"""Templates in kubectl's JSONPath: ``{.items[*].name}``, ``{range .items[*]}{.name}{"\n"}{end}``.
 
-What is understood of it: fields (``.name``, ``['name']``), elements (``[0]``, ``[-1]``, ``[1:3]``,
+The supported syntax: fields (``.name``, ``['name']``), elements (``[0]``, ``[-1]``, ``[1:3]``,
 ``[0,2]``), all of them (``[*]``, ``.*``), everything below (``..name``), filters that compare
 (``[?(@.state=="running")]``) or ask for a field (``[?(@.pids)]``), ``@`` and ``$``, ``range`` and
 ``end``, quoted text, and text between the braces. Several results of one pair of braces are
-separated by a space. A field that is not there gives nothing.
+separated by a space. A missing field gives no result.
 
 The grammar is that of https://kubernetes.io/docs/reference/kubectl/jsonpath/.
 """
@@ -36,24 +36,24 @@ _OPERATORS: Mapping[str, Callable[[Any, Any], Any]] = {
 _TEMPLATE_CHARS_MAX = 4096
 
 Step = Callable[[Any], Iterator[Any]]
-#: Returns what a path finds, given the value at hand and all of the data.
+#: Returns a path's matches, given the current value and the root.
 Find = Callable[[Any, Any], list[Any]]
-#: Text, what a path finds, or parts that are repeated for each thing that a path finds.
+#: Literal text, a path, or parts that are repeated for each match of a path.
 Part = str | Find | tuple[Find, "list[Part]"]
 
 
 class BadTemplate(ValueError):
-    """The template cannot be understood; the message says where."""
+    """The template is invalid. The message says where."""
 
 
 def compiled(template: str) -> Callable[[Any], str]:
     """Return the function that fills a template with JSON data.
 
-    A template without any braces is taken for what stands in one pair.
+    A template without braces is treated as if it were in one pair.
     """
     if len(template) > _TEMPLATE_CHARS_MAX:
         raise BadTemplate(f"it has more than {_TEMPLATE_CHARS_MAX} characters")
-    # What stands in braces has an odd place.
+    # The expressions in braces have odd indexes.
     pieces = _BRACES.split(template if "{" in template else "{" + template + "}")
     ranges: list[tuple[Find, list[Part]]] = []
     parts: list[Part] = []
@@ -142,7 +142,7 @@ def _everything(value: Any) -> Iterator[Any]:
 
 
 def _elements(text: str) -> Step:
-    """Return what takes elements by their places and slices, as in ``0,-2,4:6``."""
+    """Return a step that selects elements by indexes and slices, as in ``0,-2,4:6``."""
     wanted = []
     try:
         for part in text.split(","):
@@ -151,7 +151,7 @@ def _elements(text: str) -> Step:
                 index = int(part)
                 numbers = [index, index + 1 or None]
             wanted.append(slice(*numbers))
-            [][wanted[-1]]  # no step may be 0
+            [][wanted[-1]]  # raises if the slice's step is 0
     except (TypeError, ValueError):
         raise BadTemplate(f"[{text}] is not an index") from None
     return lambda value: (
@@ -160,7 +160,7 @@ def _elements(text: str) -> Step:
 
 
 def _condition(text: str) -> Callable[[Any], bool]:
-    """Return what tells whether a filter lets a value pass."""
+    """Return the predicate of a filter."""
     comparison = _COMPARISON.match(text)
     if comparison is None:
         find = _path(text.strip())
@@ -172,7 +172,7 @@ def _condition(text: str) -> Callable[[Any], bool]:
     def fits(left: Any) -> bool:
         try:
             return bool(compare(left, right))
-        except TypeError:  # a text is neither less nor more than a number
+        except TypeError:  # a string and a number have no order
             return False
 
     return lambda value: any(map(fits, find(value, value)))

@@ -1,4 +1,4 @@
-"""The few colours that the command uses, each with a meaning, never alone: a word goes with it."""
+"""The command's colours. Each has a meaning, and a word always conveys that meaning too."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Paint(StrEnum):
     CYAN = "\x1b[36m"
 
 
-#: What is told apart by colour only, such as the instances in a log, takes these in turn.
+#: Colours that only distinguish items, such as the instances in a log. They are used in turn.
 _HUES = (36, 33, 32, 35, 34, 96, 93, 92, 95, 94)
 
 _BY_STATE = {
@@ -53,5 +53,5 @@ def hue(index: int, text: str, *, colour: bool) -> str:
 
 
 def state_paint(state: str) -> Paint | None:
-    """Return the colour of a state, of whatever is in it."""
+    """Return the colour of a state, for any kind of object."""
     return _BY_STATE.get(state)

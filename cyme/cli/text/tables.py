@@ -1,8 +1,8 @@
-"""Plain tables: columns as wide as what is in them, fitted to the terminal where there is one.
+"""Plain tables whose columns fit their content and, if there is one, the terminal.
 
-Where that is too narrow, columns that say nothing of any row are left out, then long texts are cut;
-a reason, which is what its table is read for, goes on in the next line instead. Where texts would
-be cut to nothing, figures are left out first, and names, states and reasons last.
+If the terminal is too narrow, empty columns are dropped first, and then long texts are truncated. A
+reason wraps instead, because it is the point of its table. If texts would become unreadable, more
+columns are dropped: numbers first, and names, states and reasons last.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from cyme.cli.text.paint import Paint, painted
 Row = Mapping[str, Any]
 
 _GAP = "  "
-#: What a text takes to be read: the first of a row, which names it, one that goes on in the next
-#: line, and any other. Where all are cut to that and it is too much, they keep less.
+#: The smallest readable widths of a row's name, a wrapped text, and any other text. If the table is
+#: still too wide, columns shrink further.
 _NAME_MIN, _FOLDED_MIN, _TEXT_MIN = 16, 20, 8
 _KEPT_MIN = 6
 
@@ -27,21 +27,21 @@ _KEPT_MIN = 6
 @dataclass(frozen=True, slots=True)
 class Column:
     title: str  # its heading
-    value: Callable[[Row], str]  # what it shows of a row
-    wide: bool = False  # whether it stands in a wide table only
-    flexible: bool = False  # whether it may be cut where the terminal is narrow
-    right: bool = False  # whether it holds figures, which end where the column ends
+    value: Callable[[Row], str]  # the cell's text for a row
+    wide: bool = False  # whether only a wide table shows it
+    flexible: bool = False  # whether a narrow terminal may truncate it
+    right: bool = False  # whether it is right-aligned, for numbers
     paint: Callable[[str], Paint | None] | None = None  # the colour of a cell by its text
-    folds: bool = False  # whether the last one goes on in the next line in place of being cut
+    folds: bool = False  # whether it wraps instead of being truncated; last column only
 
 
 class Table:
-    """Writes rows, and more rows later that stand in the same columns.
+    """Formats rows. Later rows use the same columns.
 
     Args:
-        width: How many columns the terminal has; None cuts nothing.
-        room: What columns take from the beginning, by their titles. It says that rows will follow,
-            which may say something where the first do not.
+        width: The terminal's width. With None, nothing is truncated.
+        room: Initial column widths by title. It also means that more rows will follow,
+            so columns that are empty in the first rows are kept.
     """
 
     def __init__(
@@ -88,7 +88,7 @@ class Table:
             yield from (self._line([""] * (len(row) - 1) + [more], widths) for more in others)
 
     def _telling(self, cells: Sequence[Sequence[str]], width: int) -> list[int]:
-        """Return the places of the columns that say most, so that none is cut to nothing."""
+        """Return the indexes of the most useful columns that fit at a readable width."""
         columns = self._columns
         may_say_more = self._grows or not cells
         kept = [0] + [
@@ -106,7 +106,7 @@ class Table:
         return kept
 
     def _narrowed(self) -> list[int]:
-        """Return how wide each column is, the widest narrowed until the table fits."""
+        """Return the column widths, after narrowing the widest until the table fits."""
         widths = list(self._widths)
         over = 0 if self._width is None else _taken(widths) - self._width
         columns = list(enumerate(self._columns))
@@ -121,7 +121,7 @@ class Table:
         return widths
 
     def _legible(self) -> list[int]:
-        """Return how wide each column must be to be read."""
+        """Return the smallest readable width of each column."""
         least = []
         for index, (column, width) in enumerate(zip(self._columns, self._widths, strict=True)):
             needed = _FOLDED_MIN if column.folds else _TEXT_MIN if index else _NAME_MIN

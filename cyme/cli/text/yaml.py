@@ -1,7 +1,7 @@
-"""JSON data as YAML that every reader takes back as the same data.
+"""Writes JSON data as YAML that every parser reads back unchanged.
 
-Only block lists and maps, plain words that no version of YAML could take for something else, and
-double-quoted texts in JSON's own spelling, which is YAML's too.
+The output has only block lists and maps, plain words that are strings in every YAML version, and
+double-quoted strings with JSON's escapes, which are valid YAML too.
 """
 
 from __future__ import annotations
@@ -14,13 +14,13 @@ from typing import Any
 from cyme.cli.text.clean import json_safe
 
 _PLAIN = re.compile(r"[A-Za-z_][A-Za-z0-9_./@-]*( [A-Za-z0-9_./@-]+)*\Z")
-#: Words that one version of YAML or another takes for a value of another type.
+#: Words that some YAML version parses as another type.
 _RESERVED = frozenset({"y", "n", "yes", "no", "on", "off", "true", "false", "null", "nan", "inf"})
 _INDENT = "  "
 
 
 def to_yaml(data: Any) -> str:
-    """Return JSON data (maps, lists, texts, numbers, booleans, None) as YAML, ending a line."""
+    """Return JSON data as YAML, with a final newline."""
     return "\n".join(_lines(data, "")) + "\n"
 
 
@@ -31,7 +31,7 @@ def _lines(data: Any, indent: str) -> Iterator[str]:
                 start = f"{indent}{_scalar(str(key))}:"
                 if value and isinstance(value, Mapping | list | tuple):
                     yield start
-                    # The items of a list begin where the keys around them do.
+                    # List items are not indented below their key.
                     inner = indent + _INDENT if isinstance(value, Mapping) else indent
                     yield from _lines(value, inner)
                 else:
@@ -60,7 +60,7 @@ def _scalar(value: Any) -> str:
 
 
 def _number(value: float) -> str:
-    """Return a number that older readers take for one too: they want a point and a sign."""
+    """Format a float for older parsers too, which need a point and a signed exponent."""
     text = json.dumps(value)
     mantissa, e, exponent = text.partition("e")
     if not e:
