@@ -1,7 +1,7 @@
 /* Runs an action on one or many instances, with a confirmation and a report.
 
-   await doTo(context, "restart", [row, ...])    -> true if anything was done; { isSure: false } asks
-                                                    before it ends the worker of one, too
+   await doTo(context, "restart", [row, ...])    -> true if anything was done; { isSure: false } confirms
+                                                 even for one instance
    actionButton(context, "restart", () => rows)    a button that says why it cannot be pressed */
 
 import { confirm, field, openDialog } from "./dialog.js";
@@ -13,7 +13,7 @@ import { ACTIONS, roleRefusal } from "./instance-actions.js";
 import { button, meter } from "./parts.js";
 import { toast } from "./toast.js";
 
-/** From so many on a deletion must be confirmed by typing. */
+/** Deleting this many instances or more needs a typed confirmation. */
 const TYPED_FROM = 2;
 const FAILURES_SHOWN_MAX = 20;
 
@@ -31,7 +31,7 @@ export function actionButton(context, name, rows, props = {}) {
   });
   node.refresh = () => {
     const refusal = actionRefusal(context, name, rows());
-    // Still focusable, so that everybody can learn why.
+    // The button stays focusable, so that keyboard users can read the reason.
     if (refusal) node.setAttribute("aria-disabled", "true");
     else node.removeAttribute("aria-disabled");
     node.title = refusal;
@@ -55,7 +55,7 @@ export async function doTo(context, name, rows, { isSure = rows.length === 1 } =
   return fit.length === 1 ? one(context, action, fit[0], options) : many(context, action, fit, options);
 }
 
-/** Asks what is to be known or confirmed first; null if it is not to be done. */
+/** Asks for options or a confirmation. Returns null if the user cancels. */
 async function asked(context, name, rows, isSure) {
   if (name === "move") return askWhere(context, rows);
   if (name === "remove") return (await confirmRemoval(rows)) ? {} : null;

@@ -1,4 +1,4 @@
-/* Talks to the branch.
+/* Sends requests to the branch.
 
    await api.get("/instances/", { query: { details: 1 } })   the JSON of the reply
    await api.put(api.path("foo", "instances", name), { body: { is_enabled: true } })
@@ -8,8 +8,8 @@
    api.url(path, query)               the path with its query
    api.path("foo", "queues", name)    "/foo/queues/name/", each segment quoted
 
-   A refusal is a Problem: { status, title, detail, errors: [{ parameter, detail }], state };
-   status 0 means that the branch did not answer. Its message is fit to be shown.
+   An error is a Problem: { status, title, detail, errors: [{ parameter, detail }], state };
+   status 0 means that the branch did not answer. Its message is meant for users.
    api.onLoggedOut = () => {}         called when the branch wants a login (401) */
 
 const TIMEOUT_MS = 30_000;

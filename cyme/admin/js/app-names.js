@@ -1,7 +1,7 @@
-/* Apps in the order in which a form offers them: those with code of the user's come first.
+/* Apps in the order for forms: those with a Celery application come first.
 
    appNames(live)       their names
-   anApp(live)          the one that commands are shown for; "shop" where there is none */
+   anApp(live)          the app for example commands; "shop" if there is none */
 
 export function appNames(live) {
   return live.apps

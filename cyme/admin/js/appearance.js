@@ -1,7 +1,7 @@
-/* Light, dark, or as the system has it.
+/* The theme: light, dark, or the system's.
 
    themeSwitch()    the control
-   nextTheme()      takes the next one; returns its name */
+   nextTheme()      selects the next theme; returns its name */
 
 import { h, icon } from "./dom.js";
 
@@ -23,7 +23,7 @@ function choose(theme) {
     if (theme === "system") localStorage.removeItem(KEY);
     else localStorage.setItem(KEY, theme);
   } catch {
-    // It holds until the page is loaded again.
+    // Without storage, the theme lasts until a reload.
   }
   for (const button of document.querySelectorAll(".theme-choice")) {
     button.setAttribute("aria-pressed", String(button.getAttribute("data-theme") === theme));

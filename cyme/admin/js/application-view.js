@@ -1,6 +1,6 @@
 /* The effective settings of an app, each with its source: Cyme, the Celery application or a default.
 
-   applicationView(context, name)   -> a node that loads itself, and again by its button */
+   applicationView(context, name)   -> a node that loads its data and has a reload button */
 
 import { fill, h } from "./dom.js";
 import { moment } from "./format.js";

@@ -1,16 +1,16 @@
-/* Charts, as SVG that this page draws itself.
+/* SVG charts.
 
    const chart = seriesChart({
-     label: "Tasks a second",                       read out
+     label: "Tasks a second",                       for screen readers
      series: [{ name: "Succeeded", tone: "ok" }, { name: "Failed", tone: "bad" }],
      unit: "/s", height: 180, isPast: false,        isPast: the last point is not now
    });
    chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
    chart.mark([{ at: unix_s, label, text, tone }])   draws a line at each moment, such as a release
    chart.node
-   const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a bar of parts
+   const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a stacked bar
 
-   Pointing at a chart, or walking it with the arrow keys, tells the values of a moment. */
+   Hovering or pressing the arrow keys shows the values of a point. */
 
 import { fill, h, refill, svg, write } from "./dom.js";
 import { clock, count, figure, shortly } from "./format.js";
@@ -52,7 +52,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
   let moments = [];
   let at = null;
 
-  /** A moment in the step that has not ended yet stands at the right edge. */
+  /** A mark in the unfinished step is drawn at the right edge. */
   const partOf = (moment) => Math.min(1, (moment.at - points[0][0]) / (points.at(-1)[0] - points[0][0]));
   const visible = () => (points.length > 1 ? moments.filter((each) => partOf(each) >= 0) : []);
   const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);

@@ -1,7 +1,7 @@
 /* The commands of the palette: screens, records, forms that create records, actions on
    instances and schedules, and the actions of the shell.
 
-   addEverything({ session, actions, help })  -> a function that removes it all again */
+   addEverything({ session, actions, help })  -> a function that removes the commands */
 
 import { api } from "./api.js";
 import { nextTheme } from "./appearance.js";
@@ -136,7 +136,7 @@ function instanceActions(session) {
         icon: ACTIONS[name].icon,
         hint: `${row.app} · ${row.state}`,
         rank: 1,
-        // A few letters and Enter must end no worker by mistake.
+        // Confirm, so that a few letters and Enter cannot end a worker by mistake.
         run: async () => {
           const { doTo } = await import("./action-dialogs.js");
           await doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false });

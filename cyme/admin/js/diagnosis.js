@@ -1,4 +1,4 @@
-/* Why something is stuck: the cause, what speaks for it, and what mends it.
+/* Shows why something is stuck: the cause, the evidence and the remedy.
 
    const view = diagnosisView(context);    view.node    await view.ask("orders")
                                            the subject: a queue, a task's id, an instance or an app
@@ -10,7 +10,7 @@ import { findingList } from "./findings.js";
 import { failed, notice } from "./parts.js";
 import { waiting } from "./waiting.js";
 
-/** After a remedy the question is asked again, when it has had this long to take effect. */
+/** A remedy gets this long to take effect before the diagnosis is repeated. */
 const EFFECT_MS = 3_000;
 
 export function diagnosisView(context) {

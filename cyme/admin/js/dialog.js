@@ -1,20 +1,20 @@
-/* Dialogs, all of them native <dialog> elements: focus stays inside and comes back by itself.
+/* Native <dialog> elements, so the browser traps and restores the focus.
 
    const { close, node, done } = openDialog({ title, body, actions, size, onClose, once })
        body: a node or a list of them; size: "small" | "medium" | "large";
        actions: [{ label, kind: "primary" | "danger" | "plain", run(close), disabled, fields, taken }];
        run may be async: the button is busy meanwhile, and the dialog closes with what it returns,
-       unless that is false. Without run it only closes. Enter in a field of one line is as a press
-       of the action that is primary or danger.
-       A Problem that run throws is told at the fields that it names, of { [parameter]: field() };
-       taken: what the field "name" says where there is something of that name already.
+       unless that is false. Without run it only closes. Enter in a
+       one-line field triggers the primary or danger action.
+       A Problem that run throws is shown at the fields that it names, of { [parameter]: field() };
+       taken: the error of the field "name" if that name exists.
        done: a promise of what close(value) was given, undefined for Escape.
-       once: what it shows cannot be shown again, so neither Escape nor a press beside it closes it.
+       once: the content is shown only once, so Escape and backdrop clicks do not close it.
 
-   check({ name: "Enter a name.", queue: "" })     throws such a Problem, unless all is well
+   check({ name: "Enter a name.", queue: "" })     throws such a Problem if a text is not empty
 
    await confirm({ title, body, action: "Delete", danger: true, typed: "w1", size })  -> true or false
-       typed: what must be typed first, for what cannot be undone.
+       typed: the text that the user must type to confirm an irreversible action.
 
    field({ name, label, type, value, hint, required, options, placeholder, rows, attributes })
        -> { name, node, input, value(), say(trouble), focus() }
@@ -98,8 +98,8 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
     onClose?.(result);
     settle(result);
   });
-  // A press that began and ended on the backdrop closes; one that only ended there selected text.
-  // Where something was written a slip would cost it.
+  // Close only if the click began on the backdrop; otherwise the user was selecting text. Never close after input,
+  // because a stray click would lose it.
   let began = null;
   let isWritten = once;
   node.addEventListener("input", () => {
@@ -233,7 +233,7 @@ export function field({
   };
 }
 
-/** Says at an input what is wrong with it; nothing is without words. */
+/** Shows an input's error. Empty words clear it. */
 export function tellFault(input, place, words) {
   place.textContent = words;
   if (words) input.setAttribute("aria-invalid", "true");
@@ -252,7 +252,7 @@ function inputOf(type, given, value, options, rows) {
 }
 
 function setBusy(foot, button, isBusy) {
-  // Nothing is disabled: the button that was pressed keeps the focus.
+  // Use aria-disabled, so that the pressed button keeps the focus.
   for (const each of foot.querySelectorAll("button")) {
     if (isBusy) each.setAttribute("aria-disabled", "true");
     else each.removeAttribute("aria-disabled");

@@ -1,4 +1,4 @@
-/* A change as a table: what was, what will be, and what that does to the workers. */
+/* Shows a change as a table: old values, new values, and the effect on workers. */
 
 import { h } from "./dom.js";
 
@@ -57,14 +57,14 @@ const TOLD = [
   ["waiting", (n) => `${instances(n)} will apply it at the next start:`, ""],
 ];
 
-/** Some of many names, and how many more there are. */
+/** Returns the first names, and the number of the rest. */
 export function namesTold(names) {
   const shown = names.slice(0, NAMES_SHOWN_MAX).join(", ");
   const more = names.length - NAMES_SHOWN_MAX;
   return more > 0 ? `${shown} and ${more} more` : shown;
 }
 
-/** Two changes of the same thing side by side: what I want, and what somebody else made it. */
+/** Shows this user's change beside another user's conflicting change. */
 export function conflictTable(mine, theirs) {
   const fields = new Map([...mine, ...theirs].map((diff) => [diff.field.name, diff.field]));
   const of = (diffs, name) => diffs.find((diff) => diff.field.name === name)?.to ?? "unchanged";

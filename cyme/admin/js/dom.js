@@ -1,17 +1,17 @@
-/* Builds elements. Nothing here, and nothing anywhere else, turns data into markup.
+/* Builds elements. No code of the page turns data into markup.
 
    h("button", { class: "button", onclick: run, disabled: true }, "Start")
    h("div", { dataset: { state: "ok" }, aria: { label: "State" } }, [child, child])
    svg("path", { d: "..." })
    fill(node, ...children)      replaces the children of a node
-   refill(node, mark, make)     fills it with what make() returns if the mark, any data, is another one;
-                                a focus that was in it stays in it
-   keepFocus(node, redraw)      redraws a part; a focus that was in it stays in it
+   refill(node, mark, make)     fills it with what make() returns if the mark (any data) has changed;
+                                keeps the focus
+   keepFocus(node, redraw)      redraws a part and keeps the focus in it
    write(node, text)            sets a text only where it differs
-   icon("play")                 one of the page's icons; decoration, so always beside words
-   on(node, type, listener)     adds a listener; returns what removes it
+   icon("play")                 one of the page's icons; decorative, so it needs a label
+   on(node, type, listener)     adds a listener; returns its remover
    optionNodes(["a", ["", "All"]])      the options of a select or a datalist: values, with labels or without
-   debounce(run, ms)            runs once things have been quiet for so long
+   debounce(run, ms)            runs after ms without another call
 
    Children: nodes, strings and numbers, lists of them; null, undefined and booleans are left out. */
 
@@ -40,7 +40,7 @@ export function refill(node, mark, make) {
   keepFocus(node, () => fill(node, make()));
 }
 
-/** On what is called the same, or else on what does least when it is pressed once more. */
+/** Restores the focus to the element with the same name, or else to the most harmless control. */
 export function keepFocus(node, redraw) {
   const held = node.contains(document.activeElement) ? document.activeElement : null;
   redraw();
@@ -101,7 +101,7 @@ function set(node, name, value) {
       if (told !== null && told !== undefined) node.setAttribute(`aria-${each}`, String(told));
     }
   } else if (name === "style") {
-    // Attributes are barred by the policy of this page; properties set by a script are not.
+    // The content security policy forbids style attributes, but allows setting properties.
     for (const [each, told] of Object.entries(value)) node.style.setProperty(each, String(told));
   } else if (name.startsWith("on")) node.addEventListener(name.slice(2), value);
   else if (name === "value" || name === "checked" || name === "indeterminate") node[name] = value;

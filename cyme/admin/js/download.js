@@ -1,10 +1,10 @@
-/* Hands a text to whoever uses the page, as a file.
+/* Downloads a text as a file.
 
    download("w1.log", text, "text/plain") */
 
 import { h } from "./dom.js";
 
-/** The browser has read it by then. */
+/** The browser has read the blob after this long. */
 const KEPT_MS = 10_000;
 
 export function download(name, text, type) {

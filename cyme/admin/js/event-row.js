@@ -1,19 +1,19 @@
-/* How an event is shown.
+/* Displays events.
 
    eventRow(event, href)     in a list: when, what, why, who
-   kindBadge(event)          its kind, with the tone of what it means
-   subjectOf(event, href)    links to what it is about: instance, queue, schedule, app, branch
-   whoDid(event)             who did it, "" for what happened by itself
-   textOf(event)             all of its words in small letters, for a search */
+   kindBadge(event)          its kind, coloured by severity
+   subjectOf(event, href)    a link to its subject: instance, queue, schedule, app, branch
+   whoDid(event)             who did it, "" if it was automatic
+   textOf(event)             its text in lower case, for a search */
 
 import { h } from "./dom.js";
 import { badge, link, time } from "./parts.js";
 
 const BAD = /\.(disabled|failed|lost|unresponsive|rejected|refused)$|^alert\.(?!resolved$)/;
 const WARNINGS = "suspect backoff ended killed exited retried requeued revoked forgotten left drained orphan-ended";
-/** A session that ends is no trouble. */
+/** The end of a session is not a warning. */
 const WARN = new RegExp(`(?<!^session)\\.(${WARNINGS.replaceAll(" ", "|")}|skipped|unknown)$`);
-/** Kinds that are about somebody, whatever branch they name. */
+/** Kinds whose subject is a token or a user, even if they name a branch. */
 const NAMED = /^(token|session)\./;
 /** Kinds that are about the branch on which they happened. */
 const OF_BRANCH = /^(branch|schedules)\./;

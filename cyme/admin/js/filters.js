@@ -3,7 +3,7 @@
 /**
  * Reads filters from an address.
  *
- * Args: query a URLSearchParams; names those that take several values.
+ * Args: query a URLSearchParams; names the filters that take several values.
  * Returns: `{ q, [name]: [values] }`.
  */
 export function readFilters(query, names) {
@@ -14,12 +14,12 @@ export function readFilters(query, names) {
   return filters;
 }
 
-/** Whether anything is left out by the filters. */
+/** Whether any filter is set. */
 export function isFiltering(filters) {
   return Object.values(filters).some((value) => value.length > 0);
 }
 
-/** A test of rows: each word of a query must stand somewhere in what textOf says of a row. */
+/** Returns a predicate: textOf(row) must contain each word of the query. */
 export function wordTest(query, textOf) {
   const words = query.toLowerCase().split(/\s+/).filter(Boolean);
   if (!words.length) return () => true;
@@ -29,10 +29,8 @@ export function wordTest(query, textOf) {
   };
 }
 
-/**
- * A test of instances: words of `q` must each stand somewhere, the other filters must name the
- * value; a label filter is `key` or `key=value`.
- */
+/** Returns a predicate for instances. Each word of `q` must occur, and each other filter must match. A label filter is
+   `key` or `key=value`. */
 export function instanceTest(filters) {
   const isNamed = wordTest(filters.q, instanceText);
   const among = (wanted, value) => wanted.length === 0 || wanted.includes(value);

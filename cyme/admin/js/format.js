@@ -1,12 +1,12 @@
-/* Turns figures and moments into words. Every function takes null and undefined, and says "–".
+/* Formats numbers and times. Every function returns "–" for null and undefined.
 
    count(12345)            "12,345"
-   figure(1.234)           "1.23"; short, at most three digits that mean something
+   figure(1.234)           "1.23"; about three significant digits
    rate(12.3)              "12.3/s"
    percent(0.12)           "12 %"
    bytes(123456789)        "118 MB" (powers of 1024, as the worker's memory is counted)
    duration(3725)          "1 h 2 min"
-   oldestWait({ depth: 3, oldest_s: 7 })     "7 s"; in an empty queue nothing waits
+   oldestWait({ depth: 3, oldest_s: 7 })     "7 s"; "–" for an empty queue
    ago(iso)                "3 min ago"
    until(iso)              "in 3 min"
    clock(iso)              "14:03:07"; local time
@@ -169,7 +169,7 @@ export function dayIn(at, zone) {
   return days.get(key).format(ms).replaceAll(",", "");
 }
 
-/** A zone that the browser does not know is taken for the reader's. */
+/** Falls back to the local zone if the browser does not know the zone. */
 function dayFormat(timeZone, more) {
   const shown = {
     weekday: "short",
@@ -192,6 +192,6 @@ export function plural(value, noun, many = `${noun}s`) {
 }
 
 export function queuesTold({ queues, celery_app }) {
-  // One that is told none takes what its application names.
+  // An instance without queues consumes from those of its application.
   return queues.join(", ") || (celery_app ? "the application's queues" : "own queue only");
 }

@@ -1,12 +1,12 @@
 /* Many jobs, a few at a time. */
 
-/** A browser keeps six connections to a branch, and the stream of events has one of them. */
+/** A browser allows six connections to a branch, and the event stream uses one. */
 const AT_A_TIME = 4;
 
 /**
- * Runs a job for each item, a few at a time, each whatever becomes of the others.
+ * Runs a job for each item, a few at a time, and continues after failures.
  *
- * Args: items; job(item) returns a promise; told(done, failed) after each; signal to begin no more;
+ * Args: items; job(item) returns a promise; told(done, failed) after each; signal to start no more jobs;
  *   isOneByOne to run one job at a time, and no more after one has failed.
  * Returns: `{ done: [items], failed: [{ item, error }], left: [items] }`.
  */

@@ -1,12 +1,12 @@
 /* The actions on instances, and the reasons why an action is refused.
 
-   ACTIONS.restart.refusal(row)        why it cannot be done to this one, "" if it can
+   ACTIONS.restart.refusal(row)        why the instance does not allow it, or ""
    await ACTIONS.restart.run(api, row, options)
-   await ACTIONS.restart.finish(api, row, signal)   waits for the effect; several go one after the other
-   roleRefusal(session)              why somebody of this role can do nothing, "" if they can */
+   await ACTIONS.restart.finish(api, row, signal)   waits for the effect; such actions run one at a time
+   roleRefusal(session)              why the role may change nothing, or "" */
 
 const MOVE_TIMEOUT_MS = 75_000;
-/** A worker has this long to run again, as with the command. */
+/** A worker has this long to run again, as in `cyme restart`. */
 const RESTART_MS_MAX = 120_000;
 const LOOK_MS = 500;
 

@@ -27,7 +27,7 @@ export async function createInstance({ api, live, session }, { app = "" } = {}) 
     check({ app: nameFault(home), name: name && nameFault(name), ...faults });
     const body = { ...values, pinned: lead.pinned.value(), branch: lead.branch.value() || undefined };
     const row = name
-      ? // What exists must not be changed by somebody who means to create.
+      ? // If-None-Match keeps this from changing an existing instance.
         await api.put(api.path(home, "instances", name), { body, headers: { "If-None-Match": "*" } })
       : await api.post(api.path(home, "instances"), { body });
     live.instances.put(row);

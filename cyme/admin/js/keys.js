@@ -1,12 +1,12 @@
-/* Keys that work everywhere.
+/* Global keyboard shortcuts.
 
    const remove = addKey("g i", "Go to instances", run, { group: "Go to" })
    addKey("/", ...), addKey("?", ...), addKey("mod+k", ...)   "mod" is Cmd on a Mac, Ctrl elsewhere
    keysInUse()      [{ keys, label, group }] for the list of keys
-   shown("mod+k")   how it is written for people: "Ctrl K" or "⌘ K"
+   shown("mod+k")   the label: "Ctrl K" or "⌘ K"
 
-   Keys without mod are not heard while somebody types, nor behind an open dialog; a screen's own
-   keys are removed with it. Two keys in a row have a second and a half. */
+   Keys without mod are ignored while the user types or a dialog is open. A screen's keys are
+   removed with it. The second key of a sequence must follow within 1.5 s. */
 
 const PAUSE_MS = 1500;
 const bindings = new Map();

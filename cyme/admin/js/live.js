@@ -3,26 +3,25 @@
    live.instances, live.apps, live.queues, live.schedules, live.branches     stores:
        store.get(key)   store.all()   store.size   store.loaded   store.ofApp(app): sorted by name
        store.subscribe(({ changed, gone }) => {})  -> unsubscribe; sets of keys
-       store.put(row)   store.drop(key)            what a write of this page returned, at once
+       store.put(row)   store.drop(key)            applies the result of a write at once
        store.key(row)   the name; of a queue or a schedule "app/name"; of a branch the id
-       a queue that its application declares itself stands in no list: its row has is_own, and what
-       else there is to say of it when somebody has asked for it
-       the row of a branch has a member more, heard_at: when it was heard last, by this machine's clock
-       the row of a schedule has its runs only once live.askForRuns(keys) has asked for them, at
-       runs_at: to look up those of thousands takes seconds. It takes the first of the keys, and
-       returns how many
+       a queue that its application declares itself is in no list: its row has is_own,
+       and gets its other fields when a screen requests them
+       the row of a branch also has heard_at: its last contact, by this machine's clock
+       the row of a schedule has its runs only once live.askForRuns(keys) has loaded them, at runs_at;
+       loading thousands would take seconds, so askForRuns takes only the first keys and returns how many
    live.vitals, live.status                                  values:
        value.get()   value.subscribe((value) => {})  -> unsubscribe
-       status: "connecting" | "live" | "polling" (no stream: looked at now and then) | "lost"
+       status: "connecting" | "live" | "polling" (no stream) | "lost"
    live.events                                               the latest events, newest first:
        events.all()   events.subscribe((fresh) => {})  -> unsubscribe; fresh: newest first
    live.usage(name)      the vitals of an instance, or undefined
    live.queueUsage(app, name)   the vitals of a queue, or undefined
-   live.ready            a promise: the first lists are there, or have failed
-   live.failures         what could not be loaded, by store ("instances": Problem)
+   live.ready            a promise: the first lists have loaded or failed
+   live.failures         the load errors, by store ("instances": Problem)
    live.reload()         loads the lists again
 
-   Subscribers are called at most once an animation frame, whatever the stream brings. */
+   Subscribers are called at most once an animation frame. */
 
 import { api } from "./api.js";
 import { debounce } from "./dom.js";
@@ -34,13 +33,13 @@ const RETRY_STREAM_MS = 15_000;
 const RELOAD_MS_MIN = 2_000;
 /** Lists wait this long for the stream. Lists that are loaded before it opens must be loaded again. */
 const OPENING_MS_MAX = 3_000;
-/** All that changes at a time is asked for in one request. */
+/** Schedules that change within this time are fetched together. */
 const GATHER_MS = 200;
-/** A record from another branch may come so much later than word of it. */
+/** A record from another branch may arrive this long after its event. */
 const SPREAD_MS = 2_000;
-/** The names of so many schedules fit into an address. */
+/** This many schedule names fit into a URL. */
 const SCHEDULES_ASKED_MAX = 50;
-/** Figures come every five seconds: a stream that brings nothing for so long is dead, open or not. */
+/** Figures arrive every five seconds, so a stream that is silent for this long is dead. */
 const SILENT_MS_MAX = 20_000;
 const LISTEN_AGAIN_MS = 5_000;
 /** A hidden tab stops listening after this time, and catches up when it is shown. */
@@ -71,7 +70,7 @@ class Live {
   #watch = 0;
   #queueUsage = new Map();
   #indexed = null;
-  /** There are figures of a queue for a while after it was deleted. */
+  /** Figures of a queue still arrive for a while after its deletion. */
   #deletedQueues = new Set();
   #changedSchedules = new Set();
   #askForChanged = debounce(() => void this.#askForSchedules(), GATHER_MS);
@@ -216,11 +215,11 @@ class Live {
     clearInterval(this.#poll);
     clearTimeout(this.#retry);
     this.#poll = 0;
-    // Changes made while nobody listened came in no frame.
+    // Changes were missed while the stream was closed.
     this.#reloadSoon();
   }
 
-  /** The branch answers, but not with a stream: the session has ended, or too many listen. */
+  /** The branch refuses the stream: the session has ended, or it has too many listeners. */
   #refused() {
     this.#poll ||= setInterval(() => void this.#look(), POLL_MS);
     this.#retry = setTimeout(() => this.#listen(), RETRY_STREAM_MS);
@@ -248,7 +247,7 @@ class Live {
   async #look() {
     try {
       await api.get("/admin/session/");
-      // The stream may be there by now, and tells how it is.
+      // The stream may have opened meanwhile, and then sets the status.
       if (!this.#poll) return;
       this.status.set("polling");
       await this.reload();
@@ -275,13 +274,13 @@ class Live {
     clearTimeout(this.#again);
     const wait = Math.max(0, this.#reloadedAt + RELOAD_MS_MIN - Date.now());
     this.#again = setTimeout(async () => {
-      // Lists that are on their way may be older.
+      // A load in progress may return stale lists.
       await this.#reloading;
       void this.reload();
     }, wait);
   }
 
-  /** Runs that were asked for already are those of a schedule that has not changed. */
+  /** Keeps the loaded runs of a schedule that has not changed. */
   #withRuns(row) {
     const before = this.schedules.get(this.schedules.key(row));
     const isSame =

@@ -1,4 +1,4 @@
-/* Lines of a worker's log: cut from a stream, known by their level, kept up to a bound. */
+/* Splits a worker's log into lines, detects their levels, and buffers them up to a limit. */
 
 const LEVEL = /\b(CRITICAL|FATAL|ERROR|WARNING|WARN|INFO|DEBUG)\b/;
 const LEVELS = {
@@ -13,24 +13,22 @@ const LEVELS = {
 const BEGINNING = /^\[?\d{4}-\d{2}-\d{2}[T ]/;
 const LEVEL_CHARS = 64;
 const LINE_CHARS_MAX = 10_000;
-/** Colours of terminals (ECMA-48, SGR), as branches show them: with the escape written out. */
+/** Terminal colour codes (ECMA-48, SGR). Branches send the escape character as text. */
 const COLOURS = /\\x1b\[[\d;:]*m/g;
 
-/** The level of a line, '' if it has none of its own (the rest of a traceback, say). */
+/** The level of a line, or '' if it has none, as in a traceback. */
 export function levelOf(line) {
   const found = LEVEL.exec(line.slice(0, LEVEL_CHARS));
   return found && (BEGINNING.test(line) || found.index < 2) ? LEVELS[found[1]] : "";
 }
 
-/**
- * Cuts chunks of text into lines; what has no end yet is kept for the next chunk.
- */
+/** Splits chunks into lines, and keeps an unfinished line for the next chunk. */
 export class LineCutter {
   constructor() {
     this.rest = "";
   }
 
-  /** The whole lines that a chunk ends. */
+  /** Returns the lines that a chunk completes. */
   take(chunk) {
     const parts = (this.rest + chunk).split("\n");
     this.rest = parts.pop();
@@ -49,7 +47,7 @@ export class LineCutter {
   }
 }
 
-/** A line as people read it: without the colours, which are for terminals. */
+/** Truncates a line and removes its terminal colours. */
 function cleaned(line) {
   return line.slice(0, LINE_CHARS_MAX).replace(/\r$/, "").replace(COLOURS, "");
 }
@@ -57,10 +55,10 @@ function cleaned(line) {
 const MOMENT = /^\[?(\d{4}-\d{2}-\d{2}[T ]\d{2}:\d{2}:\d{2}(?:[.,]\d+)?)/;
 
 /**
- * Lines of several logs in the order in which they were written.
+ * Merges the lines of several logs in chronological order.
  *
- * A line without a moment belongs to the one before it.
- * Args: logs, a Map of lines by source. Returns: `[{ source, texts }]`, neighbours taken together.
+ * A line without a timestamp belongs to the one before it.
+ * Args: logs, a Map of lines by source. Returns: `[{ source, texts }]`, runs of adjacent lines.
  */
 export function mergedLogs(logs) {
   const dated = [];
@@ -84,9 +82,7 @@ function momentOf(line) {
   return MOMENT.exec(line)?.[1].replace("T", " ").replace(".", ",") ?? "";
 }
 
-/**
- * The last lines of several logs, at most `most` of them, each with a number that only grows.
- */
+/** The last `most` lines of several logs, each with an increasing number. */
 export class LogBuffer {
   constructor(most) {
     this.most = most;
@@ -96,7 +92,7 @@ export class LogBuffer {
     this.levels = new Map();
   }
 
-  /** Adds lines of a source; returns them as they are kept. */
+  /** Adds lines of a source, and returns their entries. */
   add(source, texts) {
     const added = texts.map((text) => {
       const level = levelOf(text) || (BEGINNING.test(text) ? "info" : (this.levels.get(source) ?? ""));

@@ -1,4 +1,4 @@
-/* The thread that looks for a pattern: the first message is the pattern, all others are lists of lines. */
+/* The web worker that searches. The first message is the pattern, and the others are lists of lines. */
 
 import { matchesOf } from "./log-search.js";
 

@@ -1,16 +1,15 @@
 /* Searches the lines of a log for a text, or for a pattern between slashes.
 
    queryOf("timeout")       { source, flags, isPattern: false, fault: "" }
-   queryOf("/time.?out/i")  isPattern: true; fault says why it is no pattern
+   queryOf("/time.?out/i")  isPattern: true; fault says why it is invalid
    matchesOf(regexp, text)  [[from, to], ...] of a line that matches, null of one that does not
 
    search = new PatternSearch(query, { found: (lines, matches) => {}, failed: (words) => {} })
-   search.add(lines)        found tells of all lines, in their order, a part at a time
+   search.add(lines)        found gets all lines, in order and in batches
    search.close()
 
-   A text is found in a time that grows with the line, a pattern maybe in one that has no end, and
-   nothing can stop the thread that looks for it but the end of the thread. So patterns are looked
-   for in a thread of their own, which is ended when it takes too long. */
+   A text search takes linear time, but a pattern may never finish and cannot be interrupted.
+   So patterns run in a web worker, which is terminated if it takes too long. */
 
 const RANGES_MAX = 50;
 const LINES_AT_ONCE = 500;
@@ -94,7 +93,7 @@ export class PatternSearch {
     clearTimeout(this.#timer);
     const lines = this.#under;
     this.#under = null;
-    // The first word is that the thread runs.
+    // The first message only reports that the worker runs.
     if (this.#isReady) this.#told.found(lines, matches);
     this.#isReady = true;
     this.#ask();

@@ -1,7 +1,7 @@
 /* Follows one log by polling, so that a followed log takes none of the browser's six connections.
 
    const stream = new LogStream({ api, instance, lines, since, take, told });
-   stream.renew()     gives up the request under way: it may hang in a network that is gone
+   stream.renew()     aborts the current request, which may hang after a network loss
    stream.close()
 
    take(lines) gets whole lines, each of them once. told(state, problem) gets "opening", "following",
@@ -77,7 +77,7 @@ export class LogStream {
   }
 }
 
-/** Returns the next lines of a log, and the cursor behind them. */
+/** Returns the next lines of a log, and the cursor after them. */
 export async function readChunk(api, instance, query, signal) {
   const chunk = await api.get(api.path("instances", instance, "log", "chunk"), { query, signal });
   const cutter = new LineCutter();

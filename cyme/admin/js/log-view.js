@@ -1,10 +1,10 @@
 /* The lines of one or several logs on the screen.
 
    Laws:
-    - what is paused stands still: not a pixel moves until somebody resumes;
-    - to scroll back is to pause, so that nothing is torn from under the reader's eyes;
+    - a paused view does not move until the user resumes it;
+    - scrolling back pauses the view, so that lines do not move while the user reads;
     - lines are drawn once a frame, however many come;
-    - a pattern is never looked for in the thread of the page. */
+    - a pattern never runs in the page's main thread. */
 
 import { h } from "./dom.js";
 import { LogBuffer } from "./log-lines.js";
@@ -17,7 +17,7 @@ const HUES = 4;
 export class LogView {
   /**
    * Args: told(state) is called when something changes that controls show: `{ paused, waiting,
-   * shown, kept, dropped }`; faulted(words) when what is looked for cannot be found after all.
+   * shown, kept, dropped }`; faulted(words) when a pattern search fails.
    */
   constructor({ told, faulted = (_words) => {} }) {
     this.told = told;
@@ -45,7 +45,7 @@ export class LogView {
     );
     this.element.addEventListener("scroll", () => this.#scrolled(), { passive: true });
     this.lastTop = 0;
-    // A telephone that is turned, and a window that is drawn smaller, still show the end.
+    // Keep showing the end when a phone is rotated or the window shrinks.
     this.resized = new ResizeObserver(() => this.isPaused || this.#toEnd());
     this.resized.observe(this.element);
   }
@@ -57,7 +57,7 @@ export class LogView {
     this.element.classList.toggle("log-several", this.showsSources);
   }
 
-  /** Takes lines of a source. */
+  /** Adds lines of a source. */
   add(source, texts) {
     if (!texts.length) return;
     if (this.isPaused) {
@@ -76,7 +76,7 @@ export class LogView {
     this.#tell();
   }
 
-  /** Shows what came meanwhile, and goes to the end. */
+  /** Shows the buffered lines, and scrolls to the end. */
   resume() {
     if (!this.isPaused) return;
     this.isPaused = false;
@@ -89,7 +89,7 @@ export class LogView {
     this.#toEnd();
   }
 
-  /** Looks for something; returns the fault of the pattern, '' if there is none. */
+  /** Starts a search. Returns the pattern's error, or ''. */
   find(query, onlyMatching) {
     const wanted = queryOf(query);
     if (wanted.fault) return wanted.fault;
@@ -134,7 +134,7 @@ export class LogView {
     this.#tell();
   }
 
-  /** All lines that are kept, as a file has them. */
+  /** Returns all buffered lines as the text of a file. */
   text() {
     const lines = [...this.shownLines.lines, ...this.waiting.lines];
     return lines.map((line) => (this.showsSources ? `${line.source}: ${line.text}` : line.text)).join("\n");
@@ -146,7 +146,7 @@ export class LogView {
     this.resized.disconnect();
   }
 
-  /** Takes what has not been drawn yet. */
+  /** Removes and returns the undrawn lines. */
   #flush() {
     cancelAnimationFrame(this.frame);
     this.frame = 0;
@@ -171,7 +171,7 @@ export class LogView {
     return lines.map((line) => (this.regexp ? matchesOf(this.regexp, line.text) : []));
   }
 
-  /** Appends lines; matches says of each what to mark, null where it does not match. */
+  /** Appends lines. `matches` has the ranges to mark in each, or null for no match. */
   #append(lines, matches) {
     const rows = [];
     lines.forEach((line, index) => {

@@ -20,7 +20,7 @@ export function loginView(root, { done, back, canGoBack }) {
     spellcheck: "false",
     aria: { describedby: "token-hint token-fault" },
   });
-  // Browsers offer to keep a password only beside a name.
+  // Browsers offer to save a password only if the form has a user name.
   const name = h("input", {
     type: "text",
     name: "username",

@@ -1,4 +1,4 @@
-/* Starts the page: who is there, the shell, then the screen of the address. */
+/* Starts the page: the session, the shell, then the screen for the address. */
 
 import { api } from "./api.js";
 import { h, fill } from "./dom.js";
@@ -57,7 +57,7 @@ async function askForToken({ canGoBack = false } = {}) {
   document.title = "Log in · Cyme";
   loginView(app, {
     canGoBack,
-    // Everything that the page knows was told to somebody else.
+    // The page's data was loaded for the previous user.
     done: () => location.reload(),
     back: () => void enter(),
   });

@@ -1,12 +1,12 @@
-/* The palette: Cmd or Ctrl K finds any screen, thing and action by a few letters of its name.
+/* The command palette: Cmd or Ctrl K finds any screen, object or action by a few letters.
 
    const remove = addCommands("instances", () => [{
      title: "Restart w1", group: "Instances", hint: "foo on branch1", keywords: "reboot",
      icon: "restart", href: "/admin/...", run: () => {}, rank: 0 }])
-       asked each time the palette opens; either href or run. rank: actions below things (1).
-   openPalette("w1")        opens it, with a text to begin with
+       called each time the palette opens; either href or run. rank 1 sorts actions below objects.
+   openPalette("w1")        opens it, with an initial text
 
-   The best 50 that match are shown; letters need not stand side by side. */
+   The best 50 matches are shown. The letters need not be adjacent. */
 
 import { api } from "./api.js";
 import { debounce, fill, h, icon, uniqueId } from "./dom.js";

@@ -1,19 +1,19 @@
-/* The parts that screens are made of.
+/* The components of screens.
 
    screenHead({ title, lead, actions, back })   the head of a screen; back: { href, label }
    panel({ title, actions, note, flush }, ...children)     a framed part of a screen
    button("Start", { kind: "primary" | "danger" | "plain" | "quiet", icon, run, small, title })
-                              run may be async: the button is busy meanwhile, trouble is a toast
+                              run may be async: the button is busy meanwhile, an error becomes a toast
    iconButton("More", "more", run)
    link("w1", href)   outside("branch2", url)
    badge(word, tone, title)   tone: "ok" | "warn" | "bad" | "info" | "idle"
    stateBadge("running", reason)    the state of an instance, branch or task, as badge
    toneOf("running")          its tone
    notice({ kind: "info" | "warn" | "error", title, body, actions })
-   empty({ icon, title, body, actions })        what a screen says when there is nothing
-   failed(error, retry)       what it says when something cannot be loaded
+   empty({ icon, title, body, actions })        the empty state of a screen
+   failed(error, retry)       a load error with a retry button
    facts([["Branch", node], ...])               a list of names and values
-   liveFacts([["Load", () => value, () => mark], ...])      the same, kept fresh: { node, update() };
+   liveFacts([["Load", () => value, () => mark], ...])      the same, updatable: { node, update() };
                               a value is written again when its mark (itself, if a text) changes
    meter(value, max, label)   a bar; -> { node, update(value, max) }
    searchBox({ label, value, placeholder, run(text), ms })      "/" focuses it
@@ -21,8 +21,8 @@
    copyButton(() => text, label)
    code(text, { copy: true }) a block of code
    breakable(text)            a text that may break after @ or _, such as a broker's URL
-   time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two keep themselves fresh,
-                              and have the clock time beside them
+   time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two update
+                              themselves, and also show the clock time
    tabs({ label, value, options: [[value, label]], run })      .mark(value) shows another one
    refreshTimes()             called every few seconds by the shell */
 
@@ -153,7 +153,7 @@ export function link(label, href, props = {}) {
   return h("a", { href, ...props }, label);
 }
 
-/** A link to another server: a new tab that knows nothing of this one. */
+/** A link to another server, in a new tab without access to this one. */
 export function outside(label, url, props = {}) {
   return h(
     "a",
@@ -318,7 +318,7 @@ export function tabs({ label, value, options, run }) {
 }
 
 export function copyButton(text, label = "Copy") {
-  // Said on the button itself: messages in the corner are behind a dialog.
+  // Confirm on the button itself, because a dialog would cover a toast.
   const node = button(label, {
     icon: "copy",
     small: true,
@@ -338,7 +338,7 @@ async function copy(text) {
   try {
     await navigator.clipboard.writeText(text);
   } catch {
-    // Without TLS browsers keep the clipboard to themselves; the older way still works.
+    // The Clipboard API needs TLS, but execCommand does not.
     const area = h("textarea", { class: "hidden", value: text, aria: { hidden: "true" } });
     (document.querySelector("dialog[open]") ?? document.body).append(area);
     area.select();

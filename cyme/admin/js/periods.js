@@ -1,4 +1,4 @@
-/* The period that a screen is about, as its address names it.
+/* The period that a screen shows, from its address.
 
    /admin/?time=night    /admin/?since=2026-11-21T20:00:00Z&until=2026-11-22T06:00:00Z
 

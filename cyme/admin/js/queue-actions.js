@@ -90,7 +90,7 @@ function declarationFields(live, app, before) {
       label: "Exchange type",
       type: "select",
       value: before?.exchange_type ?? "",
-      // Plugins of RabbitMQ bring others.
+      // RabbitMQ plugins add other types.
       options: [["", "Default: direct"], ...new Set([...TYPES, before?.exchange_type].filter(Boolean))],
     }),
     routing_key: field({
@@ -126,7 +126,7 @@ function readDeclaration(fields, before) {
   return { body, faults: { options: fault } };
 }
 
-/** Shows how much waits at this moment; what is confirmed is that count, not whatever comes. */
+/** The user confirms the current count. The branch refuses the purge if the queue has grown. */
 export async function purgeQueue({ api }, { app, name }) {
   const path = api.path(app, "queues", name);
   const now = await api.get(`${path}stats/`);

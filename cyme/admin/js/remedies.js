@@ -20,8 +20,8 @@ const rowsOf = ({ live }, { instances }) => instances.map((name) => live.instanc
 const taskOf = ({ api }, { task }) => api.get(api.path("cluster", "tasks", task)).catch(() => ({ uuid: task }));
 
 /**
- * By action: the label, and what a press does; its result is truthy if it changed something. A label that
- * is empty leaves the button out: the remedy lacks an argument that the user has to choose.
+ * By action: the label and the click handler, whose result is truthy if it changed something. An empty label omits the
+ * button, because the remedy lacks an argument that the user must choose.
  * @type {Record<string, (remedy: any) => [string, (context: any) => Promise<any>]>}
  */
 const CHANGES = {

@@ -6,11 +6,11 @@
                                            again; empty values leave it
    current()                            { screen, params, query }
 
-   A screen is a module of screens/: { mount(root, context) } where mount returns what takes it
-   down, or a promise of that. context: { params, query, api, live, go, href, setQuery, takeQuery,
+   A screen is a module of screens/: { mount(root, context) } where mount returns the unmount function,
+   or a promise of it. context: { params, query, api, live, go, href, setQuery, takeQuery,
    session, setTitle, logIn, signal }. params: the segments after the screen's name, decoded; query:
-   URLSearchParams as they were when it was mounted; takeQuery(name): what the address asks for once,
-   as whoever loads the screen again does not mean another; signal: aborted when the screen goes. */
+   URLSearchParams as they were when it was mounted; takeQuery(name): reads and removes a parameter, so that a
+   reload does not repeat its action; signal: aborted at unmount. */
 
 const ROOT = "/admin/";
 
@@ -50,7 +50,7 @@ export function setQuery(changes) {
   history.replaceState(null, "", location.pathname + (text ? `?${text}` : ""));
 }
 
-/** Begins to listen; route is called with every change of the address. */
+/** Calls route at every change of the address. */
 export function startRouting(route) {
   onRoute = route;
   addEventListener("popstate", () => route({ isBack: true }));

@@ -1,4 +1,4 @@
-/* More or fewer workers for a queue, as "cyme scale --like" makes them.
+/* Adds and removes workers of a queue, as "cyme scale --like" does.
 
    await consumersOf(context, { app, name })   the instances that are set to consume from a queue
    await addWorker(context, queue, until)      -> the new instance; with until ("1h") it is temporary

@@ -1,9 +1,9 @@
 /* Actions on schedules.
 
    await sendRun(context, row)          sends its task once more, now -> the id of the task
-   await runNow(context, row)           the same, with a message that leads to the task
+   await runNow(context, row)           the same, with a toast that links to the task
    await setPaused(context, row, true)
-   isPausedHere(row)                    whether that can be done here, not in Django's tables only
+   isPausedHere(row)                    false if only Django's tables can pause it
    await removeSchedule(context, row)   -> true if it is deleted */
 
 import { confirm } from "./dialog.js";

@@ -1,7 +1,7 @@
 /* The form that creates and changes schedules.
 
    await editSchedule(context, { app, before, tag })      -> the schedule, undefined if nothing was done
-       before: the schedule that is to change, with its tag */
+       before: the schedule to change, with its tag */
 
 import { appNames } from "./app-names.js";
 import { check, field, openDialog } from "./dialog.js";
@@ -112,7 +112,7 @@ function scheduleForm({ api, live }, wantedApp, before) {
   };
   fields.app.input.addEventListener("change", suggest);
   suggest();
-  // Until somebody names it, it is called as its task.
+  // The name follows the task until the user edits it.
   let isNamed = false;
   fields.name.input.addEventListener("input", () => (isNamed = true));
   fields.task.input.addEventListener("input", () => {
@@ -226,7 +226,7 @@ function readRunFields(fields) {
   return { values, faults };
 }
 
-/** When it runs: one of four ways to say so is shown, and counts. */
+/** The timing fields. Only the selected one of the four kinds is shown and read. */
 function whenFields(before) {
   const [unit, size] = unitOf(before?.every ?? 300);
   const [event, latitude, longitude] = before?.solar?.split(" ") ?? ["sunset"];

@@ -1,23 +1,23 @@
-/* How the runs of schedules went, and when they have to be asked for again.
+/* The outcomes of schedule runs, and when to reload them.
 
-   runBadge(run)            the state of a run's task; "unknown" where nobody heard of it
+   runBadge(run)            the state of a run's task; "unknown" if it is not in the history
    isSent(run)              false for one that was skipped or refused: it has no task
    delayOf(run)             until a worker took it, or until now; null where that is not known
-   troubleOf(row)           "failed", "late", "unknown", or "" for a schedule that goes well
-   isStale(row)             whether its runs have moved on since they were asked for
+   troubleOf(row)           "failed", "late", "unknown", or "" for a healthy schedule
+   isStale(row)             whether its runs need a reload
 
    const unsent = new UnsentRuns(context, changed)       changed() is called when there are more of them
    unsent.marked(row)       the row, with the state SKIPPED or REFUSED and the reason at runs that were
                             not sent
    unsent.close()
 
-   Rows are those of live.schedules; runs_at is when their runs were asked for, in seconds. */
+   Rows are those of live.schedules; runs_at is when their runs were loaded, in seconds. */
 
 import { millis } from "./format.js";
 import { badge } from "./parts.js";
 import { isFinal, taskBadge } from "./task-view.js";
 
-/** A run that no worker took for so long, in seconds, is late. */
+/** A run is late if no worker has taken it after this many seconds. */
 const LATE_S = 60;
 /** A task without an event after this many seconds counts as unknown. */
 const UNHEARD_S = 60;
@@ -70,7 +70,7 @@ export class UnsentRuns {
     const hear = (events) => this.#hear(events) && changed();
     this.close = live.events.subscribe(hear);
     const query = { follow: 0, kind: "schedule.skipped,schedule.refused" };
-    // Without them such runs are unknown.
+    // If this request fails, unsent runs show as unknown.
     api.get("/events/", { query, signal }).then(hear, () => {});
   }
 

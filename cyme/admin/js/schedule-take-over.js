@@ -1,8 +1,8 @@
 /* The dialog that moves the periodic tasks of Celery beat to Cyme.
 
-   await takeOver(context, { app })     -> how many schedules there are by it, undefined if it was not done
+   await takeOver(context, { app })     -> the number of schedules taken over, undefined if it was not done
 
-   What would be done is shown first, as the application says it. */
+   The dialog first shows the result of a dry run. */
 
 import { appNames } from "./app-names.js";
 import { field, openDialog } from "./dialog.js";
@@ -12,7 +12,7 @@ import { badge, failed } from "./parts.js";
 import { toast } from "./toast.js";
 import { waiting } from "./waiting.js";
 
-/** An application may take so long to load. */
+/** An application may take this long to load. */
 const TIMEOUT_MS = 70_000;
 const DONE = {
   created: ["new", "ok"],

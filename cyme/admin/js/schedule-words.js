@@ -1,12 +1,12 @@
-/* When schedules run, as people say it.
+/* Describes the timing of schedules in words.
 
    whenTold(row)              { text: "30 2 * * *", hint: "every day at 02:30", phrase }; phrase: the hint,
-                              or the text where words would not tell it
-   cronTold("0 8 * * mon")    "on Monday at 08:00"; "" for what takes more words than it has characters
+                              or the text if it has no wording
+   cronTold("0 8 * * mon")    "on Monday at 08:00"; "" for a complex expression
    everyTold(300)             "every 5 minutes"
    solarTold("dusk_civil 48.2 16.4")    "at civil dusk (48.2, 16.4)"
-   isOver(row)                true for what runs once, and did
-   unitOf(300)                ["minutes", 60]: the largest in which seconds are a whole number */
+   isOver(row)                true for a one-time schedule that has run
+   unitOf(300)                ["minutes", 60]: the largest unit that divides the seconds */
 
 import { dayIn } from "./format.js";
 
@@ -42,7 +42,7 @@ const SHORT_FORMS = {
   "@yearly": "0 0 1 1 *",
   "@annually": "0 0 1 1 *",
 };
-/** More times than that are read more easily in the expression itself. */
+/** With more times of day, the expression itself is easier to read. */
 const TIMES_MAX = 4;
 
 /** Whether a schedule that runs once has done so. */
@@ -61,7 +61,7 @@ export function whenTold(row) {
   }
   const words = cronTold(row.cron);
   const at = row.next_runs[0]?.at ?? Date.now() / 1000;
-  // Hours mean nothing without their zone, where that is not the reader's.
+  // Name the zone if it differs from the user's.
   const isElsewhere = /\d:|^$/.test(words) && dayIn(at) !== dayIn(at, row.timezone);
   const inZone = (told) => [told, isElsewhere && `in ${row.timezone}`].filter(Boolean).join(", ");
   return { text: row.cron, hint: inZone(words), phrase: inZone(words || row.cron) };
@@ -115,7 +115,7 @@ function timesTold(minute, hour) {
   return listed(hours.map((each) => `${each.padStart(2, "0")}:${minute.padStart(2, "0")}`));
 }
 
-/** Returns "" for every day, null for what is not simple. */
+/** Returns "" for every day, and null for a complex expression. */
 function daysTold(day, month, weekday) {
   if (day === "*" && month === "*") return weekday === "*" ? "" : weekdaysTold(weekday);
   if (!isNumber(day) || weekday !== "*") return null;

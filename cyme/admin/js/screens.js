@@ -1,9 +1,9 @@
-/* Which screens there are: their names in addresses, in the navigation and in the palette.
+/* The screens, with their names in addresses, in the navigation and in the palette.
 
-   SCREENS   [{ name, label, icon, key, group, load }]; key: the second of "g" and it
+   SCREENS   [{ name, label, icon, key, group, load }]; key: the shortcut after "g"
    screenNamed(name)   one of them, undefined where there is none
 
-   load is asked when the screen is opened first, so that the page starts with little. */
+   load imports a screen when it is first opened, so that the page starts quickly. */
 
 const screen = (name, label, key, group, load = () => import(`./screens/${name}.js`)) => ({
   name,
@@ -14,7 +14,7 @@ const screen = (name, label, key, group, load = () => import(`./screens/${name}.
   load,
 });
 
-/** A list of things at /admin/<name>/, and below it each of them, named by so many words. */
+/** A list at /admin/<name>/, with detail screens below it. `words` path segments name an item. */
 const things = (name, label, key, words) =>
   screen(name, label, key, "Work", async () => {
     const [list, detail] = await Promise.all([

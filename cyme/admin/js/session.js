@@ -6,7 +6,7 @@
    await session.load()         asks the branch; throws a Problem (401: a login is needed)
    await session.begin(token)   logs in      await session.end()   logs out
    session.onChanged = () => {}   called when another tab of this browser logged in or out: the
-                                tabs share their cookie, so this one is somebody else now */
+                                tabs share their cookie, so this tab's user has changed */
 
 import { api } from "./api.js";
 

@@ -16,7 +16,7 @@ import { session } from "./session.js";
 import { toast } from "./toast.js";
 
 const REFRESH_MS = 5_000;
-/** A short gap in the stream is not worth a word. */
+/** A shorter gap in the stream shows no banner. */
 const LOST_FOR_MS = 1_500;
 
 const CONNECTION = {
@@ -243,7 +243,7 @@ export class Shell {
       await this.#mount(module, root, { params, query }, turn);
     } catch (error) {
       if (turn !== this.#turn || error.name === "AbortError") return;
-      // Since its branch was upgraded a page may have old parts and new ones, which do not fit.
+      // After an upgrade of the branch, the page may mix old and new modules, so reload it.
       if (!isFirst && (await api.get("/admin/session/").catch(() => null))) return void location.reload();
       console.error(`The screen ${name} failed`, error);
       fill(
@@ -306,7 +306,7 @@ export class Shell {
     document.title = `${title} · ${session.branch} · Cyme`;
   }
 
-  // --- small things ------------------------------------------------------------------------------
+  // --- helpers -----------------------------------------------------------------------------------
 
   #skip(event) {
     event.preventDefault();
@@ -389,7 +389,7 @@ const TOLD = {
 
 let route = (_how) => {};
 
-/** All keys that are in use, by their groups, and what more is given. */
+/** Lists all shortcuts by group, followed by `more`. */
 export function keyList(...more) {
   return h(
     "div",

@@ -96,7 +96,7 @@ export class Store extends Told {
     this.#newer = new Set();
   }
 
-  /** Takes a whole list; rows that are not in it are gone. */
+  /** Replaces all rows, except those that changed since expect(). */
   replace(rows) {
     const newer = this.#newer ?? new Set();
     this.#newer = null;
@@ -156,7 +156,7 @@ export class Events extends Told {
     return this.#events;
   }
 
-  /** Takes events, the oldest first; those that are known already are left out. */
+  /** Adds events, given oldest first, and skips known ones. */
   add(events) {
     const fresh = events.filter((event) => !this.#ids.has(idOf(event)));
     if (!fresh.length) return;

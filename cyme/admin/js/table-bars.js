@@ -18,7 +18,7 @@ export function tally(noun, many = `${noun}s`) {
   };
 }
 
-/** Returns the bar of what can be done with the selected rows: { node, update(keys) }. */
+/** Returns the bar of actions on the selected rows: { node, update(keys) }. */
 export function selectionBar(table, noun, actions) {
   const words = h("strong", { id: uniqueId("selected") });
   const node = h(

@@ -1,8 +1,8 @@
-/* The head of a table: what its columns are called, which one it is sorted by, and a box for all rows.
+/* A table's header: column titles, the sort indicator, and a checkbox for all rows.
 
    const head = new TableHead({ label, columns, selectable, sorted, selected });
    head.node                              its <tr>
-   sorted(column)  selected(isChecked)    are called when somebody presses
+   sorted(column)  selected(isChecked)    are called on a click
    head.markSort({ by, down })   head.markSelected({ all, some }) */
 
 import { h, icon } from "./dom.js";

@@ -7,8 +7,8 @@
 
    Laws:
     - a row without a value comes last, whichever way the column is sorted;
-    - figures in words count as figures: w9 comes before w10;
-    - news that change no place leave the order alone, for finding it costs most. */
+    - digits in strings sort as numbers: w9 comes before w10;
+    - an update with the same sort values keeps the order, because sorting is the main cost. */
 
 const collator = new Intl.Collator("en", { numeric: true, sensitivity: "base" });
 
@@ -50,7 +50,7 @@ export class RowOrder {
     return pairs.map(([, key]) => key);
   }
 
-  /** Notes the place of every key among the keys, once: comparing words is slow. */
+  /** Ranks the keys once, because comparing strings is slow. */
   #rank(keys) {
     if (keys.length === this.#ranks.size && keys.every((key) => this.#ranks.has(key))) return;
     keys.sort((a, b) => collator.compare(String(a), String(b)));

@@ -46,7 +46,7 @@ export class DrawnRow {
   }
 }
 
-/** The class that the cells of a column and its head have. */
+/** The CSS class of a column's cells and header. */
 export function classOf(column) {
   return `${column.align === "end" ? "end " : ""}${column.class ?? ""}`;
 }

@@ -1,12 +1,12 @@
-/* Which rows of a table are selected: only ones that are shown.
+/* The selected rows of a table. Rows that the filter hides cannot be selected.
 
-   const selection = new RowSelection(order, (keys) => {});     told after each change
+   const selection = new RowSelection(order, (keys) => {});     called after each change
    selection.keys                     a Set
    selection.set(keys)   selection.clear()
-   selection.toggle(key)              and the next stretch begins there
-   selection.extend(key, from)        all from where the last stretch began, or else from `from`
-   selection.trim()                   what is not shown any more is not selected
-   selection.isWhole                  all that is shown is selected */
+   selection.toggle(key)              also sets the anchor of a range
+   selection.extend(key, from)        selects the range from the anchor, or else from `from`
+   selection.trim()                   deselects rows that are no longer shown
+   selection.isWhole                  all shown rows are selected */
 
 export class RowSelection {
   keys = new Set();

@@ -1,17 +1,17 @@
-/* Which rows of a table are visible: of a long one only those have elements.
+/* Virtual scrolling: in a long table, only the visible rows have elements.
 
    const visible = new VisibleRows({ node, body, span, layout });
                                        span: how many columns there are
                                        layout() is called when other rows may be visible
-   visible.above, visible.below            parts of the table that are as high as what is not drawn
-   visible.isLong(total)                 only a part of so many rows is drawn
-   visible.range(total)                  [from, to], the places of the rows to be drawn
-   visible.pad([from, to], total)        puts what is not drawn above and below
-   visible.measure()                     learns how high a row is
+   visible.above, visible.below            spacers with the height of the undrawn rows
+   visible.isLong(total)                 whether only some rows are drawn
+   visible.range(total)                  [from, to], the indexes of the rows to draw
+   visible.pad([from, to], total)        sizes the spacers
+   visible.measure()                     measures the row height
    visible.scrollTo(place)   visible.close()
 
-   The rows of one table are equally high, so their place can be reckoned. What scrolls is the
-   element around the table that has `data-scroll`. */
+   The rows of one table are equally high, so their positions can be computed. The scroll container is
+   the table's ancestor with `data-scroll`. */
 
 import { h } from "./dom.js";
 
@@ -77,7 +77,7 @@ export class VisibleRows {
     }
   }
 
-  /** Brings the row at a place to the middle of what is seen. */
+  /** Scrolls the row at an index to the middle of the viewport. */
   scrollTo(place) {
     if (!this.#scroller) return;
     const view = this.#scroller.getBoundingClientRect();
@@ -92,7 +92,7 @@ export class VisibleRows {
     this.#scroller = null;
   }
 
-  /** Where the first row of all is, or would be. */
+  /** The position of the first row, whether it is drawn or not. */
   #top() {
     return (this.above.hidden ? this.#body : this.above).getBoundingClientRect().top;
   }

@@ -1,47 +1,46 @@
-/* Tables of rows that live: sorted, filtered, selected, walked by keys, and drawn only where seen.
+/* Live tables with sorting, filters, selection, keyboard navigation and virtual scrolling.
 
    const table = createTable({
-     label: "Instances",               read out, not seen
+     label: "Instances",               for screen readers
      key: (row) => row.name,
      columns: [{
        id: "state", label: "State",
-       value: (row) => row.state,      what is sorted by; a text, a number, or null (last)
-       render: (row) => node,          what is shown; the value without it. Node, text, or a list
-       watch: (row) => text,           the cell is drawn again when this changes; the value without
-                                       it (an object's identity never counts, so name what is shown)
+       value: (row) => row.state,      the sort value: a text, a number, or null (last)
+       render: (row) => node,          the content; defaults to the value. Node, text, or a list
+       watch: (row) => text,           the cell is drawn again when this changes; defaults to the value
+                                       (an object's identity never counts, so name what is shown)
        align: "end",                   for figures
        head: true,                     the row's name: <th scope="row">
-       sortable: true, first: "down"   which way the first press on its head sorts
+       sortable: true, first: "down"   the direction of the first click on its header
        hide: "narrow" | "medium",      left out where there is little room
        card: "wide" | "none",          on a phone: over the whole width, or left out
        width: "8rem", class: "mono",
      }],
      sort: { by: "name", down: false }, onSort: ({ by, down }) => {},
      selectable: true, onSelect: (keys) => {},        a Set of keys; only rows that are shown
-     open: (row) => {},                               Enter, or a press on the row
+     open: (row) => {},                               Enter, or a click on the row
      tone: (row) => "bad",                            a mark at the row's edge, optional
      empty: () => node,                               there are no rows at all
      nothing: () => node,                             the filter hides them all
    });
    root.append(table.node);
    table.setRows(rows)               all rows; the same keys keep their elements
-   table.change(rows, goneKeys)      rows that changed or came, keys that went
+   table.change(rows, goneKeys)      changed or new rows, and removed keys
    table.filter((row) => true)       null shows all
-   table.redraw()                    what cells show beside their row has changed (vitals)
-   table.retell()                    so has what the table says when it has no rows
+   table.redraw()                    call it when data outside the rows has changed (vitals)
+   table.retell()                    redraws the message of an empty table
    table.sortBy("name", false)
    table.rows()   table.shown()      all rows; those that pass the filter, in their order
-   table.drawn()                     those that have elements: all that can be seen, and a few more
+   table.drawn()                     the rows with elements: the visible ones and a few more
    table.focusRow(key)               draws it if need be
    table.selection   table.select(keys)   table.clearSelection()
-   table.destroy()                   when the screen goes
+   table.destroy()                   at unmount
 
    Keys: arrows, Home, End, PageUp, PageDown; Enter opens, Space or x selects, Shift extends,
    Ctrl or Cmd A selects all, Escape none. Over 100 rows only those that are visible have elements.
 
-   Which rows there are and how they are walked is decided here; table-order.js knows their order,
-   table-selection.js which are selected, table-visible.js which are visible, table-head.js and
-   table-row.js draw. */
+   This file keeps the rows and handles input. table-order.js sorts, table-selection.js selects,
+   table-visible.js finds the visible rows, and table-head.js and table-row.js draw. */
 
 import { fill, h } from "./dom.js";
 import { empty as emptyState } from "./parts.js";
@@ -248,7 +247,7 @@ class Table {
     this.#table.toggleAttribute("data-virtual", isLong);
     if (isLong) this.#table.setAttribute("aria-rowcount", String(keys.length + 1));
     else this.#table.removeAttribute("aria-rowcount");
-    // Asking for a height makes the browser reckon the whole layout: only where rows came.
+    // Measuring forces a layout, so do it only after rows were added.
     if (isLong && isMoved) this.#visible.measure();
   }
 
@@ -305,7 +304,7 @@ class Table {
     this.#head.markSelected({ all: this.#selection.isWhole, some: this.selection.size > 0 });
   }
 
-  /** One row alone is reached by the tabulator: the active one, or else the first. */
+  /** Only one row is a tab stop: the active one, or else the first. */
   #markActive() {
     if (!this.#options.open && !this.#options.selectable) return;
     const active = this.#active ?? this.#body.firstElementChild?.cymeKey;
@@ -315,7 +314,7 @@ class Table {
     }
   }
 
-  // --- pointing and walking ----------------------------------------------------------------------
+  // --- mouse and keyboard ------------------------------------------------------------------------
 
   #click(event) {
     const row = event.target.closest("tr");
@@ -323,7 +322,7 @@ class Table {
     const key = row.cymeKey;
     if (event.target.closest("td.tick")) {
       event.preventDefault();
-      // The box shows what is selected once the press is over.
+      // Select after the click, because preventDefault() resets the checkbox.
       setTimeout(() => (event.shiftKey ? this.#selection.extend(key) : this.#selection.toggle(key)));
     } else if (!event.target.closest(QUIET)) {
       if (event.shiftKey && this.#options.selectable) {

@@ -1,10 +1,10 @@
-/* The fields of a form that say which task is sent, and with what.
+/* The form fields for a task's name and arguments.
 
-   const task = taskField({ name: "task", value: "" })     with proposals once it is told of an app:
+   const task = taskField({ name: "task", value: "" })     suggests an app's tasks after:
    await task.suggest(api, app)
    const fields = argumentFields({ args: [7], kwargs: {} })
    readArguments(fields)                        { values, faults }, by parameter
-   readJson(field, isRight, "A JSON list.")     { value, fault }: nothing where nothing is written */
+   readJson(field, isRight, "A JSON list.")     { value, fault }: both undefined for an empty field */
 
 import { field } from "./dialog.js";
 import { fill, h, optionNodes, uniqueId } from "./dom.js";

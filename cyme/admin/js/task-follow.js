@@ -1,7 +1,7 @@
-/* Follows one task until nothing more becomes of it.
+/* Follows one task until it reaches a final state.
 
    const follow = new TaskFollow({ api, app, uuid, changed(state) {} });    app: "" where it is not known
-   follow.node          the state, how it went, and at last the result
+   follow.node          the state, the history, and finally the result
    follow.close() */
 
 import { fill, h } from "./dom.js";
@@ -77,7 +77,7 @@ export class TaskFollow {
     }
   }
 
-  /** To read a result costs the branch more than to look at the events, which report the end too. */
+  /** Reading a result costs the branch more than reading events, which also report the end. */
   async #untilAskedAgain() {
     for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
       await pause(LOOK_MS);
@@ -147,7 +147,7 @@ export class TaskFollow {
         seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
         ["Last event", time(seen.at)],
         seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
-        // The result tells it at length; there is none where an app keeps its results elsewhere.
+        // A result shows the exception in full, but an app may keep its results elsewhere.
         seen.exception && !this.hasResult
           ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
           : null,
@@ -185,7 +185,7 @@ export class TaskFollow {
     try {
       this.sighting = (await this.#seen()) ?? this.sighting;
     } catch {
-      // The result is there, and that is what was asked for.
+      // The history is optional once the result has arrived.
     }
     this.close();
     this.#draw();

@@ -10,7 +10,7 @@ import { IN_CHORD } from "./task-actions.js";
 import { toast } from "./toast.js";
 
 const POLL_MS = 1_000;
-/** To group failures costs more than to ask for the progress. */
+/** Grouping failures costs more than reading the progress. */
 const POLLS_PER_OUTCOME = 3;
 const RATE = 100;
 const RATE_MAX = 10_000;
@@ -72,7 +72,7 @@ function selection({ q, app, queue, name, instance, failure }, period) {
   return parts.length ? `These are the tasks ${parts.join(" ")}.` : "";
 }
 
-/** Waits until each broker was looked through, and returns the sums. */
+/** Waits until each broker has been searched, and returns the sums. */
 async function counted(api, path, begun) {
   let retries = begun;
   while (retries.some((each) => each.state === "running")) {

@@ -1,4 +1,4 @@
-/* How long a task waited, was held by its worker and ran, as a bar of parts.
+/* A stacked bar of a task's time in the queue, at the worker, and running.
 
    const line = taskTimeline();   line.node   line.update(task) */
 
@@ -28,7 +28,7 @@ function partsOf(task) {
   return PARTS.flatMap(([name, from, to, tone]) => {
     const began = millis(task[from]);
     const ended = task[to] ? millis(task[to]) : isOver ? NaN : Date.now();
-    // A part that goes on is the last one: what would follow it has no beginning.
+    // The phases after the current one have no start, and are skipped.
     if (Number.isNaN(began) || Number.isNaN(ended) || ended < began) return [];
     const seconds = (ended - began) / 1000;
     return [{ name, value: Math.max(seconds, 0.001), text: duration(seconds), tone }];

@@ -29,14 +29,14 @@ export function taskBadge(state) {
   return badge(word, tone, String(state));
 }
 
-/** Whether nothing more will become of it. */
+/** Whether a task's state is final. */
 export function isFinal(state) {
   return ["SUCCESS", "SUCCEEDED", "FAILURE", "FAILED", "REVOKED", "REJECTED", "LOST"].includes(
     String(state).toUpperCase(),
   );
 }
 
-/** A result: of a queued URL the response that the worker got, of any other task its value. */
+/** Shows a result: the HTTP response of a URL task, or the value of any other task. */
 export function resultView({ state, result, traceback }) {
   if (state === "FAILURE" || traceback) return failureView(result, traceback);
   if (isResponse(result)) return responseView(result);

@@ -6,6 +6,6 @@
     const kept = localStorage.getItem("cyme-theme");
     if (kept === "light" || kept === "dark") document.documentElement.dataset.theme = kept;
   } catch {
-    // A browser that keeps nothing follows the system.
+    // Without storage, the theme follows the system.
   }
 })();

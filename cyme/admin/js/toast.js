@@ -4,7 +4,7 @@
    toast("Queue purged", { detail: "12 messages are gone.", action: { label: "Undo", run } })
    toast.problem(error, "w1 was not started")     an error of the API: title, detail, stays longer
 
-   Errors stay until they are closed, others go after a while unless they are pointed at. */
+   Errors stay until they are closed, and other toasts expire unless the pointer is on them. */
 
 import { fill, h, icon } from "./dom.js";
 
@@ -69,7 +69,7 @@ toast.problem = (error, title) => {
   });
 };
 
-/** Removes all messages; for whoever logs out. */
+/** Removes all toasts at logout. */
 export function clearToasts() {
   for (const region of [polite, urgent]) if (region) fill(region);
 }

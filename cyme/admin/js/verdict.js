@@ -1,11 +1,11 @@
-/* The diagnosis of the whole cluster, kept fresh: the same as `cyme status` and `cyme why` print.
+/* The diagnosis of the whole cluster, kept up to date, as `cyme status` and `cyme why` print.
 
    const verdict = verdictPanel(context);   verdict.node   verdict.update()   verdict.destroy() */
 
 import { h, refill } from "./dom.js";
 import { notice, panel } from "./parts.js";
 
-/** A diagnosis asks every worker, so it is repeated this seldom, and sooner only after a change. */
+/** A diagnosis asks every worker, so it repeats rarely, and sooner only after a change. */
 const PERIOD_MS = 20_000;
 const SOON_MS = 3_000;
 

@@ -13,7 +13,7 @@ const EFFECTS = {
 /**
  * The differences between a representation and the values that are to be sent.
  *
- * Args: noun `app` or `instance`; before the representation; changes by name; app that of an
+ * Args: noun `app` or `instance`; before the representation; changes by name; app the app of an
  *   instance, null if it is not known.
  * Returns: `[{ field, from, to, effect, told }]`, from and to as people read them.
  */
@@ -29,7 +29,7 @@ export function differences(noun, before, changes, app = null) {
     });
 }
 
-/** Whether an instance says it itself; what an app says is always its own. */
+/** Whether an instance sets the field itself. Always true for an app. */
 function isOwn(field, row) {
   return row.own === undefined || field.kind === "names" || row.own.includes(field.name);
 }
@@ -78,7 +78,7 @@ export function changesBetween(noun, before, now) {
   return changes;
 }
 
-/** Two environments, only what differs, names without values. */
+/** Returns the variables that differ between two environments, without their values. */
 function envPair(was, after) {
   const names = [...new Set([...Object.keys(was), ...Object.keys(after)])].sort();
   const from = [];
@@ -92,10 +92,10 @@ function envPair(was, after) {
 }
 
 /**
- * What changes do to instances.
+ * Returns the effects of changes on instances.
  *
- * Args: diffs; instances their representations; ofApp whether the changes are of their app, which
- *   an instance does not follow in what it says itself.
+ * Args: diffs; instances their representations; ofApp whether the changes are of their app, and so
+ *   skip the fields that an instance sets itself.
  * Returns: `{ restarting, starting, stopping, adjusting, waiting }`, each a list of names;
  *   `waiting` are those that do not run and take the change at their next start.
  */

@@ -1,9 +1,9 @@
-/* Editing an app or an instance: a form, then what the change would do, then the change.
+/* Edits an app or an instance: a form, a review of the effects, then the write.
 
    await editWorker({ noun: "app", path, name, api, live, session })   -> the new representation,
    or undefined if nothing was changed.
 
-   What is written is written only over what was read: if somebody else was faster, both changes
+   The write uses If-Match. If another user wrote first, both changes
    are shown side by side. */
 
 import { Problem } from "./api.js";
@@ -41,7 +41,7 @@ function toldOf(row) {
   return row.told && !row.told.includes("broker") ? { ...row, broker: null } : row;
 }
 
-/** Shows what the form asks for; returns the new representation, false if the form is to go on. */
+/** Reviews the changes. Returns the new representation, or false to keep the form open. */
 async function review(edit) {
   const { values, faults } = edit.form.read();
   check(faults);
@@ -74,7 +74,7 @@ async function apply(edit, changes, diffs) {
   }
 }
 
-/** Somebody else was faster: shows both changes, and asks which is to be. */
+/** Another user wrote first: shows both changes, and asks which to keep. */
 async function settle(edit, changes, mine) {
   const now = await edit.api.request("GET", edit.path);
   const theirs = differences(

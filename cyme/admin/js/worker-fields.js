@@ -35,9 +35,7 @@ export function canGrow(pool) {
   return GROWING_POOLS.includes(pool || "prefork");
 }
 
-/**
- * What is wrong with a name of an app, an instance or a queue; '' if nothing is.
- */
+/** Returns the error in the name of an app, instance or queue, or ''. */
 export function nameFault(name) {
   if (!name) return "Enter a name.";
   if (name.length > NAME_CHARS_MAX) return `Use at most ${NAME_CHARS_MAX} characters.`;
@@ -94,7 +92,7 @@ export function shownValue(field, value) {
   return textOf(field, value) || "none";
 }
 
-/** A URL without its password, or several, separated by ';'. What stands before the last '@' counts. */
+/** Masks the password, up to the last '@', in a URL or in several separated by ';'. */
 export function maskedUrl(url) {
   return url
     .split(/;(?=[a-z][a-z0-9+._-]*:\/\/)/i)
@@ -103,9 +101,9 @@ export function maskedUrl(url) {
 }
 
 /**
- * The value that a text of the form stands for, as it is sent.
+ * Parses a field's text into the value to send.
  *
- * Returns `{ value }`, or `{ fault }` with words that tell what to write instead.
+ * Returns `{ value }`, or `{ fault }` with a message that says what to write instead.
  */
 export function readText(field, text, before) {
   const trimmed = text.trim();
@@ -191,7 +189,7 @@ function readBroker(text, field, before) {
   return { value: { url: text, password } };
 }
 
-/** An application names its queues as it likes, so only the branch can check these names. */
+/** An application may use any queue names, so only the branch can check them. */
 function readNames(text) {
   return { value: [...new Set(text.split(/[,\s]+/).filter(Boolean))].sort() };
 }

@@ -1,11 +1,11 @@
-/* The form of how workers are run, of an app or of an instance.
+/* The form for the worker settings of an app or an instance.
 
    const form = new WorkerForm({ noun: "app", before, app, role, queues, lead });
-       before: what is edited, {} for something new; app: that of an instance, where it is known;
+       before: the edited object, {} for a new one; app: an instance's app, if known;
        queues: names to suggest; lead: elements that come first
    form.element
    form.fields      by parameter, as dialogs take them
-   form.read()      { values, faults }: what was changed, and what is wrong with it, by parameter */
+   form.read()      { values, faults }: the changed values and their errors, by parameter */
 
 import { field } from "./dialog.js";
 import { h } from "./dom.js";
@@ -102,12 +102,12 @@ export class WorkerForm {
     });
     made.input.classList.toggle("is-secret", kind === "env" && text !== "");
     made.node.classList.toggle("field-wide", WIDE.has(kind));
-    // As the browser has it: what was not touched is not sent.
+    // Store the value as the browser normalized it, so that an untouched field is not sent.
     made.input.dataset.before = made.input.value;
     return made;
   }
 
-  /** The text of a field: what is said here; what follows from the app stays empty. */
+  /** The initial text of a field. It is empty if the value comes from the app. */
   #text(spec) {
     const { own } = this.#before;
     if (own !== undefined && spec.kind !== "names" && !own.includes(spec.name)) return "";

@@ -166,7 +166,7 @@ class AlertsScreen {
     if (saved) await this.#test(saved.name);
   }
 
-  /** A new target must not replace another one: its URL could not be brought back. */
+  /** A new target must not replace another, whose URL could not be recovered. */
   async #freeName(given, url) {
     const { api } = this.#context;
     const taken = new Set((await api.get(api.path(...PATH))).map((each) => each.name));

@@ -1,6 +1,6 @@
-/* The branches: how each does, and what can be done with it.
+/* The branches: their state and their actions.
 
-   This screen is the model of the others: a head, a table that lives from a store, a bar of filters
+   This screen is the model of the others: a head, a table that follows a store, a bar of filters
    that is kept in the address, actions in dialogs, and an unmount that ends every subscription. */
 
 import { confirm, openDialog } from "../dialog.js";
@@ -162,7 +162,7 @@ function mountAll(root, { api, live, go, href, query, setQuery, session }) {
   };
 }
 
-/** Whether there is a page of its own to go to: not of this one, and not of one that is gone. */
+/** Whether to link to a branch's page: not for this branch, or for one that is gone. */
 const hasPage = (row, session) => row.url && row.id !== session.branch && ["alive", "suspect"].includes(row.state);
 
 /** A live branch sorts as the most recently seen. */
@@ -287,7 +287,7 @@ function story(branch) {
   return null;
 }
 
-/** Returns the two panels of facts, each kept fresh by its update. */
+/** Returns the two panels of facts, each with its update function. */
 function detailsOf(row, { live, href, session }) {
   const vitals = () => live.vitals.get()?.branches?.[row().id];
   const instances = () => vitals()?.instances ?? row().instances;

@@ -12,7 +12,7 @@ import { tally } from "../table-bars.js";
 
 const KEPT_MAX = 2_000;
 const LISTED = 1_000;
-/** Celery's own events may come by the thousand; so many are kept beside the others. */
+/** Task events may come by the thousand, so they have their own limit. */
 const TASKS_KEPT_MAX = 500;
 
 const KINDS = [
@@ -240,7 +240,7 @@ class EventsScreen {
     );
   }
 
-  // --- what is there -----------------------------------------------------------------------------
+  // --- data --------------------------------------------------------------------------------------
 
   async #load() {
     const { api } = this.#context;
@@ -304,7 +304,7 @@ class EventsScreen {
     const message = (event) => {
       fresh.push(event);
       if (fresh.length > 1) return;
-      // Many at a time are drawn once.
+      // Draw a burst of events once.
       setTimeout(() => {
         const taken = fresh;
         fresh = [];
@@ -315,7 +315,7 @@ class EventsScreen {
     this.#tasks = source;
   }
 
-  // --- what is shown -----------------------------------------------------------------------------
+  // --- display -----------------------------------------------------------------------------------
 
   #set(name, value) {
     this.#filters[name] = value;

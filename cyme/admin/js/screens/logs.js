@@ -1,4 +1,4 @@
-/* The logs of one instance or of a few, followed.
+/* Follows the logs of one or a few instances.
 
    /admin/logs/?instance=w1,w2&lines=200&since=900&q=/timeout|refused/&only=1&wrap=0 */
 
@@ -18,7 +18,7 @@ import { loaded, waiting } from "../waiting.js";
 /** Each followed log is polled by itself. */
 const FOLLOWED_MAX = 8;
 
-/** Several logs are there once all are open and nothing has come for a while, or at last so late. */
+/** Several logs are shown when all are open and quiet for GATHER_MS, or after GATHER_MS_MAX. */
 const GATHER_MS = 300;
 const GATHER_MS_MAX = 4_000;
 
@@ -48,7 +48,7 @@ export async function mount(root, context) {
   return () => screen.close();
 }
 
-/** The instances that the address names, by themselves or by their app. */
+/** The instances that the address names, directly or by their app. */
 function wanted({ query, live }) {
   const named = (query.get("instance") ?? "").split(",").filter(Boolean);
   return [...new Set([...named, ...live.instances.ofApp(query.get("app")).map((row) => row.name)])];
@@ -239,7 +239,7 @@ class Logs {
     });
   }
 
-  /** Holds what several logs have already, so that it can be shown in the order of its writing. */
+  /** Buffers the first lines of several logs, to show them in chronological order. */
   #gather(names) {
     clearTimeout(this.gathering);
     this.gathered = names.length > 1 ? new Map(names.map((name) => [name, []])) : null;
@@ -353,7 +353,7 @@ class Logs {
     this.context.setQuery({ wrap: this.wraps ? "" : "0" });
   }
 
-  /** Reads the logs anew. */
+  /** Reloads the logs. */
   #again(changes) {
     Object.assign(this, changes);
     this.context.setQuery(changes);
@@ -375,7 +375,7 @@ class Logs {
 
 const CHOICES_MAX = 100;
 
-/** A dialog to choose instances from; goes to their logs. */
+/** Asks for instances, and opens their logs. */
 function chooseInstances({ live, go, href }, chosen) {
   const picked = new Set(chosen.filter((name) => live.instances.get(name)));
   const list = h("ul", { class: "choice-list" });

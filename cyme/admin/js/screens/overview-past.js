@@ -50,7 +50,7 @@ export async function pastOverview(context, period) {
   ];
 }
 
-/** A period that nobody watched must not pass for a calm one. */
+/** Warns of missing data, so that a gap is not mistaken for a calm period. */
 function gaps({ missing, points, since, until, step_s: step }, events) {
   const watched = points.filter((point) => point.depth !== null).length;
   const steps = (millis(until) - millis(since)) / 1000 / step;

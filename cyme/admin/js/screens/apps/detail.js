@@ -1,4 +1,4 @@
-/* One app: how its workers are run, its instances and its queues. */
+/* One app: its worker settings, instances and queues. */
 
 import { applicationView } from "../../application-view.js";
 import { namesTold } from "../../diff-view.js";

@@ -1,4 +1,4 @@
-/* One instance: how it fares, what it consumes, how it is run, and what happened to it. */
+/* One instance: its status, queues, settings and events. */
 
 import { actionButton } from "../../action-dialogs.js";
 import { field } from "../../dialog.js";
@@ -193,7 +193,7 @@ class InstanceScreen {
       facts([
         ["App", link(row.app, href("apps", row.app))],
         ["Branch", h("span", {}, link(row.branch, href("branches", row.branch)), row.pinned ? " (pinned)" : "")],
-        // The state is as old as the branch's process, and the worker may be older.
+        // Show the worker's start, because `since` is reset when the branch restarts.
         row.state === "running"
           ? ["Started", this.usage.started]
           : [

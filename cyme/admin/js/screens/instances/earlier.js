@@ -26,7 +26,7 @@ export function earlierWorkers(context, instance = undefined) {
     timer = setTimeout(look, ms);
   };
   const look = async () => {
-    // If the branch is away the screen says so already, and the last list stays.
+    // On an error, keep the last list. The shell reports an unreachable branch.
     const path = api.path("cluster", "earlier-workers");
     const workers = document.hidden ? null : await api.get(path, { query: { instance } }).catch(() => null);
     if (isClosed) return;

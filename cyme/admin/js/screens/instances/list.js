@@ -1,4 +1,4 @@
-/* All instances: searched, filtered, chosen, and told what to do.
+/* All instances, with search, filters, selection and actions.
 
    /admin/instances/?q=mail&state=running,disabled&app=shop&branch=b1&label=zone=a */
 

@@ -21,7 +21,7 @@ export function unmanagedWorkers(context) {
   let isClosed = false;
   let shown = "";
   const look = async () => {
-    // If the branch is away the screen says so already, and the last list stays.
+    // On an error, keep the last list. The shell reports an unreachable branch.
     const lists = ["unmanaged-workers", "adoptions"];
     const [workers, adoptions] = await Promise.all(
       lists.map((name) => (document.hidden ? null : api.get(api.path("cluster", name)).catch(() => null))),

@@ -1,4 +1,4 @@
-/* One queue: what waits in it, who consumes from it, and how it is declared. */
+/* One queue: its figures, consumers and declaration. */
 
 import { diagnosisView } from "../../diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
@@ -214,11 +214,11 @@ class QueueScreen {
     try {
       live.queues.put({ ...(await api.get(this.path, { signal })), app: this.app, is_own: true });
     } catch {
-      // It is shown as far as it is known.
+      // The screen shows the fields that it has.
     }
   }
 
-  /** Asks for the figures of this moment. */
+  /** Requests the current figures. */
   async #look() {
     try {
       this.#drawFigures(await this.context.api.get(`${this.path}stats/`, { signal: this.context.signal }));

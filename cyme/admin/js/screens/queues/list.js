@@ -1,4 +1,4 @@
-/* All queues: what waits, what comes and goes, who consumes. */
+/* All queues, with their waiting tasks, rates and consumers. */
 
 import { anApp } from "../../app-names.js";
 import { openDiagnosis } from "../../diagnosis.js";
@@ -12,7 +12,7 @@ import { workerStepper } from "../../scaling.js";
 import { createTable } from "../../table.js";
 import { tally } from "../../table-bars.js";
 
-/** A message that waits longer than that, in seconds, is worth a look. */
+/** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;
 
 export function mount(root, context) {

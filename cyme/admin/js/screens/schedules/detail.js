@@ -1,4 +1,4 @@
-/* One schedule: its next and its last runs, what it sends, and what can be done to it. */
+/* One schedule: its next and last runs, its task and its actions. */
 
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
@@ -126,7 +126,7 @@ class ScheduleScreen {
     refill(this.panels.settings, row, () => this.#settings());
   }
 
-  /** Its own clock is shown where it is not the reader's. */
+  /** Also shows the schedule's time zone if it differs from the user's. */
   #drawNext() {
     const { next_runs: runs, timezone } = this.row;
     const zone = runs.some((run) => dayIn(run.at) !== dayIn(run.at, timezone)) ? timezone : "";
@@ -284,7 +284,7 @@ class ScheduleScreen {
     ]);
   }
 
-  // --- doing -------------------------------------------------------------------------------------
+  // --- actions -----------------------------------------------------------------------------------
 
   async #run() {
     const { api, href } = this.context;

@@ -17,7 +17,7 @@ import { tally } from "../../table-bars.js";
 import { toast } from "../../toast.js";
 
 const LOOK_MS = 3_000;
-/** The same while there are schedules whose runs were never asked for. */
+/** The interval while the runs of some schedules have never been loaded. */
 const FILL_MS = 50;
 const TONES = { failed: "bad", late: "warn", unknown: "warn" };
 const STATES = {
@@ -256,7 +256,7 @@ class ScheduleList {
     this.tally.update(this.table);
   }
 
-  /** Asks for runs that have moved on, of those rows first that can be seen, and of a few at a time. */
+  /** Reloads stale runs in batches, visible rows first. */
   async #look() {
     const { live, signal } = this.context;
     let isFilling = !live.schedules.loaded;
@@ -266,13 +266,13 @@ class ScheduleList {
         const asked = await live.askForRuns(stale.map(live.schedules.key));
         isFilling = stale.slice(0, asked).some((row) => !row.runs_at);
       } catch {
-        // The bar above tells of a branch that is away.
+        // The shell's banner reports an unreachable branch.
       }
     }
     if (!signal.aborted) this.timer = setTimeout(() => void this.#look(), isFilling ? FILL_MS : LOOK_MS);
   }
 
-  /** A schedule sends tasks of an app: that comes first. */
+  /** A schedule needs an app, so offer to create one if there is none. */
   #hasApp() {
     const { live, go, href } = this.context;
     if (!live.apps.size)

@@ -1,4 +1,4 @@
-/* One task: followed until its result is there, run again, cancelled, looked into. */
+/* One task: follows it to its result, and offers to retry it, cancel it or show its stack. */
 
 import { fill, h, write } from "../../dom.js";
 import { roleRefusal } from "../../instance-actions.js";

@@ -23,7 +23,7 @@ const PAGE = 100;
 /** The list grows up to this many rows; a narrower filter reaches older tasks. */
 const ROWS_MAX = 5_000;
 const LOOK_MS = 3_000;
-/** Figures of minutes need no looks at every moment. */
+/** The chart has steps of minutes, so it is reloaded less often. */
 const LOOKS_PER_CHART = 5;
 const STATES = [
   ["", "All states"],
@@ -198,7 +198,7 @@ class TaskList {
       isSearch && privateArguments(this.context, hidden),
       Boolean(this.filters.queue) && h("p", { class: "quiet-note" }, QUEUE_NOTE),
     ]);
-    // With a filter the list comes first. It is the figures that move, so a focus in the list stays.
+    // With a filter the list comes first. Move the figures, so that the list keeps the focus.
     if (this.isFiltered && !this.list.nextSibling) this.list.after(...this.figures);
     else if (!this.isFiltered && this.list.nextSibling) this.list.before(...this.figures);
     refill(this.selects, [apps, queues, this.filters, this.hours, this.past], () => [
@@ -261,7 +261,7 @@ class TaskList {
 
   /** A search may read the whole history, so it is repeated seldom. */
   #tick() {
-    // A slow answer must not be given up for the next look, or it would never come.
+    // Do not abort a slow request for the next poll, or it would never finish.
     if (document.hidden || this.isPaused || this.looksUnderWay) return;
     if ((this.filters.q || this.filters.failure) && this.looks % LOOKS_PER_CHART) this.looks += 1;
     else void this.#look();
@@ -297,7 +297,7 @@ class TaskList {
       /** @type {Record<string, string>} */
       const query = { ...this.filters, ...this.#times() };
       const { failure, ...others } = query;
-      // Other filters ask for the list, which must stay above the fold.
+      // With other filters, keep the list above the fold.
       if (this.isFiltered && query.state !== "FAILURE") this.failures.hide();
       else if (isThorough) void this.failures.show(others, failure);
       const page = await api.request("GET", "/cluster/tasks/", { query: { ...query, limit: PAGE }, signal });
@@ -352,7 +352,7 @@ class TaskList {
       this.chart.update(perMinute(points, Number(hours)));
       this.chart.mark(await releaseMarks(this.context, { app, since: Number(hours) * 3600 }));
     } catch {
-      // The list tells of the trouble.
+      // The task list reports the error.
     }
   }
 

@@ -1,6 +1,6 @@
 /* The lines that a worker logged about one task.
 
-   const log = taskLog(context);   log.node   log.update(sighting)   reads on while the task changes */
+   const log = taskLog(context);   log.node   log.update(sighting)   reads the next lines */
 
 import { fill, h } from "../../dom.js";
 import { millis } from "../../format.js";
@@ -8,7 +8,7 @@ import { levelOf } from "../../log-lines.js";
 import { readChunk } from "../../log-stream.js";
 import { code, link, panel } from "../../parts.js";
 
-/** At most this many chunks of 256 KiB are searched at one look. */
+/** At most this many chunks of 256 KiB are searched in one update. */
 const CHUNKS_MAX = 8;
 const LINES_MAX = 500;
 /** A log has whole seconds, and its last line may follow the event of the task. */

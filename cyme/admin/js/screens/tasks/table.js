@@ -1,4 +1,4 @@
-/* Tasks one by one. */
+/* The table of single tasks. */
 
 import { h } from "../../dom.js";
 import { duration, NOTHING } from "../../format.js";
