@@ -13,20 +13,20 @@ from cyme.models.stacks import StackFrame
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import Report, RunningTasks
 
-#: What is said of a queue that does not exist.
+#: The error text for a queue that does not exist.
 MISSING = "it does not exist on the broker yet; the first worker that consumes from it creates it"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueStatus:
-    """What a broker tells of a queue when it is asked.
+    """The status of a queue, as its broker reports it.
 
     Attributes:
-        depth: How many messages wait to be delivered; None if it does not tell.
-        consumers: How many workers consume from it; None if it does not know.
-        oldest_at: When the message was sent that waits longest, as it says itself, seconds since
-            1970 UTC; None if nothing waits, or it does not say.
-        error: Why it does not tell, in words; else empty.
+        depth: How many messages wait to be delivered; None if the broker does not report it.
+        consumers: How many workers consume from the queue; None if unknown.
+        oldest_at: When the oldest message was sent, according to its header, in seconds since 1970
+            UTC; None if the queue is empty or the time is unknown.
+        error: Why the broker reports no status, in words; otherwise empty.
     """
 
     depth: int | None = None
@@ -42,18 +42,18 @@ class QueueStatus:
 class Control(Protocol):
     """Remote control of the workers on one broker; calls are made one after the other.
 
-    Every method raises ``BrokerUnavailable`` where the broker cannot be reached, or hangs. Those
-    that ask one worker raise ``DeadlineExceeded`` where it does not answer, and ``BrokerRefused``
-    with its own words where it refuses.
+    Every method raises ``BrokerUnavailable`` if the broker cannot be reached, or hangs. Methods
+    that ask one worker raise ``DeadlineExceeded`` if it does not answer, and ``BrokerRefused`` with
+    the worker's message if it refuses.
     """
 
     def poll(
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
     ) -> Mapping[str, Report]:
-        """Ask all the nodes in one broadcast; return what those say that answered in time.
+        """Ask all the nodes in one broadcast, and return the reports that arrive in time.
 
-        Of the others those are told of that have answered an earlier question since the last call.
-        With no nodes nothing is broadcast: it only makes sure that the broker answers.
+        The result also includes nodes whose answer to an earlier poll arrived since the last call.
+        With no nodes, this broadcasts nothing and only checks that the broker answers.
         """
 
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
@@ -66,16 +66,16 @@ class Control(Protocol):
         """Set a worker's concurrency limits."""
 
     def stats(self, node: str, *, timeout_s: float) -> Mapping[str, object]:
-        """Return what ``celery inspect stats`` says of a worker."""
+        """Return a worker's answer to ``celery inspect stats``."""
 
     def held(self, node: str, *, timeout_s: float) -> int:
         """Return how many tasks a worker has received and not ended."""
 
     def running_tasks(self, node: str, *, timeout_s: float) -> RunningTasks:
-        """Return what a worker runs at this moment."""
+        """Return the tasks that a worker is running."""
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
-        """Tell workers to finish their tasks and end; none of them answers to that."""
+        """Tell workers to finish their tasks and exit. Workers do not answer this command."""
 
     def ask(
         self,
@@ -85,10 +85,10 @@ class Control(Protocol):
         *,
         timeout_s: float,
     ) -> Mapping[str, object]:
-        """Give workers a command of Celery; return what those answer that do in time."""
+        """Send a Celery command to workers, and return the answers that arrive in time."""
 
     def tell_all(self, command: str, arguments: Mapping[str, object], *, timeout_s: float) -> None:
-        """Give all workers on the broker a command of Celery."""
+        """Send a Celery command to all workers on the broker."""
 
     def check_queue(self, queue: Queue, *, timeout_s: float) -> None:
         """Try the declaration of a queue, so that a bad one harms no worker.
@@ -102,17 +102,17 @@ class Control(Protocol):
 
 
 class Inspections(Protocol):
-    """Asks workers what they do, for somebody who wants to know why something is stuck."""
+    """Inspects workers, to diagnose why something is stuck."""
 
     def inspect(self, broker: Broker, nodes: Sequence[str], *, timeout_s: float) -> Inspection:
-        """Ask workers what they do; return what those say that answered in time."""
+        """Ask workers what they are doing, and return the answers that arrive in time."""
 
     def stack(
         self, broker: Broker, node: str, uuid: str, *, timeout_s: float
     ) -> Sequence[StackFrame]:
         """Return the calls of a task that runs in a greenlet of a worker, the innermost first.
 
-        Nothing where the worker does not say.
+        The result is empty if the worker reports no stack.
         """
 
     def reserved(
@@ -148,27 +148,27 @@ class LoadProbe(Protocol):
 
 
 class QueueProbe(Protocol):
-    """Looks at the queues of one broker; calls are made one after the other.
+    """Inspects the queues of one broker; calls are made one after the other.
 
-    Every method raises ``BrokerUnavailable`` where the broker cannot be reached, or hangs, and
-    ``DeadlineExceeded`` where earlier calls took all the time.
+    Every method raises ``BrokerUnavailable`` if the broker cannot be reached, or hangs, and
+    ``DeadlineExceeded`` if earlier calls used up the timeout.
     """
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
-        """Return how queues look; those that there was no time for are left out."""
+        """Return the status of each queue that could be read within the timeout."""
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
-        """Remove what waits in a queue, and return how many messages that were.
+        """Remove the waiting messages from a queue, and return their number.
 
         Raises:
             Conflict: There are more than ``count_max``; nothing was removed.
         """
 
     def waiting(self, queue: str, *, count: int, timeout_s: float) -> Sequence[WaitingTask]:
-        """Return the first tasks that wait in a queue, which stay as they are.
+        """Return the first tasks that wait in a queue, without changing them.
 
         Raises:
-            NotSupported: The broker shows no messages without changing them.
+            NotSupported: The broker cannot show messages without changing them.
         """
 
     def close(self) -> None:

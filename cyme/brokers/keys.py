@@ -10,20 +10,20 @@ from cyme.urls import parts_of
 
 
 def broker_key(broker: Broker) -> str:
-    """Return what all URLs of a broker have in common, without a user, password or query."""
+    """Return the part that all URLs of a broker share: no user, password or query."""
     parts = parts_of(broker.url)
     if parts.scheme.endswith("+socket"):
         return f"{parts.scheme}://{parts.path}/{broker.virtual_host}"
     return f"{broker.scheme}://{broker.hostname or ''}:{broker.port or ''}/{broker.virtual_host}"
 
 
-#: A broker's key, and what an application says of reaching it: queues have other names on Redis
-#: for applications with other options.
+#: A broker's key and an application's broker options. On Redis, applications with different options
+#: have different keys for their queues.
 Access = tuple[str, BrokerOptions]
 
 
 def queues_at(access: Access, place_of: Callable[[str], str] = str) -> tuple[str, str]:
-    """Return what decides which queue is meant by a name.
+    """Return the namespace in which a queue's name is resolved.
 
     Args:
         place_of: Returns one key for all host names of a broker.
@@ -33,13 +33,13 @@ def queues_at(access: Access, place_of: Callable[[str], str] = str) -> tuple[str
 
 
 def shares_queues(one: Broker, other: Broker, place_of: Callable[[str], str] = str) -> bool:
-    """Tell whether the name of a queue means the same queue on both."""
+    """Return whether a queue's name means the same queue on both brokers."""
     places = {queues_at((broker_key(each), each.options), place_of) for each in (one, other)}
     return len(places) == 1
 
 
 def heard_at(broker: Broker) -> tuple[object, ...]:
-    """Return what decides where on a broker workers tell of their tasks, beside its key."""
+    """Return the options that, with the broker's key, decide where workers publish events."""
     transport = literal_eval(broker.options.transport)
     prefixes = (transport.get("global_keyprefix"), transport.get("fanout_prefix"))
     return (broker.options.event_exchange, *map(repr, prefixes))

@@ -1,4 +1,4 @@
-"""What is counted of each broker, for ``/metrics``."""
+"""The counters of each broker, for ``/metrics``."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from cyme.lazy_dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerMeasures:
-    """What is counted of one broker.
+    """The counters of one broker.
 
     Attributes:
-        is_up: Whether it answered last; None before the first attempt.
-        polls: How often its workers were asked, all or some.
-        failures: How often it did not answer then.
+        is_up: Whether the broker is answering; None before the first attempt.
+        polls: The number of polls, of all workers or of some.
+        failures: The number of polls that the broker did not answer.
     """
 
     is_up: bool | None
@@ -20,7 +20,7 @@ class BrokerMeasures:
     failures: int
 
     def __add__(self, other: BrokerMeasures) -> BrokerMeasures:
-        """Return what is counted of one broker by two logins: it is up if it takes one of them."""
+        """Add the counters of two logins to one broker. It is up if either login works."""
         seen = {self.is_up, other.is_up}
         return BrokerMeasures(
             is_up=True in seen if seen != {None} else None,

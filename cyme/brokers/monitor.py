@@ -37,30 +37,30 @@ URGENT_PERIOD_S = 0.1
 URGENT_TIMEOUT_S = 0.4
 LIMITS_EVERY_POLLS = 6
 
-#: A broker that answered is lost when so many polls in a row have failed, each on a new connection:
-#: a connection may break, and a busy machine be late.
+#: A broker that was up counts as lost after this many failed polls in a row, each on a new
+#: connection. A single failure may be a broken connection or a busy machine.
 ATTEMPTS = 3
-#: A broker that is away is tried again after a second, and then later and later, in seconds.
+#: The longest retry delay for a broker that is down, in seconds. The delay starts at one second.
 RETRY_S_MAX = 10.0
 
-#: A call's turn may take so long to come, in seconds, beside what the call itself may take.
+#: A call may wait this many seconds for its turn, in addition to its own timeout.
 TURN_S = 2.0
 PAUSE_S = 0.001
 
-#: A broker that nobody used for so long is left, in seconds.
+#: The connection to a broker is closed after this many seconds without use.
 IDLE_CLOSE_S = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class BrokerView:
-    """What is known of a broker.
+    """The observed state of a broker.
 
     Attributes:
         up: Whether it answers; None before the first attempt.
         since: Since when (monotonic seconds).
         reason: Why it is down, in words; empty when it is not.
-        fault: The same in a few words; empty if they are not known.
-        revived: Whether it was down before; its workers may still be on their way back.
+        fault: A short form of ``reason``; empty if there is none.
+        revived: Whether it was down before; its workers may still be reconnecting.
     """
 
     up: bool | None
@@ -72,7 +72,7 @@ class BrokerView:
 
 @dataclass(frozen=True, slots=True)
 class PollAnswer:
-    """What a node said to a poll at a moment (monotonic seconds), None if nothing in time."""
+    """A node's report, None if it missed the poll. ``asked_at`` is in monotonic seconds."""
 
     asked_at: float
     report: Report | None
@@ -84,9 +84,9 @@ class Watched:
 
     Attributes:
         nodes: All of them, asked in every full poll.
-        doubted: Those that missed a question, asked at every interval, however far it is
-            stretched for the others.
-        urgent: Those whose answer is waited for, asked several times a second.
+        doubted: Nodes that missed a poll. They are asked at every interval, even if full polls are
+            less frequent.
+        urgent: Nodes whose answer is awaited. They are asked several times a second.
         limits_wanted: Whether the next full poll should ask for limits as well.
     """
 
@@ -97,7 +97,7 @@ class Watched:
 
 
 class BrokerMonitor:
-    """One broker: its connection, its greenlet, what is known of it."""
+    """One broker: its connection, its polling greenlet and its observed state."""
 
     def __init__(
         self,
@@ -119,10 +119,10 @@ class BrokerMonitor:
         self._on_status_update = on_status_update
         self._turn = BoundedSemaphore(1)
         self._watched = Watched()
-        #: What is known of the broker now.
+        #: The current observed state of the broker.
         self.view = BrokerView(None, clock.monotonic())
         self._answers: dict[str, PollAnswer] = {}
-        #: When all are asked, those that missed a question, and those that are urgent.
+        #: When the next poll is due: of all nodes, of doubted nodes, and of urgent nodes.
         self._next_full = self._next_check = self._next_urgent = 0.0
         self._full_polls = self._polls = self._failures = self._failed_in_row = 0
         self.used_at = clock.monotonic()
@@ -133,7 +133,7 @@ class BrokerMonitor:
             is_due=True,
         )
         self.start = self._polling.start
-        #: Have the greenlet see whether something is due.
+        #: Wakes the greenlet to check whether a poll is due.
         self.wake = self._polling.wake
 
     @property
@@ -141,12 +141,12 @@ class BrokerMonitor:
         return BrokerMeasures(is_up=self.view.up, polls=self._polls, failures=self._failures)
 
     def stop(self) -> None:
-        """End the watch at once and close the connection."""
+        """Stop polling at once and close the connection."""
         self._polling.stop(POLL_TIMEOUT_S)
         self._control.close()
 
     def watch(self, watched: Watched) -> None:
-        """Say which nodes to ask; a change of the urgent ones takes effect at once."""
+        """Set the nodes to poll. A change of the urgent nodes takes effect at once."""
         before, self._watched = self._watched, watched
         self.used_at = self._clock.monotonic()
         if watched.limits_wanted:
@@ -155,24 +155,24 @@ class BrokerMonitor:
             self.wake()
 
     def poll_soon(self) -> None:
-        """Poll all nodes as soon as the calls before it are made, and a poll that is under way."""
+        """Poll all nodes as soon as earlier calls and any running poll have finished."""
         self._next_full = 0.0
         self.wake()
 
     def take_answers(self) -> Mapping[str, PollAnswer]:
-        """Return what was learnt since the last call, by node."""
+        """Return the poll answers since the last call, by node."""
         answers, self._answers = self._answers, {}
         return answers
 
     def call(self, method: str, *arguments: Any, timeout_s: float, **named: Any) -> object:
-        """Make a call of ``Control`` in its turn; ``DeadlineExceeded`` if that does not come."""
+        """Call a ``Control`` method in turn. Raises ``DeadlineExceeded`` if no turn comes."""
         self.used_at = self._clock.monotonic()
         with self._in_turn(timeout_s + TURN_S):
             try:
                 answer = getattr(self._control, method)(*arguments, timeout_s=timeout_s, **named)
             except BrokerUnavailable:
                 if self.view.up:
-                    self._next_check = 0.0  # a poll settles whether it is the broker
+                    self._next_check = 0.0  # a poll decides whether the broker is down
                     self.wake()
                 raise
             self._is_up()
@@ -181,7 +181,7 @@ class BrokerMonitor:
     @contextmanager
     def _in_turn(self, timeout_s: float | None = None) -> Iterator[None]:
         if self._turn.linkcount():
-            gevent.sleep(PAUSE_S)  # who calls again and again comes after those who wait
+            gevent.sleep(PAUSE_S)  # so that a busy caller cannot starve the waiting ones
         if not self._turn.acquire(timeout=timeout_s):
             raise DeadlineExceeded(
                 f"The broker {self.broker.masked_url} is too busy to answer in time; "
@@ -195,7 +195,7 @@ class BrokerMonitor:
     # --- the greenlet ---------------------------------------------------------------------------
 
     def _left_s(self) -> float:
-        """Return how long there is to the next poll, in seconds."""
+        """Return the time until the next poll, in seconds."""
         due = min(self._next_full, self._next_check)
         if self._watched.urgent and self.view.up:
             due = min(due, self._next_urgent)
@@ -260,7 +260,7 @@ class BrokerMonitor:
 
 
 class ControlInTurn:
-    """A ``Control`` for many callers; it has every method of the port, as all take a deadline."""
+    """A ``Control`` for many callers. It can forward every method, as all take a timeout."""
 
     def __init__(self, monitor: BrokerMonitor) -> None:
         self._monitor = monitor
@@ -273,13 +273,13 @@ class ControlInTurn:
 
 
 class Brokers:
-    """All brokers in use, found by their URL and what an application says of reaching them.
+    """All brokers in use, keyed by their URL and the application's broker options.
 
     Args:
         control_of: Makes the control of a broker, which connects at its first call.
-        journal: Where outages are told.
+        journal: Records outages.
         interval_s: Seconds between two polls of a broker's workers.
-        stretch: By how much that is longer for full polls, 1 or more; asked after each.
+        stretch: Returns the interval's factor for full polls, 1 or more. Called for each full poll.
     """
 
     def __init__(
@@ -307,11 +307,11 @@ class Brokers:
         self._on_status_update: Callable[[], None] = lambda: None
 
     def notify(self, on_status_update: Callable[[], None]) -> None:
-        """Say whom to tell when something was learnt of any broker."""
+        """Set the callback for new poll answers and state changes of any broker."""
         self._on_status_update = on_status_update
 
     def watch_of(self, broker: Broker) -> BrokerMonitor:
-        """Return the watch of a broker, begun at the first call.
+        """Return the monitor of a broker, and start it at the first call.
 
         Raises:
             Overloaded: ``BROKERS_MAX`` brokers are in use already.
@@ -330,20 +330,20 @@ class Brokers:
         return watch
 
     def keep(self, broker: Broker) -> BrokerMonitor:
-        """Watch a broker as long as this branch runs, whether anybody uses it or not."""
+        """Monitor a broker for as long as this branch runs, even if it is unused."""
         watch = self.watch_of(broker)
         self._kept.add(broker)
         return watch
 
     def view_of(self, broker: Broker) -> BrokerView:
-        """Return what is known of a broker; one too many is one that does not answer."""
+        """Return a broker's observed state. A broker beyond ``BROKERS_MAX`` counts as down."""
         try:
             return self.watch_of(broker).view
         except Overloaded as exc:
             return BrokerView(False, 0.0, exc.detail, fault=exc.detail)
 
     def back_s(self, broker: Broker) -> float | None:
-        """Return for how long a broker has been back; None if it is away, or never was."""
+        """Return the seconds since a broker recovered; None if it is down or has never been."""
         view = self.view_of(broker)
         return self._clock.monotonic() - view.since if view.up and view.revived else None
 
@@ -355,12 +355,12 @@ class Brokers:
         }
 
     def tell(self, broker: Broker, watched: Watched) -> None:
-        """Say which nodes to ask on a broker, if it can be spoken to at all."""
+        """Set the nodes to poll on a broker, if it has a monitor."""
         if watch := self._watches.get(broker):
             watch.watch(watched)
 
     def poll_soon(self, broker: Broker) -> None:
-        """Poll a broker's nodes soon, if it can be spoken to at all."""
+        """Poll a broker's nodes soon, if it has a monitor."""
         if watch := self._watches.get(broker):
             watch.poll_soon()
 
@@ -372,7 +372,7 @@ class Brokers:
         return [(watch.broker, watch.view) for watch in self._watches.values()]
 
     def measures(self) -> Mapping[str, BrokerMeasures]:
-        """Return what is counted of every broker by all its logins, by the broker's key."""
+        """Return the counters of every broker, summed over its logins, by the broker's key."""
         found: dict[str, BrokerMeasures] = {}
         for each in self._watches.values():
             key = broker_key(each.broker)
@@ -386,7 +386,7 @@ class Brokers:
         self._leaving.join(timeout=timeout_s)
 
     def leave_idle(self) -> None:
-        """Stop the watches of brokers that nobody used for ``IDLE_CLOSE_S``; returns at once."""
+        """Stop the monitors of brokers unused for ``IDLE_CLOSE_S``, without waiting."""
         now = self._clock.monotonic()
         for broker, watch in list(self._watches.items()):
             if broker not in self._kept and now - watch.used_at > IDLE_CLOSE_S:

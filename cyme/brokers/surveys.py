@@ -82,7 +82,7 @@ class LimitReader(Protocol):
     def lines(
         self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
     ) -> AbstractContextManager[Mapping[str, str]]:
-        """Name the queues in which tasks wait for some limits, each with the tasks' own queue.
+        """Map each queue in which tasks wait for these limits to the tasks' own queue.
 
         The queues exist until the end of the block.
         """

@@ -1,4 +1,4 @@
-"""Ports of tasks: how they are sent, and what is told of them."""
+"""Ports for sending tasks, reading their results and receiving their events."""
 
 from __future__ import annotations
 
@@ -26,12 +26,12 @@ from cyme.models.tasks import SendOptions, TaskOutcome, TaskRequest, WebhookRequ
 
 @dataclass(frozen=True, slots=True)
 class FailedTask:
-    """A task that has failed for good, and whose message is kept.
+    """A task that has failed permanently, and whose message is kept.
 
     Attributes:
-        id: Its id.
+        id: The task's id.
         failed_at: When it failed, seconds since 1970 UTC by the clock of its worker.
-        message: What the broker has of it.
+        message: The message as the broker stores it.
     """
 
     id: str
@@ -41,7 +41,7 @@ class FailedTask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeptDetails:
-    """What the kept message of a failed task says of it; empty if it does not say."""
+    """Details from the kept message of a failed task. A field is empty if the message lacks it."""
 
     name: str = ""
     queue: str = ""  # empty if an exchange routed the task
@@ -51,13 +51,12 @@ class KeptDetails:
 
 
 class FailedTasks(Protocol):
-    """One pass over the failed tasks that are kept at a broker, those that failed first at first.
+    """One pass over the failed tasks that are kept at a broker, the oldest failure first.
 
     Attributes:
-        sent: The ids of those that were sent again, and that the broker has taken.
-        refused: The ids of those that no queue takes any more; they stay.
-        unsure: The ids of those that were sent, and of which the broker has not said yet whether
-            it has taken them.
+        sent: The ids of tasks that were sent again and that the broker has accepted.
+        refused: The ids of tasks that no queue accepts any more; they are still kept.
+        unsure: The ids of tasks that were sent, but that the broker has not confirmed yet.
     """
 
     sent: set[str]
@@ -71,23 +70,23 @@ class FailedTasks(Protocol):
     def details(self, task: FailedTask) -> KeptDetails: ...
 
     def send(self, task: FailedTask) -> None:
-        """Send a task again as it was sent; it is not kept any more once the broker has it."""
+        """Resend a task's original message. It is no longer kept once the broker accepts it."""
 
     def drop(self, task: FailedTask) -> None:
-        """Keep a task no longer."""
+        """Discard a kept task."""
 
     def wait(self, duration_s: float) -> None:
-        """Let time pass between two tasks."""
+        """Pause between two tasks."""
 
     def settle(self) -> None:
-        """Wait until the broker has said what it took."""
+        """Wait until the broker has confirmed or refused all sent tasks."""
 
 
 class TaskGateway(Protocol):
-    """Sends tasks and learns what became of them.
+    """Sends tasks and reads their results.
 
-    Every method that waits raises ``BrokerUnavailable`` where the broker, the result store or the
-    application that it needs cannot be reached, loaded or used in time.
+    Every method that waits raises ``BrokerUnavailable`` if it cannot reach, load or use the broker,
+    the result store or the application in time.
     """
 
     def new_id(self) -> str:
@@ -113,7 +112,7 @@ class TaskGateway(Protocol):
     def outcome(
         self, task_id: str, *, broker: Broker, result_backend: str | None, timeout_s: float
     ) -> TaskOutcome:
-        """Return what is known of a task now.
+        """Return a task's current outcome.
 
         Raises:
             NotSupported: Results cannot be read from such a result store.
@@ -122,7 +121,7 @@ class TaskGateway(Protocol):
     def wait(
         self, task_id: str, *, broker: Broker, result_backend: str | None, timeout_s: float
     ) -> TaskOutcome:
-        """Return the task's outcome once it is final, or what is known at the deadline.
+        """Return the task's outcome once it is final, or its current outcome at the deadline.
 
         Holds no thread and no connection of its own while it waits; raises as ``outcome``.
         """
@@ -130,12 +129,12 @@ class TaskGateway(Protocol):
     def application_outcome(
         self, task_id: str, *, source: ApplicationSource, wait_s: float, timeout_s: float
     ) -> TaskOutcome:
-        """Return what the result backend of an application knows of a task.
+        """Return a task's outcome from the result backend of an application.
 
         Args:
-            source: What it takes to read results as the application does.
-            wait_s: How long to wait for its final state, in seconds; 0 for what is known now.
-            timeout_s: How long that may take to be known, in seconds.
+            source: How to load the application, which reads the result.
+            wait_s: How long to wait for a final state, in seconds; 0 for the current state.
+            timeout_s: The timeout of reading the current state, in seconds.
         """
 
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
@@ -150,25 +149,26 @@ class TaskGateway(Protocol):
         queue: Queue,
         timeout_s: float,
     ) -> None:
-        """Send a task that no application of its own sends; errors as of ``send``."""
+        """Send a task directly, without an application. Raises the errors of ``send``."""
 
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float
     ) -> Sending:
-        """Have an application call ``apply_async`` of a task once, and return what came of it.
+        """Have an application call a task's ``apply_async`` once, and return the outcome.
 
         Raises:
-            InvalidRequest: It has no such task, or the task does not take such arguments.
+            InvalidRequest: The application has no such task, or the arguments do not fit it.
         """
 
     def load_run_sender(self, code: AppCode, *, is_to_be_current: bool, timeout_s: float) -> None:
-        """Have the interpreter run that sends an app's runs; it ends a minute after its last use.
+        """Start the interpreter that sends an app's runs. It exits after an idle minute.
 
         Args:
-            is_to_be_current: Whether new code replaces it. Code that does not load never does.
+            is_to_be_current: Whether to replace an interpreter that has older code. New code that
+                fails to load never replaces it.
 
         Raises:
-            BrokerUnavailable: None runs, and the application cannot be loaded.
+            BrokerUnavailable: No interpreter runs, and the application cannot be loaded.
         """
 
     def send_run(self, code: AppCode, run: RunRequest, *, timeout_s: float) -> Sending:
@@ -179,30 +179,30 @@ class TaskGateway(Protocol):
         """
 
     def serialize_by_application(self, code: AppCode, body: str, *, timeout_s: float) -> Serialized:
-        """Serialize a body, given as JSON, with a serializer of an application's own.
+        """Serialize a body, given as JSON, with an application's custom serializer.
 
         The application stays loaded for that, as for ``send_run``.
 
         Raises:
-            NotSupported: It has none that it accepts, or that one fails.
+            NotSupported: The application accepts no custom serializer, or the serializer fails.
             BrokerUnavailable: It cannot be loaded.
         """
 
     def prepare(
         self, request: TaskRequest, *, broker: Broker, queue: Queue, timeout_s: float
     ) -> PreparedTask:
-        """Return the message that a task would be sent as that no application of its own sends.
+        """Return the message that ``send_task`` would send, without sending it.
 
-        Its queue is declared; errors as of ``send``.
+        This declares the task's queue, and raises the errors of ``send``.
         """
 
     def send_prepared(self, task: PreparedTask, *, broker: Broker, timeout_s: float) -> None:
-        """Send a task as it was written down; errors as of ``send``."""
+        """Send a prepared message unchanged. Raises the errors of ``send``."""
 
     def prepare_by_application(
         self, source: ApplicationSource, requests: Sequence[TaskRequest], *, timeout_s: float
     ) -> Sequence[Preparation]:
-        """Return the messages that an application would send tasks as, or why one is refused."""
+        """Return the message that an application would send for each task, or its refusal."""
 
     def beat_schedule(
         self,
@@ -216,16 +216,17 @@ class TaskGateway(Protocol):
         """Return what Celery's beat would send for an application, unless its version is known.
 
         Args:
-            known: The version that was told last; empty for none.
-            is_new: Whether the code may have changed: it is loaded anew, and all of it told.
-            is_dry_run: Whether nothing is changed. Else queues are declared, and changes of the
-                code are written into the tables of django-celery-beat, as by beat.
+            known: The version that the last call returned; empty for none.
+            is_new: Whether the code may have changed. If so, the application is reloaded, and all
+                entries are returned.
+            is_dry_run: Whether to change nothing. Otherwise this declares queues and, like beat,
+                writes changes of the code into the tables of django-celery-beat.
         """
 
     def note_beat_runs(
         self, source: ApplicationSource, ran: Mapping[str, float], *, timeout_s: float
     ) -> None:
-        """Have the tables of django-celery-beat say when rows ran last, seconds since 1970 UTC."""
+        """Write when rows last ran (seconds since 1970 UTC) to django-celery-beat's tables."""
 
     def failed_tasks(self, broker: Broker) -> AbstractContextManager[FailedTasks]:
         """Begin a pass over the failed tasks that workers keep at a broker.
@@ -239,27 +240,27 @@ class TaskGateway(Protocol):
 
 
 class EventSink(Protocol):
-    """Takes in what a broker's workers tell; must neither wait nor raise."""
+    """Receives the events of a broker's workers. Its methods must neither wait nor raise."""
 
     def shows_arguments(self, node: str) -> bool:
-        """Tell whether the arguments of a worker's tasks may be seen, by its node name."""
+        """Return whether users may see the arguments of a worker's tasks, by its node name."""
 
     def take(self, events: Sequence[TaskEvent | WorkerEvent]) -> None:
-        """Take in events, in the order in which they came."""
+        """Process events, in the order of their arrival."""
 
     def on_shed(self, events: int) -> None:
-        """Take note that events were left out, as there were too many; an estimate."""
+        """Record an estimated number of events that were dropped because of overload."""
 
     def on_unreadable(self, messages: int) -> None:
-        """Take note of messages that were no events."""
+        """Record a number of messages that could not be decoded as events."""
 
     def on_connected(self) -> None:
-        """Take note that the events come from now on."""
+        """Record that events arrive from now on."""
 
     def on_lost(self, reason: str) -> None:
-        """Take note that they come no more until the next ``on_connected``; why, in words."""
+        """Record that no events arrive until the next ``on_connected``, and why."""
 
 
-#: Makes the listener of a broker, which tells the sink from a greenlet of its own. A broker that is
-#: away is tried again until it is there.
+#: Creates the listener of a broker, which calls the sink from its own greenlet. The listener
+#: retries an unavailable broker until it is back.
 ListenerOf = Callable[[Broker, EventSink], Part]

@@ -1,4 +1,4 @@
-"""Settings in the URLs of brokers, where Celery does not read them from there.
+"""Moves settings that Celery cannot read from a broker's URL into the broker's options.
 
 ``?ssl_ca_certs=...`` and the like work for Redis alone. For AMQP they belong in ``broker_use_ssl``,
 under other names. ``?master_name=...`` of a Sentinel belongs in ``broker_transport_options``. A
@@ -20,7 +20,7 @@ _TLS_PREFIX = "ssl_"
 _AMQP = frozenset({"amqps", "amqp", "pyamqp"})
 _MASTER_NAME = "master_name"
 
-#: As the module ``ssl`` numbers them, under the names that Celery and redis-py know.
+#: The ``ssl`` module's numbers for the names that Celery and redis-py accept.
 _REQUIREMENTS = {
     "none": 0,
     "optional": 1,
@@ -33,7 +33,7 @@ _REQUIREMENTS = {
 
 @lru_cache(maxsize=1024)
 def settled(broker: Broker) -> Broker:
-    """Return a broker with such settings among its options, and not in its URL."""
+    """Return the broker with such settings moved from its URL to its options."""
     tls: dict[str, object] = {}
     transport: dict[str, object] = {}
     urls = []
@@ -43,7 +43,7 @@ def settled(broker: Broker) -> Broker:
         moved = {name: value for name, value in query if _is_moved(parts.scheme, name)}
         if moved:
             left = urlencode([(name, value) for name, value in query if name not in moved])
-            url = urlunsplit(parts._replace(query=left))  # noqa: PLW2901 - the same one, settled
+            url = urlunsplit(parts._replace(query=left))  # noqa: PLW2901 - the same URL, cleaned
         urls.append(url)
         found = transport if _MASTER_NAME in moved else tls
         found |= {name: value for name, value in _options(moved).items() if name not in found}
@@ -71,8 +71,8 @@ def worker_settings(broker: Broker) -> Mapping[str, str]:
 def result_url(broker: Broker) -> str:
     """Return the URL of a Redis broker as Celery takes it for a result backend.
 
-    There ``rediss://`` has to say whether certificates are verified. For a broker that is optional:
-    they are, unless the URL has no TLS options at all.
+    A backend's ``rediss://`` URL must say whether certificates are verified. A broker's URL need
+    not: it verifies them unless it has no TLS options at all.
     """
     url = settled(broker).url
     parts = urlsplit(url)

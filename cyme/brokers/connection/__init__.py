@@ -1,5 +1,5 @@
-"""What all adapters that speak to brokers over kombu have in common; they may know this room.
+"""Code that all kombu-based broker adapters share.
 
-How a connection is made and left, how a call to a broker ends in bounded time and with an error
-of ours, and what the declaration of a queue is.
+This package opens and closes connections, bounds the time of broker calls, turns their failures
+into errors of ``cyme.errors``, and declares queues.
 """

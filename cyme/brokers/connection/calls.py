@@ -1,10 +1,10 @@
-"""Calls to a broker: each ends in bounded time, and what fails is an error of ours.
+"""Broker calls that end in bounded time and raise only errors of ``cyme.errors``.
 
 Laws:
 
-* whatever transports raise, and silence, is the broker's absence; what else it is the call says
-  itself, with an error of ``cyme.errors``;
-* no message tells the password of a broker.
+* any exception of a transport, and any timeout, means that the broker is unavailable; a call
+  reports other failures itself, with an error of ``cyme.errors``;
+* no error message contains a broker's password.
 """
 
 from __future__ import annotations
@@ -28,22 +28,22 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-#: What the system says of a connection that the other side has ended; it depends on the moment.
+#: The errors for a connection that the peer has closed. Which one occurs depends on timing.
 _ENDED = frozenset({errno.ECONNRESET, errno.EPIPE, errno.EINVAL, errno.ENOTCONN})
 
-#: A connection is opened in several questions and answers, so the broker has that much longer.
+#: Connecting takes several round trips, so its timeout is longer by this factor.
 CONNECT_FACTOR = 2.0
 
-#: How RabbitMQ and Redis say that a user or a password is wrong, or missing.
+#: The messages of RabbitMQ and Redis for a wrong or missing user or password.
 _LOGIN_REFUSED = re.compile(
     "Login was refused|WRONGPASS|NOAUTH|Authentication required|invalid username|invalid password"
 )
 _REFUSES_LOGIN = "it refuses the login"
 
-#: How RabbitMQ says that a virtual host is missing, or that the user has no permissions in it.
+#: RabbitMQ's message when a virtual host is missing or the user has no permissions in it.
 _VHOST_REFUSED = re.compile(r"NOT_ALLOWED - .*vhost")
 
-#: How a Redis that runs refuses to be written to.
+#: The messages of a running Redis that refuses writes.
 _WRITE_REFUSED = re.compile("not allowed when used memory|MISCONF|read only replica")
 
 #: redis-py puts the command that failed, with its arguments, before the server's reason.
@@ -57,22 +57,22 @@ _ACCESS_DENIED = re.compile(
 _SCRIPT_DENIED = re.compile("script can't (?:run|publish)")
 _NO_SCRIPTS = re.compile("unknown command .eval", re.IGNORECASE)
 
-#: What RabbitMQ tells of an alarm: nothing that is published arrives until it is over.
+#: The reason given during a RabbitMQ alarm. No published message arrives until the alarm ends.
 BLOCKED = "it refuses messages because it is short of memory or disk"
 
-#: A timeout is divided into so many steps; however long one takes, it counts as one.
+#: A timeout is divided into this many steps. A step counts as one, however long it takes.
 _STEPS = 10
 _STEP_S_MIN = 0.001
 
-#: A call that has not ended so long after its time hangs in the broker, and is cut off.
+#: A call that overruns its timeout by this long is assumed to hang in the broker, and is aborted.
 HANG_S = 0.25
 
 
 class RunningTimeout(gevent.Timeout):  # type: ignore[misc] # gevent has no types
-    """A timeout that hardly counts while this process stands still.
+    """A timeout that counts little of the time for which this process is stalled.
 
-    On an overloaded machine that may be for seconds. What came meanwhile is there when it goes on,
-    but a usual timeout would be raised before it is read.
+    An overloaded machine can stall a process for seconds. An answer may arrive meanwhile, but an
+    ordinary timeout would fire before the process reads it.
     """
 
     def __init__(self, seconds: float) -> None:
@@ -83,7 +83,7 @@ class RunningTimeout(gevent.Timeout):  # type: ignore[misc] # gevent has no type
         self._steps_left = _STEPS
 
     def _on_expiration(self, prev_greenlet: Any, ex: BaseException) -> None:
-        """Take note of a step; gevent has this hook for subclasses."""
+        """Count one step. gevent provides this hook for subclasses."""
         self._steps_left -= 1
         if self._steps_left == 0:
             super()._on_expiration(prev_greenlet, ex)
@@ -93,8 +93,8 @@ class BrokerCalls:
     """Makes the calls to one broker, one after the other.
 
     Args:
-        let_go: Lets go of the connection, as the broker is away or a call was cut off.
-        timeout_s: The broker has at least so long to answer, however short a call's time is.
+        let_go: Drops the connection when the broker is unavailable or a call was aborted.
+        timeout_s: The minimum time that the broker gets to answer, even if a call has less.
     """
 
     def __init__(self, broker: Broker, let_go: Callable[[], None], timeout_s: float = 0.0) -> None:
@@ -110,13 +110,14 @@ class BrokerCalls:
         *,
         connect: Callable[[], None] | None = None,
     ) -> T:
-        """Make a call in its turn, and return what it returns.
+        """Wait for earlier calls, make this call, and return its result.
 
         Args:
-            call: Takes the deadline, in monotonic seconds; what it raises of ours costs nothing.
+            call: Takes the deadline, in monotonic seconds. A ``CymeError`` other than
+                ``BrokerUnavailable`` keeps the connection open.
             timeout_s: How long the call may take, the wait for its turn included.
-            connect: Opens the connection if it is not open. It has a time of its own, as what
-                it takes says nothing of how fast workers answer.
+            connect: Opens the connection if it is closed. It has its own timeout, because the time
+                to connect says nothing about how fast workers answer.
 
         Raises:
             BrokerUnavailable: The broker cannot be reached, or hangs.
@@ -148,13 +149,13 @@ class BrokerCalls:
 def answering(
     broker: Broker, timeout_s: float, let_go: Callable[[], None] = lambda: None
 ) -> Iterator[None]:
-    """Bound the time of what is done with a broker; errors of ``cyme.errors`` pass.
+    """Bound the time of a block that uses a broker. Errors of ``cyme.errors`` pass through.
 
-    All else that is raised, and the end of the time, is ``BrokerUnavailable``.
+    Any other exception, and the timeout, become ``BrokerUnavailable``.
 
     Args:
-        timeout_s: How long it may take, in seconds in which this process runs.
-        let_go: Lets go of the connection whatever fails, and if the caller is killed.
+        timeout_s: The time limit in seconds. See ``RunningTimeout`` for a stalled process.
+        let_go: Drops the connection on any failure, and when the caller is killed.
     """
     limit = RunningTimeout(max(0.0, timeout_s))
     try:
@@ -166,13 +167,13 @@ def answering(
             raise unavailable(broker.url, f"it does not answer within {timeout_s:.1f} s") from None
         if isinstance(exc, CymeError) or not isinstance(exc, Exception):
             raise
-        # What transports raise has no common root; here it becomes ours.
+        # The exceptions of transports have no common base class, so convert them all here.
         logger.debug("broker %s failed", broker.masked_url, exc_info=True)
         raise unavailable(broker.url, exc) from exc
 
 
 def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUnavailable:
-    """Return the error for what is away; ``what`` it is begins a sentence."""
+    """Return the error for an unavailable service. ``what`` names it and starts the sentence."""
     told = reason_of(reason, url).rstrip(".")
     if missing_permission(reason) or _WRITE_REFUSED.search(told):
         fault = f"refuses: {told}."
@@ -186,7 +187,7 @@ def unavailable(url: str, reason: object, what: str = "The broker") -> BrokerUna
 
 
 def reason_of(failure: object, url: str) -> str:
-    """Return why something failed in words, the password of the URL being masked.
+    """Describe a failure in words, with the URL's password masked.
 
     Args:
         failure: A sentence, or an exception.
@@ -205,7 +206,7 @@ def reason_of(failure: object, url: str) -> str:
 
 
 def missing_permission(failure: object) -> str:
-    """Return which permission a user of Redis lacks, and how to grant it; else an empty text."""
+    """Return which permission a Redis user lacks and how to grant it, or an empty string."""
     text = str(failure) if isinstance(failure, Exception) else ""
     if denied := _COMMAND_DENIED.search(text):
         command = denied[1]
@@ -224,7 +225,7 @@ def missing_permission(failure: object) -> str:
 
 
 def _errno_of(failure: object) -> int | None:
-    """Return the system's number of a failure; libraries wrap its error in their own."""
+    """Return the errno of a failure's root cause. Libraries wrap an ``OSError`` in their own."""
     while isinstance(failure, BaseException) and failure.__cause__ is not None:
         failure = failure.__cause__
     return failure.errno if isinstance(failure, OSError) else None

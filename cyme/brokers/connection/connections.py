@@ -1,11 +1,11 @@
-"""Connections to a broker: opened and left in bounded time, never shared.
+"""Broker connections. They open and close in bounded time, and are never shared.
 
 Laws:
 
-* a connection uses the transport options, TLS and login method of the application, since on Redis
-  these decide the names of all keys; Cyme's own names and timeouts are laid over them;
-* on Redis any consumer redelivers the unacknowledged messages of all others. Cyme does not, unless
-  it acknowledges messages itself: a redelivered task runs twice.
+* a connection uses the application's transport options, TLS and login method, because on Redis
+  these decide the names of all keys; Cyme's own names and timeouts override them;
+* on Redis, any consumer redelivers the unacknowledged messages of all others. Cyme turns that off
+  unless it acknowledges messages itself, because a redelivered task runs twice.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ from cyme.models.records import Broker
 logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 4.0
-#: What Redis may take for one command.
+#: The timeout of one Redis command.
 REDIS_TIMEOUT_S = 2.0
-#: What an orderly leave may take; the broker may have stopped to listen.
+#: The timeout of a graceful close. The broker may have stopped responding.
 LEAVE_S = 0.5
-#: What leaving may take when a call has failed, and the broker may never answer.
+#: The timeout of closing after a failed call, when the broker may never answer.
 DROP_S = 0.25
 
 AMQP_SCHEMES = frozenset({"amqp", "amqps", "pyamqp"})
@@ -48,11 +48,12 @@ def connection_to(
     """Return a connection that is not open yet.
 
     Args:
-        name: What it is called on the broker, by which operators can tell whose it is.
-        heartbeat_s: How often either side gives a sign of life, in seconds, where the protocol
-            has that and somebody calls ``heartbeat_check`` every few seconds; 0 for never.
+        name: The connection's name on the broker, by which operators recognize its owner.
+        heartbeat_s: The heartbeat interval in seconds, or 0 for none. It applies if the protocol
+            has heartbeats and the caller calls ``heartbeat_check`` every few seconds.
         confirms: Whether publishing waits until a broker that speaks AMQP has the message.
-        acknowledges: Whether messages are consumed that must come again if they get lost here.
+        acknowledges: Whether the caller consumes messages that must be redelivered if it loses
+            them.
     """
     broker = settled(broker)
     hosts = broker.url.count(";") + 1
@@ -76,15 +77,15 @@ def connection_to(
         transport_options=options,
     )
     if isinstance(connection.transport, virtual.Transport):
-        # By default all connections of a process share what they declared, for ever.
+        # By default, all connections of a process share their declarations forever.
         connection.transport.state = virtual.BrokerState()
     return connection
 
 
 def connect(connection: Connection) -> None:
-    """Connect, without the pause of seconds that kombu makes between two attempts.
+    """Connect without kombu's pause of several seconds between attempts.
 
-    Each host of a list is tried once, and a single one twice.
+    Each host of a list is tried once. A single host is tried twice.
     """
     connection.ensure_connection(
         max_retries=max(1, len(connection.alt) - 1),
@@ -95,13 +96,13 @@ def connect(connection: Connection) -> None:
 
 
 def open_channel(connection: Connection) -> Any:
-    """Connect if that is not done yet, and open a channel; the caller bounds the time."""
+    """Connect if necessary, and open a channel. The caller bounds the time."""
     connect(connection)
     return connection.channel()
 
 
 def take_in(connection: Connection) -> None:
-    """Take in what a broker has said meanwhile; raises if it has ended the connection."""
+    """Process pending input from the broker. Raises if the broker has closed the connection."""
     with suppress(TimeoutError):
         while True:
             connection.drain_events(timeout=0.001)
@@ -110,10 +111,10 @@ def take_in(connection: Connection) -> None:
 def leave(
     connection: Connection, timeout_s: float, farewell: Callable[[], object] | None = None
 ) -> None:
-    """Take leave of a broker; one that does not listen any more is left without a word.
+    """Close a connection gracefully, or just drop it if the broker does not respond.
 
     Args:
-        timeout_s: What an orderly leave may take, with the farewell that comes before.
+        timeout_s: The time limit of the graceful close, including ``farewell``, which runs first.
     """
 
     def orderly() -> None:
@@ -126,7 +127,7 @@ def leave(
             try:
                 step()
             except Exception:
-                # It is over for us, whatever the broker says to that.
+                # The connection is no longer needed, so the error does not matter.
                 logger.debug("closing a broker connection failed", exc_info=True)
             else:
                 return

@@ -1,4 +1,4 @@
-"""Declarations of queues, as brokers and workers take them."""
+"""Queue declarations for brokers and workers."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from cyme.errors import BrokerRefused, Conflict
 from cyme.models.records import Queue
 from cyme.worker_protocol.rabbitmq import is_absent, is_quorum
 
-#: AMQP's replies to a declaration that will not be taken another time either: access refused, no
-#: such exchange, locked, other arguments, unknown exchange type, not allowed, not implemented.
+#: AMQP reply codes that refuse a declaration permanently: access refused, no such exchange, locked,
+#: different arguments, unknown exchange type, not allowed, not implemented.
 _REFUSALS = frozenset({403, 404, 405, 406, 503, 530, 540})
 
-#: What a declaration can fail with: the broker's refusal, and values that cannot be written.
+#: The errors of a declaration: the broker refuses it, or a value cannot be encoded.
 _ERRORS = (
     AMQPError,
     ArithmeticError,
@@ -45,7 +45,7 @@ def declared(queue: Queue) -> dict[str, object]:
 
 
 def declaration_of(queue: Queue) -> Declaration:
-    """Return a queue as a worker declares it; ``BrokerRefused`` if no broker could take it."""
+    """Return a queue as a worker declares it. Raises ``BrokerRefused`` if it is invalid."""
     try:
         return Declaration.from_dict(queue.name, **declared(queue))
     except (TypeError, ValueError) as exc:
@@ -53,7 +53,7 @@ def declaration_of(queue: Queue) -> Declaration:
 
 
 def is_broadcast(queue: Declaration) -> bool:
-    """Tell whether each worker has a queue of its own of that name; nobody consumes from another.
+    """Return whether each worker has its own queue for this name, which no other worker reads.
 
     That is how Celery's ``Broadcast`` declares itself.
     """
@@ -61,7 +61,7 @@ def is_broadcast(queue: Declaration) -> bool:
 
 
 def declare(queue: Declaration, channel: Any) -> None:
-    """Declare a queue, its exchange and its binding; ``BrokerRefused`` if it cannot be had."""
+    """Declare a queue, its exchange and its binding. Raises ``BrokerRefused`` on a refusal."""
     with _refusals(queue.name):
         queue(channel).declare()
 
@@ -72,10 +72,10 @@ def compare(queue: Declaration, connection: Connection) -> None:
     A queue that is declared without arguments may exist as a quorum queue; workers adapt to that.
 
     Raises:
-        Conflict: The node of the queue is down, which passes.
+        Conflict: The node that hosts the queue is down, which is temporary.
     """
     if connection.transport.driver_type != "amqp":
-        return  # no other broker compares
+        return  # other brokers do not compare declarations
     for entity, way in ((queue, "queue_declare"), (queue.exchange, "declare")):
         try:
             getattr(entity(connection.channel()), way)(passive=True)
@@ -94,11 +94,11 @@ def compare(queue: Declaration, connection: Connection) -> None:
 
 @contextmanager
 def _refusals(name: str) -> Iterator[None]:
-    """Raise what a broker says to the declaration of a queue as an error that says what to do."""
+    """Turn the broker's refusal of a queue's declaration into an error that says what to do."""
     try:
         yield
     except KeyError as exc:
-        # Where kombu itself plays the broker, it looks the type up.
+        # kombu's virtual transports look the exchange type up in a dict.
         raise _refused(name, f"there is no exchange type {exc}") from exc
     except _ERRORS as exc:
         if isinstance(exc, AMQPError) and exc.code not in _REFUSALS:

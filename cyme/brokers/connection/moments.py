@@ -1,4 +1,4 @@
-"""Moments as Celery writes them into messages and answers."""
+"""Parses the timestamps in Celery's messages and replies."""
 
 from __future__ import annotations
 
@@ -6,9 +6,9 @@ from datetime import UTC, datetime
 
 
 def moment_of(told: object) -> float | None:
-    """Return a moment as seconds since 1970, None for what is none.
+    """Return a timestamp as seconds since 1970, or None if it is invalid.
 
-    One that names no time zone is in UTC, as workers read it.
+    A timestamp without a time zone is in UTC, as it is for workers.
     """
     try:
         moment = told if isinstance(told, datetime) else datetime.fromisoformat(str(told))

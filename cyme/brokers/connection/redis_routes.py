@@ -1,4 +1,4 @@
-"""Where messages go on Redis: looked up as kombu does, whose transport plays the broker there."""
+"""Routes messages on Redis as kombu does, whose transport emulates exchanges there."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from typing import Any
 def lists_for(
     channel: Any, message: Any, exchange: str, routing_key: str, exchange_type: str
 ) -> Sequence[str]:
-    """Return the keys of the lists that a message is put into; none where no queue takes it."""
+    """Return the keys of the lists that receive a message; empty if no queue matches."""
     queues = [routing_key]
     if exchange:
         kind = channel.exchange_types.get(exchange_type)
-        if kind is None:  # RabbitMQ has more, and the message was made for one
+        if kind is None:  # the message uses an exchange type that only RabbitMQ has
             return ()
         found = kind.lookup(channel.get_table(exchange), exchange, routing_key, None)
         queues = [queue for queue in found if queue]

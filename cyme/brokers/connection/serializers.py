@@ -18,7 +18,7 @@ from cyme.errors import NotSupported
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Broker
 
-#: Python's oldest protocol that Celery's workers are sent.
+#: The oldest pickle protocol that Celery's workers receive.
 _PICKLE_PROTOCOL = 2
 
 _NOT_ASCII = re.compile(r"[^ -~]")
@@ -33,8 +33,8 @@ class Serialized:
     content_encoding: str
 
 
-#: Serializes a body for the workers of a broker; it raises as ``by_stock_serializer``, or
-#: ``BrokerUnavailable`` where their application has to do it and cannot.
+#: Serializes a body for the workers of a broker. It raises the errors of ``by_stock_serializer``,
+#: or ``BrokerUnavailable`` if their application must serialize the body and cannot.
 Serialize = Callable[[object, Broker], Serialized]
 
 
@@ -58,13 +58,13 @@ _FORMS: Mapping[str, tuple[str, str, Callable[[Any], bytes]]] = {
 
 
 def written(body: object, accepts: Collection[str]) -> Serialized:
-    """Serialize what JSON has types for in the first format that the application accepts.
+    """Serialize JSON-compatible data in the first format that the application accepts.
 
     Args:
-        accepts: Names of serializers or types of content, as in ``accept_content``.
+        accepts: Serializer names or content types, as in ``accept_content``.
 
     Raises:
-        NotSupported: It accepts none that Cyme can write.
+        NotSupported: The application accepts no format that Cyme can write.
     """
     for name, (content_type, encoding, write) in _FORMS.items():
         if name in accepts or content_type in accepts:

@@ -1,5 +1,5 @@
-"""The embedded broker: one Valkey server a user, machine and cluster, shared by its branches.
+"""The embedded broker: one Valkey server per user, machine and cluster, shared by branches.
 
-It makes Cyme work from one ``pip install``. It is not meant for production: it answers on
-loopback only, and up to a second of acknowledged messages can be lost with the power.
+It makes Cyme work after one ``pip install``. It is not meant for production: it listens on loopback
+only, and a power failure can lose up to a second of acknowledged messages.
 """

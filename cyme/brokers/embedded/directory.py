@@ -1,4 +1,4 @@
-"""The directory of the embedded broker: where it is met, its files, two locks and processes."""
+"""The directory of the embedded broker: its address, files, two locks and processes."""
 
 from __future__ import annotations
 
@@ -23,19 +23,18 @@ from cyme.store.files import replace_file
 BROKER_DATABASE = 0
 RESULTS_DATABASE = 1
 
-#: Ports to choose from. They lie under the range that kernels hand to outgoing connections: a
-#: client that retries a dead port of that range can end up connected to itself, which keeps
-#: the port from the server that should come back to it.
+#: The ports to choose from. They are below the kernel's ephemeral range. A client that retries a
+#: closed port in that range can connect to itself, and the server then cannot get its port back.
 PORTS = range(21000, 25000)
 PORTS_TRIED_MAX = 64
-#: So many former places are remembered.
+#: The number of former URLs to keep.
 FORMER_MAX = 8
 
 LOG_BYTES_MAX = 1 << 20
 TAIL_LINES_MAX = 10
 
-# All who may send tasks know the password. What would put the server on the network, make it
-# connect elsewhere, load code, crash it or shut the others out is for nobody.
+# Every client that may send tasks knows the password. So disable the commands that could expose the
+# server to the network, make it connect elsewhere, load code, crash it or lock others out.
 _FORBIDDEN = ("ACL", "CONFIG", "DEBUG", "MIGRATE", "MODULE", "REPLICAOF", "SLAVEOF")
 
 # Two databases: messages and results.
@@ -56,11 +55,11 @@ maxmemory-policy noeviction
 
 
 class Rendezvous(msgspec.Struct, frozen=True):
-    """Where the server is met on loopback, whether or not it runs; kept in ``broker.json``.
+    """The server's loopback address, whether or not it runs. Stored in ``broker.json``.
 
     Attributes:
         program: The program that was last started.
-        former: URLs by which it was reached before it had to move, oldest first.
+        former: The server's URLs before it had to move, oldest first.
     """
 
     port: int
@@ -73,10 +72,10 @@ class Rendezvous(msgspec.Struct, frozen=True):
         return f"redis://:{self.password}@{HOST}:{self.port}/{database}"
 
     def moved(self) -> Rendezvous:
-        """Return another place for the server.
+        """Return a new address for the server.
 
-        The password changes with the port: whoever took the port has been sent the old one by
-        every worker that tried to reconnect.
+        The password changes with the port, because every worker that tried to reconnect has sent
+        the old password to the program that took the port.
         """
         return msgspec.structs.replace(
             self,
@@ -90,14 +89,14 @@ class Rendezvous(msgspec.Struct, frozen=True):
 
 
 def new_rendezvous(program: Path) -> Rendezvous:
-    """Return a first place for a server."""
+    """Return the first address for a new server."""
     return Rendezvous(_free_port(), secrets.token_urlsafe(32), str(program))
 
 
 def is_free(port: int) -> bool:
     """Whether a server can listen on the port."""
     with socket.socket() as probe:
-        # As the server does it: a port that only its own old connections hold is free.
+        # As in the server: its own closed connections do not make the port busy.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((HOST, port))
@@ -117,10 +116,10 @@ def _free_port() -> int:
 
 
 class BrokerDirectory:
-    """What lies in the directory of one embedded broker, which is made when it is locked.
+    """The directory of one embedded broker. ``locked`` creates it.
 
-    Every method may raise ``OSError``, and ``EmbeddedBrokerFailed`` where somebody else holds a
-    lock until the deadline.
+    Every method may raise ``OSError``, or ``EmbeddedBrokerFailed`` if another process holds a lock
+    until the deadline.
     """
 
     def __init__(self, path: Path) -> None:
@@ -133,13 +132,13 @@ class BrokerDirectory:
 
     @contextmanager
     def locked(self, deadline: float) -> Iterator[None]:
-        """Hold the lock of those who start and stop the server."""
+        """Hold the lock that guards starting and stopping the server."""
         self._make_private()
         with _taken(self._lock, deadline):
             yield
 
     def life(self, deadline: float) -> AbstractContextManager[int]:
-        """Hold the server's lock as ``locked`` does, and give its descriptor to be inherited."""
+        """Hold the server's lock, and yield its descriptor for the server to inherit."""
         return _taken(self._life, deadline)
 
     def lives(self) -> bool:
@@ -147,7 +146,7 @@ class BrokerDirectory:
         return _is_held(self._life)
 
     def is_watched(self) -> bool:
-        """Whether somebody looks if the server is in use."""
+        """Whether a watcher process (``idle``) is running."""
         return _is_held(self.path / WATCHED)
 
     def processes(self) -> list[psutil.Process]:
@@ -161,14 +160,14 @@ class BrokerDirectory:
         return found
 
     def rendezvous(self) -> Rendezvous | None:
-        """Return where the server is met, or None if that is not known or unreadable."""
+        """Return the server's address, or None if its file is missing or damaged."""
         try:
             return msgspec.json.decode(self._rendezvous.read_bytes(), type=Rendezvous)
         except (FileNotFoundError, msgspec.DecodeError, UnicodeDecodeError):
             return None
 
     def _make_private(self) -> None:
-        """Make the directory for its owner only; raises if it is somebody else's."""
+        """Create the directory with access for its owner only. Raises if another user owns it."""
         # By itself mkdir would leave the modes of parents to the umask.
         for directory in (*reversed(self.path.parents), self.path):
             directory.mkdir(mode=0o700, exist_ok=True)
@@ -182,14 +181,14 @@ class BrokerDirectory:
         self.path.chmod(0o700)
 
     def settle(self, place: Rendezvous) -> None:
-        """Record where the server is met, and write its settings."""
+        """Save the server's address, and write its configuration file."""
         replace_file(self._rendezvous, msgspec.json.encode(place).decode())
         settings = _SETTINGS.format(host=HOST, port=place.port, password=place.password)
         settings += "".join(f'rename-command {command} ""\n' for command in _FORBIDDEN)
         replace_file(self.settings, settings)
 
     def open_log(self) -> BinaryIO:
-        """Open the log for a new process; a long one is put aside first."""
+        """Open the log for a new process. A large log is rotated first."""
         if self.log.exists() and self.log.stat().st_size > LOG_BYTES_MAX:
             self.log.replace(self.log.with_suffix(".log.1"))
         self.log.touch(0o600)
@@ -204,13 +203,13 @@ class BrokerDirectory:
 
 
 def _is_held(path: Path) -> bool:
-    """Whether a process holds the lock of a file alone."""
+    """Whether a process holds an exclusive lock on a file."""
     try:
         descriptor = os.open(path, os.O_RDONLY)
     except FileNotFoundError:
         return False
     try:
-        # Shared, so that two who ask at once do not take one another for the holder.
+        # Shared, so that two concurrent checks do not mistake each other for the holder.
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)
     except BlockingIOError:
         return True

@@ -1,16 +1,17 @@
-"""Ends the embedded broker when nobody has used it for a while and nothing waits in it.
+"""Stops the embedded broker when it has been unused for a while and holds no messages.
 
-The broker outlives its branches, so this is a process of its own beside it. It runs this file
-alone, with the standard library and no package, so that it takes little memory for all its life:
+The broker outlives its branches, so this watcher is a separate process. It runs as long as the
+broker does, so it saves memory by importing only the standard library:
 
     python idle.py DIRECTORY SECONDS
 
 Laws:
 
-* a client that is connected uses the broker, and so did one that came and went since the last look;
-* a message that waits, or that a worker took and did not acknowledge, keeps the broker running, as
-  long as there is the directory by which somebody finds it;
-* it is ended under the lock of those who start and stop it, as a branch may be about to use it.
+* the broker is in use if a client is connected, or has connected since the last check;
+* a waiting or unacknowledged message keeps the broker running, as long as the directory through
+  which clients find the broker exists;
+* the watcher stops the broker under the lock for starts and stops, because a branch may be about to
+  use it.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import BinaryIO
 
-#: Whoever watches the broker of a directory holds this file's lock.
+#: The watcher of a directory's broker holds the lock on this file.
 WATCHED = "broker.watched"
 LOCK = "broker.lock"
 PLACE = "broker.json"
@@ -35,19 +36,19 @@ PLACE = "broker.json"
 HOST = "127.0.0.1"
 ANSWER_TIMEOUT_S = 10.0
 
-#: It is looked so often for use; where less time is allowed without use, so often within that.
+#: The interval of checking for use. A short idle limit is checked ``POLLS`` times instead.
 POLL_S = 30.0
 POLL_S_MIN = 0.1
 POLLS = 4
 
-#: So often it is tried to take a lock that somebody else holds.
+#: The interval of retrying a lock that another process holds.
 LOCK_POLL_S = 0.01
 
-#: The one before may still be on its way out.
+#: The time to wait for the previous watcher, which may still be exiting.
 PREDECESSOR_S = 5.0
 
-#: Tells whether a message waits in a queue, or was taken and not acknowledged. What remote control
-#: leaves behind are no messages that anybody waits for.
+#: Returns whether a message waits in a queue or is unacknowledged. It ignores leftover remote
+#: control messages, which no client waits for.
 HOLDS_MESSAGES = """\
 for _, key in ipairs(redis.call('KEYS', '*')) do
     local kind, ending = redis.call('TYPE', key).ok, key:sub(-7)
@@ -60,7 +61,7 @@ return 0
 
 
 class Refused(Exception):
-    """The broker does not do what it was asked for."""
+    """The broker answered a command with an error."""
 
 
 class Server:
@@ -75,7 +76,7 @@ class Server:
         self._socket.close()
 
     def ask(self, *words: str) -> bytes:
-        """Return what it answers, a line or a text; raise ``ConnectionError`` if it has ended."""
+        """Send a command and return its reply. Raises ``ConnectionError`` if the server exited."""
         parts = [word.encode() for word in words]
         body = b"".join(b"$%d\r\n%s\r\n" % (len(part), part) for part in parts)
         self._socket.sendall(b"*%d\r\n%s" % (len(parts), body))
@@ -89,12 +90,12 @@ class Server:
         return answer[1:-2]
 
     def ends_within(self, seconds: float) -> bool:
-        """Wait; tell whether it ended meanwhile."""
-        # It says nothing of itself but that it ends.
+        """Wait up to ``seconds``, and return whether the server exited."""
+        # The server sends nothing unasked, so a readable socket means that it exited.
         return bool(select.select([self._socket], [], [], seconds)[0])
 
     def uses(self) -> tuple[int, int]:
-        """Return how many others are connected, and how many clients there ever were."""
+        """Return the number of other connected clients, and of all connections so far."""
         lines = self.ask("INFO", "all").decode().splitlines()
         facts = dict(line.split(":", 1) for line in lines if ":" in line)
         return int(facts["connected_clients"]) - 1, int(facts["total_connections_received"])
@@ -102,7 +103,7 @@ class Server:
 
 @contextmanager
 def held(path: Path, deadline: float) -> Iterator[int | None]:
-    """Hold the lock of a file; yield its descriptor, or None if it cannot be had in time."""
+    """Lock a file and yield its descriptor, or None if the deadline passes first."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
     try:
         while not (has_it := _locked(descriptor)) and time.monotonic() < deadline:
@@ -121,7 +122,7 @@ def _locked(descriptor: int) -> bool:
 
 
 def watch(directory: Path, idle_s: float) -> bool:
-    """Wait until the broker ends, or nobody needs it: then end it, and return True."""
+    """Stop the broker once it is unused, and return True. Return False if it exits first."""
     place = json.loads((directory / PLACE).read_bytes())
     with closing(Server(place["port"], place["password"])) as server:
         _, clients = server.uses()
@@ -135,7 +136,7 @@ def watch(directory: Path, idle_s: float) -> bool:
                 return _ended(server, "NOSAVE")
             if is_idle and server.ask("EVAL", HOLDS_MESSAGES, "0") == b"0":
                 with held(directory / LOCK, time.monotonic() + ANSWER_TIMEOUT_S) as lock:
-                    # Whoever waits for the lock will start it again.
+                    # A branch that waits for the lock will start the broker again.
                     if lock is not None and server.uses() == (0, clients):
                         return _ended(server)
         return False
@@ -145,16 +146,16 @@ def _ended(server: Server, *how: str) -> bool:
     try:
         server.ask("SHUTDOWN", *how)
     except (Refused, OSError) as exc:
-        return isinstance(exc, ConnectionError)  # it says nothing when it ends
+        return isinstance(exc, ConnectionError)  # the server exits without a reply
     return False
 
 
 def main(directory: Path, idle_s: float) -> None:
-    """Watch the broker of a directory until it has ended, unless somebody does already."""
+    """Watch the broker of a directory until it exits, unless another watcher runs."""
     with held(directory / WATCHED, time.monotonic() + PREDECESSOR_S) as lock:
         if lock is not None and watch(directory, idle_s):
             now = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-            # Its standard output is the log of the broker.
+            # Standard output is the broker's log.
             sys.stdout.write(f"{now} ended: unused for {idle_s:g} s, and nothing waits in it\n")
 
 
@@ -162,6 +163,6 @@ if __name__ == "__main__":
     try:
         main(Path(sys.argv[1]), float(sys.argv[2]))
     except ConnectionError:
-        pass  # it ended while it was asked
+        pass  # the broker exited during a command
     except (OSError, Refused) as exc:
         sys.exit(f"the check for an unused broker has stopped: {exc}")

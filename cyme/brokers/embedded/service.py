@@ -1,4 +1,4 @@
-"""What is known of the embedded broker: plain values."""
+"""Plain values that describe the embedded broker."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ class EmbeddedService:
     Attributes:
         result_backend: URL of the database that keeps the results of tasks.
         started: Whether the call that returned this started the server.
-        former: The brokers that it was before it had to move, oldest first. An app that names
-            one of them is to be given ``broker`` instead.
+        former: The server's addresses before it had to move, oldest first. An app that names one of
+            them must be changed to ``broker``.
     """
 
     broker: Broker
@@ -29,16 +29,16 @@ class EmbeddedService:
 
 
 class EmbeddedState(StrEnum):
-    """What the embedded broker does."""
+    """The state of the embedded broker."""
 
     STOPPED = "stopped"
     RUNNING = "running"
-    SILENT = "silent"  # it lives, and is loading its data or hangs
+    SILENT = "silent"  # alive, but loading its data or hung
 
 
 @dataclass(frozen=True, slots=True)
 class EmbeddedStatus:
-    """What the embedded broker does, and the server if it answers."""
+    """The state of the embedded broker, and the server if it answers."""
 
     state: EmbeddedState
     directory: Path

@@ -1,1 +1,1 @@
-"""Celery's events of tasks and workers: heard over kombu and Redis."""
+"""Receives Celery's task and worker events through kombu and Redis."""

@@ -1,8 +1,8 @@
-"""The events of workers on RabbitMQ and all else that kombu knows: a queue of our own.
+"""Receives events through the branch's own queue, on every broker except Redis.
 
-The queue goes with the connection, and it is bounded: a branch that is slow fills no broker. It
-is read a window at a time and never faster than the turns allow; where too much has come together
-the broker throws it away at once, and tells how many messages that was.
+The broker deletes the queue with the connection. The queue is bounded, so a slow branch cannot fill
+the broker. The branch reads one window at a time, within its time slices. If the backlog grows too
+large, the branch purges the queue, and the broker reports the number of messages.
 """
 
 from __future__ import annotations
@@ -18,33 +18,33 @@ from cyme.brokers.events.decoding import Intake
 from cyme.brokers.events.time_slices import TimeSlices
 from cyme.models.records import Broker
 
-#: A broker that says nothing for two of these is not there, in seconds.
+#: The heartbeat interval in seconds. A broker that misses two heartbeats counts as down.
 HEARTBEAT_S: Final = 20
 CHECK_S: Final = 5.0
 
-#: How long a turn waits for its first message, and for each further one, in seconds. The second is
-#: over 0: py-amqp loses the beginning of a message that it finds to be incomplete without waiting.
+#: How long a turn waits for its first message, and for each further one, in seconds. The second
+#: must be above 0: without a wait, py-amqp loses the start of an incomplete message.
 FIRST_WAIT_S: Final = 1.0
 NEXT_WAIT_S: Final = 0.001
 
 #: Messages that the broker sends before any of them is acknowledged.
 WINDOW: Final = 100
 
-#: What the broker keeps for us at most: messages, their bytes, and for how long.
+#: The limits of the queue: messages, bytes, and how long the broker keeps them.
 LENGTH_MAX: Final = 20_000
 BYTES_MAX: Final = 32 * 1024 * 1024
 TTL_S: Final = 30.0
 EXPIRES_S: Final = 60.0
 
-#: With so many messages in the queue all of them are thrown away; looked at so often, in seconds.
+#: The queue is purged if it has more messages than this. ``POLL_S`` is the check's interval.
 WAITING_MAX: Final = 5_000
 POLL_S: Final = 0.5
 
 
 class EventQueue:
-    """Where the events of all brokers but Redis come from: a queue of our own.
+    """The event source for all brokers except Redis: the branch's own queue.
 
-    All methods may raise whatever went wrong; after ``close`` it can be opened again.
+    Any method may raise any exception. The source can be opened again after ``close``.
     """
 
     def __init__(self, broker: Broker, name: str, intake: Intake, turns: TimeSlices) -> None:
@@ -85,7 +85,7 @@ class EventQueue:
         self._checked_at = time.monotonic()
 
     def turn(self) -> bool:
-        """Wait for messages, take what the turns allow, and return whether more wait."""
+        """Wait for messages, process them for one time slice, and return whether more wait."""
         self._turns.wait()
         self._check()
         if not self._messages and not self._drain(FIRST_WAIT_S):
@@ -109,7 +109,7 @@ class EventQueue:
     # --- one turn -------------------------------------------------------------------------------
 
     def _drain(self, timeout_s: float) -> bool:
-        """Let the next messages come; return whether any did."""
+        """Receive the next messages, and return whether any arrived."""
         before = len(self._messages)
         try:
             self._connection.drain_events(timeout=timeout_s)
@@ -118,7 +118,7 @@ class EventQueue:
         return len(self._messages) > before
 
     def _take(self) -> None:
-        """Read all messages that came, and acknowledge them together."""
+        """Process all received messages, and acknowledge them together."""
         messages, last = tuple(self._messages), None
         self._messages.clear()
         for last in messages:
@@ -127,7 +127,7 @@ class EventQueue:
             last.channel.basic_ack(last.delivery_tag, multiple=True)
 
     def _check(self) -> None:
-        """Send a heartbeat if it is time; raises if the broker's have stopped to come."""
+        """Send a heartbeat if one is due. Raises if the broker's heartbeats have stopped."""
         now = time.monotonic()
         if now - self._checked_at >= CHECK_S:
             self._checked_at = now
@@ -135,7 +135,7 @@ class EventQueue:
                 self._connection.heartbeat_check()
 
     def _throw_away(self) -> None:
-        """Have the broker empty the queue where too much has come together."""
+        """Purge the queue if its backlog is too large."""
         now = time.monotonic()
         if now - self._observed_at < POLL_S:
             return

@@ -1,10 +1,9 @@
-"""Celery's event messages as events of ours, which both ways of listening take in here.
+"""Decodes Celery's event messages into Cyme's events, for both kinds of event source.
 
 Laws:
 
-* results are skipped where they stand and never become values here, and arguments only where
-  somebody may see them;
-* whatever a message holds, it is events or a ``ValueError``.
+* results are skipped and never decoded; arguments are decoded only if users may see them;
+* any message yields either events or a ``ValueError``.
 """
 
 from __future__ import annotations
@@ -39,13 +38,13 @@ from cyme.models.task_events import (
 
 T = TypeVar("T")
 
-#: How much the latest message counts in the mean of how many events a message holds.
+#: The weight of the latest message in the moving average of events per message.
 _LATEST: Final = 0.05
 
-#: Events of one message that are read.
+#: The maximum number of events read from one message.
 BATCH_MAX: Final = 1_000
 
-#: A message is no larger: to read it keeps all others from the hub.
+#: Larger messages are refused, because decoding one blocks the event loop.
 MESSAGE_BYTES_MAX: Final = 4 * 1024 * 1024
 
 RETRIES_MAX: Final = 1_000_000
@@ -55,12 +54,12 @@ FOLLOWERS_MAX: Final = 50
 _KINDS: Final = {f"task-{kind}": kind for kind in TaskEventKind if kind not in CONCLUDED}
 _WORKER_EVENTS: Final = {"worker-online": True, "worker-heartbeat": True, "worker-offline": False}
 
-#: What a failure seems to be of which Celery learns in its main process.
+#: The exception that Celery reports for a failure that its main process detects.
 _CARRIER: Final = "ExceptionWithTraceback()"
 
 
 class Told(msgspec.Struct, gc=False):
-    """An event as it travels, as far as it is read; what else it holds is skipped."""
+    """An event on the wire, with only the fields that Cyme reads."""
 
     type: str
     hostname: str = ""
@@ -91,7 +90,7 @@ class _Properties(msgspec.Struct):
 
 
 class Envelope(msgspec.Struct, rename={"content_type": "content-type"}):
-    """A message as kombu writes it where the broker is none: body and headers in one JSON."""
+    """A message of kombu's virtual transports: body and headers in one JSON object."""
 
     body: str
     content_type: str = "application/json"
@@ -100,7 +99,7 @@ class Envelope(msgspec.Struct, rename={"content_type": "content-type"}):
 
 _envelope = msgspec.json.Decoder(Envelope)
 
-#: How to read an event or many, and a text that was skipped at first.
+#: Two decoders: for an event or a list of events, and for a field that the first left raw.
 _Decoders = tuple[Callable[[Any], Told | list[Told]], Callable[[Any], Any]]
 _JSON: Final[_Decoders] = (
     msgspec.json.Decoder(Told | list[Told]).decode,
@@ -135,15 +134,15 @@ def events_in(
     now: float,
     shows_arguments: Callable[[str], bool] = _nobody,
 ) -> list[TaskEvent | WorkerEvent]:
-    """Return the events of a message; those of kinds that are not known are left out.
+    """Return the events of a message, omitting those of unknown kinds.
 
     Args:
         now: Seconds since 1970, UTC.
-        shows_arguments: Tells of a worker, by its node name, whether the arguments of its tasks
-            may be seen.
+        shows_arguments: Takes a worker's node name, and returns whether users may see the arguments
+            of its tasks.
 
     Raises:
-        ValueError: It holds something else.
+        ValueError: The message contains something other than events.
     """
     if not isinstance(body, str | bytes | bytearray | memoryview):
         raise ValueError(f"a message that is {type(body).__name__}")  # noqa: TRY004 - as all others
@@ -158,7 +157,7 @@ def events_in(
 
 
 def _read(decode: Callable[[Any], T], data: object) -> T:
-    """Take something apart; what is nested too deeply is no event either."""
+    """Decode data. Raises ``ValueError`` if it is nested too deeply."""
     try:
         return decode(data)
     except RecursionError as exc:
@@ -200,9 +199,9 @@ def _followers(told: Told) -> tuple[Follower, ...]:
 
 
 def _exception(told: Told) -> str:
-    """Return what a task failed with, as ``repr`` writes it.
+    """Return a task's exception, as ``repr`` writes it.
 
-    Where the process that ran it was killed, Celery names no more than what carries the exception.
+    If the task's process was killed, Celery names only a wrapper, so the traceback is used.
     """
     if told.expired:
         return EXPIRED
@@ -218,7 +217,7 @@ def _named(
     text: Callable[[Any], Any],
     shows_arguments: Callable[[str], bool],
 ) -> TaskEvent:
-    """Return an event with all that is told where a task is sent and received."""
+    """Add the fields that Celery reports when a task is sent or received."""
     name = (told.name or "")[:NAME_CHARS_MAX]
     url = args = kwargs = ""
     if name == QUEUED_URL_TASK:
@@ -239,7 +238,7 @@ def _named(
 
 
 def _text(raw: msgspec.Raw, read: Callable[[Any], Any]) -> str:
-    """Return a text that was skipped at first, nothing if there is none."""
+    """Decode a raw field as a string; empty if it is missing or no string."""
     told = _read(read, raw) if raw else ""
     return told if isinstance(told, str) else ""
 
@@ -265,15 +264,15 @@ class Intake:
         self._events_per_message = 1.0
 
     def message(self, body: object, content_type: str | None) -> None:
-        """Take a message as a broker brings it."""
+        """Process a message as the broker delivered it."""
         self._take(lambda now: events_in(body, content_type, now, self.sink.shows_arguments))
 
     def envelope(self, data: bytes) -> None:
-        """Take a message in the envelope of kombu."""
+        """Process a message in kombu's envelope."""
         self._take(lambda now: events_in_envelope(data, now, self.sink.shows_arguments))
 
     def shed(self, messages: int) -> None:
-        """Leave messages out that were not read."""
+        """Report messages that were dropped unread, as an estimated number of events."""
         if messages:
             self.sink.on_shed(max(messages, round(messages * self._events_per_message)))
 
@@ -281,7 +280,7 @@ class Intake:
         try:
             events = read(time.time())
         except ValueError:
-            # It is counted; to log what anybody may send would fill the log.
+            # Only count it: any client can send such messages and could fill the log.
             self.sink.on_unreadable(1)
             return
         self._events_per_message += (len(events) - self._events_per_message) * _LATEST

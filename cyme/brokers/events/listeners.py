@@ -1,4 +1,4 @@
-"""Listeners: each a greenlet and a connection, which is made anew for as long as it takes."""
+"""Event listeners. Each has one greenlet and one connection, and reconnects until stopped."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
 
-#: How long connecting may take with all that belongs to it, in seconds.
+#: The timeout of connecting and subscribing, in seconds.
 OPEN_TIMEOUT_S: Final = 8.0
 
-#: How long a turn may take, its waiting included, before the broker is held to hang, in seconds.
+#: The broker counts as hung if a turn, including its wait, takes longer than this, in seconds.
 TURN_TIMEOUT_S: Final = 45.0
 
-#: A turn that left nothing behind is followed by a rest, in seconds: what comes meanwhile is taken
-#: together, as to be woken costs more than to read an event.
+#: The pause after a turn that left no backlog, in seconds. It lets events arrive in batches,
+#: because waking up costs more than reading an event.
 GATHER_S: Final = 0.05
 
 RETRY_S_FIRST: Final = 1.0
@@ -37,7 +37,7 @@ class CeleryEventListener(PeriodicTask):
     """Listens to the events of one broker's workers.
 
     Args:
-        turns: Those that all listeners of the branch share.
+        turns: The time slices that all listeners of the branch share.
     """
 
     def __init__(self, branch_id: str, turns: TimeSlices, broker: Broker, sink: EventSink) -> None:
@@ -55,7 +55,7 @@ class CeleryEventListener(PeriodicTask):
         return retry_s
 
     def _listen(self) -> None:
-        """Listen until the connection is lost, and tell why it was."""
+        """Listen until the connection is lost, and report the reason to the sink."""
         try:
             with gevent.Timeout(OPEN_TIMEOUT_S):
                 self._source.open()
@@ -69,7 +69,7 @@ class CeleryEventListener(PeriodicTask):
         except gevent.Timeout:
             reason = "it does not answer"
         except Exception as exc:
-            # What transports raise has no common root; all of it means that the line is gone.
+            # Transports share no exception class. Any error means that the connection is lost.
             logger.debug("events of %s are lost", self._broker.masked_url, exc_info=True)
             reason = reason_of(exc, self._broker.url)
         finally:

@@ -1,10 +1,9 @@
-"""The events of workers on Redis and Valkey: a subscription, on a connection of its own.
+"""Receives events on Redis and Valkey, through a subscription on its own connection.
 
-Redis sends a subscriber whatever comes and counts nothing. So what comes is always taken from
-the connection and cut into messages, which is cheap; as many of them become events as the turns
-allow, and the oldest of the others are left out and counted. Should even that be too slow, Redis
-drops the connection by itself (``client-output-buffer-limit pubsub``) and loses no more than the
-events.
+Redis sends a subscriber every message and counts no losses. So the branch always reads the socket
+and splits the bytes into messages, which is cheap. It decodes as many as its time slices allow, and
+drops and counts the oldest of the rest. If even that is too slow, Redis closes the connection
+(``client-output-buffer-limit pubsub``), and only events are lost.
 """
 
 from __future__ import annotations
@@ -24,15 +23,15 @@ from cyme.models.records import Broker
 
 WRITE_TIMEOUT_S: Final = 2.0
 
-#: After so long a silence Redis is asked for a sign of life, and given as long again, in seconds.
+#: After this many seconds of silence the branch pings Redis, and waits as long for the answer.
 SILENCE_S: Final = 10.0
 
-#: The bytes of messages that wait for their turn; where there are more the oldest go.
+#: The maximum size of the backlog. Beyond it, the oldest messages are dropped.
 WAITING_BYTES_MAX: Final = 4 * 1024 * 1024
 
 RECEIVED_BYTES_MAX: Final = 64 * 1024
 
-#: So much of a turn goes at most to what comes; the rest is for what waits.
+#: At most this share of a turn goes to reading the socket. The rest goes to the backlog.
 RECEIVING_PART: Final = 0.5
 
 _MESSAGE: Final = b"pmessage"
@@ -40,9 +39,9 @@ _MESSAGE_ELEMENTS: Final = 4
 
 
 class RedisSubscription:
-    """Where the events of one Redis database come from: a subscription.
+    """The event source for one Redis database: a subscription.
 
-    All methods may raise whatever went wrong; after ``close`` it can be opened again.
+    Any method may raise any exception. The source can be opened again after ``close``.
     """
 
     def __init__(self, broker: Broker, name: str, intake: Intake, turns: TimeSlices) -> None:
@@ -72,7 +71,7 @@ class RedisSubscription:
         self._connection.send_command("PSUBSCRIBE", f"{topic}/*", topic)
 
     def turn(self) -> bool:
-        """Wait for messages, take what the turns allow, and return whether more wait."""
+        """Wait for messages, process them for one time slice, and return whether more wait."""
         self._turns.wait()
         received = b"" if self._waiting else self._receive(SILENCE_S)
         with self._turns.turn() as ends_at:
@@ -92,17 +91,17 @@ class RedisSubscription:
             connection.disconnect()
 
     def _speak_resp2(self) -> None:
-        """Have the server use the protocol that ``Replies`` reads, whatever the client chose."""
+        """Switch the server to the protocol that ``Replies`` reads, whatever the client chose."""
         self._connection.send_command("HELLO", "2")
         # Servers that do not know the command know no other protocol.
         with suppress(redis.ResponseError):
             self._connection.read_response()
 
-    # --- what comes -----------------------------------------------------------------------------
+    # --- receiving ------------------------------------------------------------------------------
 
     def _receive(self, timeout_s: float) -> bytes:
-        """Return what comes within the time, nothing if nothing does."""
-        sock = self._connection._sock  # noqa: SLF001 - as kombu does; there is no other way to it
+        """Return the bytes that arrive within the timeout; empty if none do."""
+        sock = self._connection._sock  # noqa: SLF001 - as kombu does; there is no public accessor
         sock.settimeout(timeout_s)
         try:
             data: bytes = sock.recv(RECEIVED_BYTES_MAX)
@@ -131,7 +130,7 @@ class RedisSubscription:
             self._sort(data)
 
     def _sort(self, data: bytes) -> None:
-        """Put messages into the row of those that wait; the oldest go where there are too many."""
+        """Append messages to the backlog, and drop the oldest if it is too large."""
         for reply in self._replies.take(data):
             if len(reply) == _MESSAGE_ELEMENTS and reply[0] == _MESSAGE:
                 self._waiting.append(reply[-1])

@@ -1,15 +1,15 @@
-"""What Redis says to a subscriber, cut out of the bytes as they come.
+"""Splits the byte stream of a Redis subscription into replies.
 
-The form is that of RESP version 2 (https://redis.io/docs/latest/develop/reference/protocol-spec/):
-an array of byte strings and whole numbers each time. To cut a message out costs a tenth of what the
-client's own reader takes, so that even a branch that has no time for events can leave them out.
+The format is RESP version 2 (https://redis.io/docs/latest/develop/reference/protocol-spec/): each
+reply is an array of byte strings and integers. Splitting costs a tenth of the time of redis-py's
+parser, so even a branch with no time to decode events can skip them.
 """
 
 from __future__ import annotations
 
 from typing import Final
 
-#: Redis itself ends a subscription over a message of 32 MiB, unless it is told otherwise.
+#: By default, Redis itself ends a subscription for a message of 32 MiB.
 REPLY_BYTES_MAX: Final = 64 * 1024 * 1024
 ELEMENTS_MAX: Final = 16
 
@@ -17,7 +17,7 @@ _END: Final = b"\r\n"
 
 
 class Replies:
-    """Cuts replies out of bytes; what has no end yet is kept for the next ones."""
+    """Splits bytes into replies, and buffers an incomplete reply for the next call."""
 
     def __init__(self) -> None:
         self._left = bytearray()
@@ -26,7 +26,7 @@ class Replies:
         """Return the replies that end in these bytes.
 
         Raises:
-            ValueError: These are no such replies, or one has no end, or tells of an error.
+            ValueError: A reply is malformed, too long, or an error.
         """
         self._left += data
         replies, at = [], 0
@@ -40,7 +40,7 @@ class Replies:
 
 
 def _reply(data: bytearray, at: int) -> tuple[list[bytes], int] | None:
-    """Return the reply that begins at a place, and where it ends; None if it is not all there."""
+    """Return the reply that starts at an offset, and its end; None if it is incomplete."""
     line = _line(data, at)
     if line is None:
         return None

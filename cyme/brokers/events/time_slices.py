@@ -1,4 +1,4 @@
-"""Turns: how much of the hub all listeners of a branch may take together."""
+"""Time slices (turns) that limit the event listeners' share of the event loop."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 
 import gevent
 
-#: All listeners of a branch together take at most this part of the hub's time. What does not fit
-#: is left out and counted.
+#: The maximum share of the event loop for all listeners of a branch together. Events that do not
+#: fit are dropped and counted.
 HUB_SHARE_MAX: Final = 0.2
 
-#: A turn ends after so long, in seconds, so that nobody waits longer for the hub because of it.
+#: The length of a turn in seconds, and so the longest that it should delay other greenlets.
 TURN_S: Final = 0.003
 
 
 class TimeSlices:
-    """Gives turns to the listeners of a branch, and after each a rest in proportion.
+    """Gives turns to a branch's listeners, each followed by a proportional pause.
 
-    The rests are kept in common: many brokers take no more of the hub than one.
+    The listeners share the pauses, so many brokers take no more of the event loop than one.
 
     Args:
-        share_max: The part of the hub's time that turns take at most, over 0 and under 1.
+        share_max: The maximum share of the event loop for turns, above 0 and below 1.
     """
 
     def __init__(
@@ -38,13 +38,13 @@ class TimeSlices:
         self._free_at = 0.0
 
     def wait(self) -> None:
-        """Wait until the rests of earlier turns are over."""
+        """Wait until the pauses after earlier turns are over."""
         while (left_s := self._free_at - self._now()) > 0:
             gevent.sleep(left_s)
 
     @contextmanager
     def turn(self) -> Iterator[float]:
-        """Take a turn, within which nobody else gets the hub; yield when it is to end."""
+        """Take a turn, which occupies the event loop, and yield the time when it must end."""
         began_at = self._now()
         try:
             yield began_at + self._turn_s
@@ -53,7 +53,7 @@ class TimeSlices:
             self._free_at = max(self._free_at, now) + (now - began_at) * self._rest_per_work
 
     def part(self, ends_at: float, part: float) -> float:
-        """Return when a part (0 to 1) of what is left of a turn is over."""
+        """Return the time when a fraction (0 to 1) of the turn's remainder has passed."""
         now = self._now()
         return now + (ends_at - now) * part
 

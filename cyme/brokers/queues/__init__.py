@@ -1,1 +1,1 @@
-"""What waits in queues, as their brokers tell: asked over kombu."""
+"""Inspects the contents of queues through kombu."""

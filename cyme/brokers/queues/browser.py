@@ -38,10 +38,10 @@ from cyme.models.records import Broker
 from cyme.worker_protocol.rabbitmq import copy_of, is_absent, is_worn
 
 CONNECT_S: Final = 5.0
-#: The broker has this long for one step, in seconds.
+#: The timeout of one step, in seconds.
 ANSWER_S: Final = 10.0
 
-#: This many messages are read at a time, and other greenlets run between such parts.
+#: This many messages are read at a time. Other greenlets run between the batches.
 WINDOW: Final = 2_000
 PAGE: Final = 100
 PAUSE_S: Final = 0.001
@@ -285,7 +285,7 @@ class _RedisReader:
     def _waiting(self, queue: str, key: str) -> Iterator[OpenTask | None]:
         """Yield the tasks of a list, the oldest first.
 
-        New messages come in at the left, which only repeats some; workers take from the right.
+        New messages arrive at the left, which only repeats some tasks. Workers take from the right.
         """
         messages: list[OpenTask | None] = []
         while time.monotonic() < self._deadline:
@@ -293,7 +293,7 @@ class _RedisReader:
             messages += (_enveloped(_json(each), queue) for each in page)
             if len(page) < PAGE:
                 break
-            yield from [None] * PAGE  # the pass lets others run
+            yield from [None] * PAGE  # so that the pass yields to other greenlets
         else:
             left = self._client.llen(key) - len(messages)
             if left > 0:

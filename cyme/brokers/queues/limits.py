@@ -21,7 +21,7 @@ from cyme.models.records import Broker
 from cyme.worker_protocol.limits import amqp, definitions, redis  # noqa: F401
 from cyme.worker_protocol.limits.session import BROKER_KINDS, Session, session_on
 
-#: The broker is asked for this many lines whether their tasks could start.
+#: The broker is asked for at most this many lines whether their tasks could start.
 LINES_ASKED_MAX: Final = 100
 #: While a worker reads the list of lines, the branch waits up to this long, in seconds.
 PAUSE_S: Final = 0.05

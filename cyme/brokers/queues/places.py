@@ -17,7 +17,7 @@ from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
 
-#: Each broker has so long to answer, in seconds.
+#: The timeout for each broker, in seconds.
 ANSWER_S: Final = 5.0
 
 #: The broker deletes a marker after this time if its branch could not, in milliseconds.
@@ -25,9 +25,9 @@ MARKER_MS: Final = 60_000
 
 
 def identify_places(branch_id: str, brokers: Sequence[Broker]) -> Mapping[Broker, str]:
-    """Return a word for each broker that answers; it is the same for URLs of one place.
+    """Return an id for each broker that answers. URLs of the same place get the same id.
 
-    The brokers are of one kind, and have virtual hosts or databases of one name.
+    The brokers must be of one kind, and their virtual hosts or databases must have the same name.
     """
     name = f"cyme-{branch_id}-places"
     found: dict[Broker, str] = {}
@@ -62,7 +62,7 @@ def _marker_at(connection: Any, name: str, markers: list[str], made: list[str]) 
         except NotFound:
             continue
         return marker
-    # Named as the queue for events, so that the same permissions do. Durable for RabbitMQ 4.3.
+    # Named like the event queue, so the same permissions suffice. Durable for RabbitMQ 4.3.
     marker = f"celeryev.{name}.{uuid4().hex[:8]}"
     arguments = {"x-queue-type": "classic", "x-expires": MARKER_MS}
     channel.queue_declare(marker, durable=True, auto_delete=False, arguments=arguments)

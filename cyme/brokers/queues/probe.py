@@ -1,11 +1,10 @@
-"""Looks at queues, over a connection of its own: the port ``QueueProbe``.
+"""The ``QueueProbe`` port: inspects queues over its own connection.
 
 Laws:
 
-* polls of workers have another connection, so however many queues there are, no worker is
-  thought to be silent because of them;
-* whatever fails costs the connection, and the next look begins anew; nothing on the way out of a
-  failed look waits for a broker that may never answer.
+* polls of workers use another connection, so even many queues cannot make a worker seem silent;
+* a broker failure drops the connection, and the next call reconnects; the cleanup after a failure
+  never waits for a broker that may not answer.
 """
 
 from __future__ import annotations
@@ -72,7 +71,7 @@ class KombuProbe:
     def _open(self) -> tuple[Any, str]:
         """Return the channel, and the kind of its transport.
 
-        A channel that a broker closes over a question opens itself again.
+        If the broker closes the channel to refuse a request, the channel reopens itself.
         """
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name)

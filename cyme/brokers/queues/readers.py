@@ -1,7 +1,7 @@
-"""How queues look to kinds of brokers: by AMQP, by Redis, by whatever kombu plays the broker on.
+"""Reads the status of queues on AMQP, on Redis, and on kombu's other virtual transports.
 
-No message is taken to be looked at: who takes one and gives it back marks it as delivered before,
-which Celery takes notice of. Redis alone shows what waits without that.
+No message is consumed to inspect it. A message that is taken and returned is marked as redelivered,
+and Celery reacts to that. Only Redis can show waiting messages without taking them.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ from cyme.models.tasks import SENT_AT_HEADER, WaitingTask
 from cyme.worker_protocol.rabbitmq import is_absent
 from cyme.worker_protocol.redis import evaluate
 
-#: Of the messages that wait longest those that are larger are not read for when they were sent.
+#: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
 
-#: So many queues of Redis are asked after at once.
+#: The number of Redis queues to query in one pipeline.
 AT_ONCE = 100
 
 #: The last elements of a list; those that are too large are left empty.
@@ -44,10 +44,10 @@ return found
 def statuses(
     channel: Any, kind: str, queues: Sequence[str], deadline: float
 ) -> Mapping[str, QueueStatus]:
-    """Return how queues look; those that there was no time for are left out.
+    """Return the status of each queue that could be read before the deadline.
 
     Args:
-        kind: The kind of the transport, ``amqp`` or ``redis`` for one.
+        kind: The transport's driver type, such as ``amqp`` or ``redis``.
         deadline: Monotonic seconds.
     """
     match kind:
@@ -87,7 +87,7 @@ def _by_redis(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueS
 
 
 def _lists(client: Any, channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
-    """Look at lists: there is one for each priority, and the oldest message is the last of each."""
+    """Read the lists of queues. Each priority has a list, whose last message is the oldest."""
     keys = [
         f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu's own _size
         for queue in queues
@@ -109,21 +109,21 @@ def _lists(client: Any, channel: Any, queues: Sequence[str]) -> Iterator[tuple[s
         moments = [
             sent_at(headers_and_properties(oldest)[0]) for length, oldest in its_lists if length
         ]
-        # Where one of several lists does not tell, the oldest of all is not known.
+        # If the time is unknown for one list, it is unknown for the queue.
         known = [moment for moment in moments if moment is not None]
         oldest_at = min(known) if known and len(known) == len(moments) else None
         yield queue, QueueStatus(depth=sum(lengths), oldest_at=oldest_at)
 
 
 def sent_at(headers: Mapping[str, Any]) -> float | None:
-    """Return when a message was sent, in seconds since 1970 UTC; None if it does not say."""
+    """Return when a message was sent, in seconds since 1970 UTC; None without a valid header."""
     told: Any = headers.get(SENT_AT_HEADER)
     is_moment = type(told) in (float, int) and math.isfinite(told) and told > 0
     return float(told) if is_moment else None
 
 
 def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
-    """Return those of a message in a list; nothing where it is none, or too large to be read."""
+    """Parse a message from a Redis list. Both parts are empty if it is invalid or too large."""
     if isinstance(message, str | bytes) and len(message) <= MESSAGE_BYTES_MAX:
         with suppress(ValueError):
             match json.loads(message):
@@ -134,7 +134,7 @@ def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[
 
 def _by_size(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
     for queue in queues:
-        size = channel._size(queue)  # noqa: SLF001 - what kombu's own queue_declare answers by
+        size = channel._size(queue)  # noqa: SLF001 - as kombu's own queue_declare
         yield queue, QueueStatus(depth=int(size))
 
 

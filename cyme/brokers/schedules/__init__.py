@@ -1,1 +1,1 @@
-"""Who may send the runs of schedules: the broker that carries them is the judge."""
+"""The lease for sending the runs of schedules. The broker that carries the runs grants it."""

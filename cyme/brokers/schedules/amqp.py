@@ -1,14 +1,15 @@
 """The lease on RabbitMQ: an exclusive consumer of a queue that holds one message, the token.
 
-The token has the moments until which runs were sent. One transaction publishes the runs and the
-next token, and acknowledges the old token. So a connection that the broker has given up sends
-nothing more, whatever its branch believes. The broker lets nobody else consume before the channel
-of that connection is gone, and then the token is back in the queue as the last transaction left it.
+The token records the moments until which runs were sent. One transaction publishes the runs and the
+next token, and acknowledges the old token. So a connection that the broker has dropped sends
+nothing more, whatever its branch believes. The broker admits no other consumer until that
+connection's channel is gone. By then the token is back in the queue, as the last transaction left
+it.
 
-A queue is on one node of a cluster, and away with it. So that another branch can go on meanwhile,
-the holder has a second queue, which belongs to its connection and goes with that. Where the token
-cannot be had this queue alone is the lease, and the holder remembers the moments itself.
-Candidates leave their requests in this second queue.
+In a RabbitMQ cluster, a queue lives on one node and is unavailable while that node is down. So that
+another branch can continue meanwhile, the holder has a second queue, which is exclusive to its
+connection and is deleted with it. While the token is unavailable, this queue alone is the lease,
+and the holder remembers the moments itself. Candidates leave their requests in this second queue.
 
 A transaction is not atomic when a queue rejects a message (``overflow=reject-publish``). RabbitMQ
 then delivers the other messages, stores the token and closes the channel. It does not say which
@@ -58,21 +59,21 @@ from cyme.models.moments import Moments, moments_of
 from cyme.models.prepared_tasks import SCHEDULE_HEADER, PreparedTask
 from cyme.models.records import Broker
 
-#: The broker ends a connection that says nothing for about twice as long, in seconds.
+#: The heartbeat interval in seconds. The broker closes a connection that misses about two.
 HEARTBEAT_S: Final = 3
 
-#: What it may take to connect and to get the token, and to have runs taken, in seconds.
+#: The timeouts of connecting and getting the token, and of sending runs, in seconds.
 TAKE_S: Final = 8.0
 SEND_S: Final = 10.0
 
-#: The broker ends a channel that holds a message for half an hour (``consumer_timeout``), so the
-#: token is replaced by one like it in time, in seconds.
+#: The holder replaces the token with a copy after this many seconds, because the broker closes a
+#: channel that holds a message for half an hour (``consumer_timeout``).
 TOKEN_S: Final = 60.0
 
-#: A schedule whose run the broker ended a channel for is tried again after so long, in seconds.
+#: A schedule whose run made the broker close a channel is retried after this many seconds.
 BARRED_S: Final = 15.0
 
-#: So many runs are written without a pause.
+#: Yield to other greenlets after publishing this many runs.
 RUNS_A_TURN: Final = 50
 PAUSE_S: Final = 0.001
 
@@ -89,7 +90,7 @@ _REJECTED: Final = "its queue rejected it; the queue may be full, with overflow=
 
 
 class AmqpLease:
-    """The ``Lease`` port on AMQP, ``queue`` being that of the token."""
+    """The ``Lease`` port on AMQP. ``queue`` is the queue of the token."""
 
     names_rejected_runs = False
 
@@ -104,13 +105,13 @@ class AmqpLease:
         self._requests: deque[Any] = deque(maxlen=REQUESTS_MAX)
         self._request_channel: Any = None
         self._is_held = False
-        self._token: Any = None  # that of the last transaction, once it has come
+        self._token: Any = None  # the last transaction's token, once it has arrived
         self._moments = Moments()
         self._renewed_at = 0.0
         self._is_lost = False
         self._has_token = True
         self._returned: set[str] = set()
-        self._is_wary = False  # whether one of the last runs cost a channel
+        self._is_wary = False  # whether one of the last runs made the broker close the channel
         self._barred: dict[str, float] = {}
 
     def take(self, request: LeaseRequest) -> Moments | None:
@@ -124,7 +125,7 @@ class AmqpLease:
     def renew(self) -> bool:
         if time.monotonic() - self._renewed_at > TOKEN_S and self._moments.until:
             if not self._has_token:
-                return False  # it may be there again
+                return False  # the token's node may be back
             return self.send((), self._moments) is not None
         with answering(self._broker, SEND_S, self._drop):
             self._connection.heartbeat_check()
@@ -155,7 +156,7 @@ class AmqpLease:
     # --- the token ------------------------------------------------------------------------------
 
     def _take(self, request: LeaseRequest) -> Moments | None:
-        if self._is_held:  # nothing that it may still send is taken once it is closed
+        if self._is_held:  # once the old connection is closed, the broker accepts nothing from it
             self._drop()
         if self._connection is None:
             self._connection = connection_to(self._broker, self._name, heartbeat_s=HEARTBEAT_S)
@@ -164,7 +165,7 @@ class AmqpLease:
             self._channel = self._connection.channel()
             self._channel.auto_decode = False
             self._channel.events["basic_return"].add(self._on_returned)
-        # Asked first, since the broker logs each refusal as an error.
+        # Check first, because the broker logs each refusal as an error.
         if self._declare_token():
             self._leave_request(request)
             self._connection.heartbeat_check()
@@ -184,26 +185,27 @@ class AmqpLease:
         self._channel.basic_publish(message, exchange="", routing_key=self._holder_queue)
 
     def _declare_token(self) -> int:
-        """Declare the queue of the token; return how many consume from it."""
+        """Declare the token's queue, and return its number of consumers."""
         try:
             declared = self._channel.queue_declare(
                 self.queue, durable=True, auto_delete=False, arguments={"x-queue-type": "classic"}
             )
         except AccessRefused as exc:
             raise self._forbidden(self.queue) from exc
-        except NotFound:  # its node is away
+        except NotFound:  # the node that hosts the queue is down
             self._has_token = False
             return 0
         self._has_token = True
         return int(declared.consumer_count)
 
     def _claim(self) -> bool:
-        """Become the only consumer of the token; False where another branch was quicker."""
+        """Become the only consumer of the token. Returns False if another branch was quicker."""
         self._is_lost = False
         own = self._holder_queue
         try:
             self._channel.queue_declare(own, exclusive=True, arguments={"x-queue-type": "classic"})
-            # A channel of its own: the queue goes with its consumer, and runs can cost a channel.
+            # A separate channel: the queue is deleted with its consumer, and a run can make the
+            # broker close the main channel.
             self._request_channel = self._connection.channel()
             self._request_channel.basic_consume(
                 own, no_ack=True, callback=self._requests.append, on_cancel=self._on_cancel
@@ -240,7 +242,7 @@ class AmqpLease:
         return self._moments
 
     def _read_token(self) -> Moments:
-        # Whatever was in the queue comes before this one: where there is no token, none is awaited.
+        # The mark arrives after the queue's contents, so an empty queue causes no wait.
         mark = json.dumps({"mark": uuid4().hex})
         self._publish_token(mark)
         moments = Moments()
@@ -264,7 +266,7 @@ class AmqpLease:
         self._channel.basic_publish(message, exchange="", routing_key=self.queue)
 
     def _on_cancel(self, _tag: str) -> None:
-        """Take note that somebody has deleted the queue, and others may consume from a new one."""
+        """Mark the lease as lost: its queue was deleted, and others may consume a new one."""
         self._is_lost = True
 
     # --- runs -----------------------------------------------------------------------------------
@@ -302,7 +304,7 @@ class AmqpLease:
             self._renewed_at = time.monotonic()
 
     def _resume(self) -> None:
-        """Go on after the broker closed the channel; the holder's queue kept others out."""
+        """Resume after the broker closed the channel. The holder's queue kept others out."""
         for _ in range(RESUMES_MAX):
             if self._consume_token():
                 self._begin()
@@ -311,7 +313,7 @@ class AmqpLease:
         self._is_lost = True
 
     def _unwritable(self, runs: Sequence[PreparedTask]) -> dict[str, str]:
-        """Return the runs that AMQP cannot encode; one of them would cost the connection."""
+        """Return the runs that AMQP cannot encode. Publishing one would drop the connection."""
         found = {}
         for run in runs:
             try:
@@ -332,10 +334,10 @@ class AmqpLease:
             if number % RUNS_A_TURN == 0:
                 gevent.sleep(PAUSE_S)
 
-    # --- runs that the broker ends a channel for, as their exchange is missing or forbidden -------
+    # --- runs whose missing or forbidden exchange makes the broker close the channel --------------
 
     def _refused(self, runs: Sequence[PreparedTask]) -> set[str]:
-        """Return the ids of such runs; one of them would keep all others from being sent."""
+        """Return the ids of such runs. One of them would keep all others from being sent."""
         now = time.monotonic()
         doubted = {}
         for run in runs:
@@ -348,9 +350,9 @@ class AmqpLease:
         return {run.id for run in runs if _schedule_of(run) in self._barred}
 
     def _try(self, runs: Sequence[PreparedTask]) -> None:
-        """Find out whose schedules are barred, by halves, as a distant broker takes long to answer.
+        """Find the barred schedules by bisection, since a distant broker answers slowly.
 
-        What is tried is not sent.
+        The trial is rolled back, so it sends nothing.
         """
         if not self._ends_channel(runs):
             for run in runs:

@@ -1,4 +1,4 @@
-"""Makes the lease that fits a broker."""
+"""Creates the right kind of lease for a broker."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from cyme.models.records import Broker
 
 
 def lease_of(cluster: str, branch_id: str, broker: Broker) -> Lease:
-    """Return the lease that a cluster has of a broker, which is not taken yet.
+    """Return a cluster's lease on a broker, not taken yet.
 
     Raises:
-        NotSupported: There is none on such a broker.
+        NotSupported: This kind of broker has no lease.
     """
     place, name = f"cyme.schedules.{cluster}", f"cyme-{branch_id}-schedules"
     if broker.scheme in AMQP_SCHEMES:

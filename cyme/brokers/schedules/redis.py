@@ -1,8 +1,8 @@
-"""The lease on Redis: a key that expires, and scripts that ask for it in the step that sends.
+"""The lease on Redis: a key that expires. The script that sends runs checks it atomically.
 
-The law that follows: whoever has lost the lease sends nothing, however late it notices. The name of
-the holder is another one for each connection, so that what a broken connection may still carry is
-refused once the lease was taken again.
+So a branch that has lost the lease sends nothing, however late it notices. The holder gets a new
+name each time it takes the lease. Redis therefore refuses commands that are still in transit on a
+broken connection.
 """
 
 from __future__ import annotations
@@ -35,13 +35,13 @@ from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import Broker, BrokerOptions
 from cyme.worker_protocol.redis import evaluate
 
-#: Who does not renew the lease for so long has lost it, in seconds.
+#: The lease expires if it is not renewed for this many seconds.
 LEASE_S: Final = 6.0
 
 TAKE_S: Final = 8.0
 SEND_S: Final = 10.0
 
-#: So many runs are made ready without a pause.
+#: Yield to other greenlets after preparing this many runs.
 RUNS_A_TURN: Final = 50
 PAUSE_S: Final = 0.001
 
@@ -51,8 +51,8 @@ LAYOUT_OPTIONS: Final = frozenset(
 )
 
 #: The first four ``KEYS`` of each script are the holder, the latest moment, all moments, and the
-#: requests. ``ARGV``: the new holder, who it was before, milliseconds, a candidate, its request,
-#: and the seconds for which that is kept.
+#: requests. ``ARGV``: the holder's new name, its previous name, the lease's milliseconds, a
+#: candidate, its request, and the seconds for which the request is kept.
 TAKE_SCRIPT: Final = """
 local holder = redis.call('GET', KEYS[1])
 if holder and holder ~= ARGV[1] and holder ~= ARGV[2] then
@@ -94,7 +94,7 @@ class RedisLease:
     """The ``Lease`` port on Redis.
 
     Args:
-        connection_name: On the broker; the name of the holder begins with it.
+        connection_name: The connection's name on the broker; the holder's name begins with it.
         key: The key of the holder; the other keys begin with it.
     """
 
@@ -120,7 +120,7 @@ class RedisLease:
             if taken is None:
                 return None
             until, moments = float(taken[0] or 0.0), moments_of(taken[1])
-        # An earlier release moves the latest moment alone.
+        # An earlier release updates only the latest moment.
         return moments.merged(Moments(floor=until)) if until > moments.until else moments
 
     def send(self, runs: Sequence[Outgoing], moments: Moments) -> Mapping[str, str] | None:
@@ -149,7 +149,7 @@ class RedisLease:
             farewell = None
 
     def _channel_for(self, options: BrokerOptions) -> Any:
-        """Return a channel to this place that names keys as an application with options does."""
+        """Return a channel to this place with the key layout of an application's options."""
         own, its = (literal_eval(each.transport) for each in (self._broker.options, options))
         transport = repr(
             {name: own[name] for name in sorted(own.keys() - LAYOUT_OPTIONS)}

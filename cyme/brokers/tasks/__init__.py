@@ -1,1 +1,1 @@
-"""Tasks: sent to whichever worker consumes from a queue, and asked for what became of them."""
+"""Sends tasks to queues, and reads their results."""

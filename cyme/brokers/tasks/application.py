@@ -1,8 +1,8 @@
-"""What a user's application does with its tasks, by its own code and settings.
+"""Task operations that use the code and settings of a user's application.
 
-Its own interpreter runs a small program for Cyme (``inside_application``). Whatever backend and
-broker the application works with works there, its drivers, models and serializers included, and
-nothing of it is loaded in the branch.
+A small program (``inside_application``) runs in the application's interpreter. So every backend and
+broker that the application supports works, with its drivers, models and serializers, and the branch
+loads none of them.
 """
 
 from __future__ import annotations
@@ -41,21 +41,21 @@ from cyme.models.tasks import TaskRequest
 _COMMAND = Path(__file__).resolve().parents[2] / "tasks" / "bin" / "celery"
 _PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
 
-#: An application may take so long to load and to answer, in seconds.
+#: The timeout of loading an application and getting its answer, in seconds.
 ANSWER_S = 60.0
 
-#: Loading goes on for so long, in seconds, also when its first caller has given up.
+#: Loading continues for up to this many seconds, even if its first caller has given up.
 LOAD_S_MAX = 600.0
 
-#: Sending has at least so long, however long the application took to load, in seconds.
+#: Sending gets at least this many seconds, however long the application took to load.
 SEND_S_MIN = 2.0
 
-#: After so long the application is loaded anew, as its routes may have changed, in seconds.
+#: The application is reloaded after this many seconds, because its routes may have changed.
 LOADED_S_MAX = 300.0
-#: One that was loaded within so many seconds knows all of its tasks.
+#: An application that was loaded within this many seconds is assumed to know all of its tasks.
 NEW_S = 10.0
 
-#: What the branch itself is told, passwords among it, is not for others.
+#: The branch's own variables may contain passwords, so applications do not inherit them.
 _BRANCH_PREFIX = "CYME_"
 
 REASON_CHARS_MAX = 1000
@@ -63,21 +63,21 @@ REASON_CHARS_MAX = 1000
 _READY = b'{"ready": null}\n'
 _NOTHING = b'{"error": "its interpreter ended without a word"}'
 
-#: An answer is cut off after so many bytes; it is none then.
+#: A longer answer is discarded.
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 
 
 class ApplicationTasks:
-    """Asks an application one question at a time; its program is started for the first one.
+    """Sends one request at a time to an application. The first request starts its program.
 
     It is the ``ResultStore`` of the application, whichever backend that has. ``TaskGateway`` says
     what the other methods raise.
 
     Args:
-        environment: What its interpreter inherits.
+        environment: The environment that its interpreter inherits.
 
     Attributes:
-        results: Asks it for what became of tasks, for all who wait to know.
+        results: Polls the application for task outcomes, on behalf of all waiting callers.
     """
 
     interval_s = 0.5
@@ -92,7 +92,7 @@ class ApplicationTasks:
         self._environment = environment
         self._turn = BoundedSemaphore(1)
         self._process: Any = None
-        self._started_at = 0.0  # or when it had loaded the application
+        self._started_at = 0.0  # or when it finished loading the application
         self._is_loading = False
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
@@ -125,7 +125,7 @@ class ApplicationTasks:
     def _sent(
         self, request: Mapping[str, object], timeout_s: float, loaded_s_max: float
     ) -> Sending:
-        # Loading may be repeated, and has sent nothing if it fails. Neither is true of sending.
+        # Loading can be repeated, and has sent nothing if it fails. Neither is true of sending.
         deadline = time.monotonic() + timeout_s
         self._told("send the task", {"ready": None}, timeout_s, loaded_s_max=loaded_s_max)
         left_s = max(deadline - time.monotonic(), SEND_S_MIN)
@@ -146,7 +146,7 @@ class ApplicationTasks:
         return Serialized(b64decode(answer["body"]), answer["type"], answer["encoding"])
 
     def load(self, *, timeout_s: float) -> None:
-        """Load the application unless it is loaded; its program then runs for a while longer."""
+        """Load the application if necessary. This also restarts its program's idle timeout."""
         self._told("be loaded", {"ready": None}, timeout_s)
 
     @property
@@ -185,10 +185,10 @@ class ApplicationTasks:
         self.results.stop()
 
     def close(self) -> None:
-        """End the program; a later question starts it again."""
+        """End the program. A later request starts it again."""
         process, self._process = self._process, None
         if process is not None:
-            with suppress(OSError):  # what was not written is lost with it
+            with suppress(OSError):  # unwritten input is lost with the process
                 process.stdin.close()
             if process.poll() is None:
                 process.kill()
@@ -196,7 +196,7 @@ class ApplicationTasks:
             process.stdout.close()
 
     def close_when_idle(self, timeout_s: float) -> None:
-        """End the program after the requests that wait for it; else it ends by itself later."""
+        """End the program after its pending requests. On a timeout, it exits by itself later."""
         if self._turn.acquire(timeout=timeout_s):
             try:
                 self.close()
@@ -206,14 +206,14 @@ class ApplicationTasks:
     def _told_anew(
         self, question: Mapping[str, object], timeout_s: float, *, is_new: bool = True
     ) -> Mapping[str, Any]:
-        """Return an answer that lasts for long, so that it is to be one of today's code."""
+        """Ask for a long-lived answer. With ``is_new``, reload first so the code is current."""
         loaded_s_max = 0.0 if is_new else inf
         return self._told("report what it sends", question, timeout_s, loaded_s_max=loaded_s_max)
 
     def _told(
         self, what: str, question: Mapping[str, object], timeout_s: float, **how: Any
     ) -> Mapping[str, Any]:
-        """Return the answer to a question; ``what`` the application cannot do if there is none."""
+        """Return the answer to a request. ``what`` names the action in the error message."""
         try:
             return self._ask(question, timeout_s, **how)
         except (OSError, RuntimeError) as exc:
@@ -228,14 +228,14 @@ class ApplicationTasks:
         loaded_s_max: float = inf,
         may_repeat: bool = True,
     ) -> Mapping[str, Any]:
-        """Return what the program answers to a question, as ``inside_application`` has it.
+        """Return the program's answer to a request. ``inside_application`` has the protocol.
 
         Args:
-            loaded_s_max: The application is loaded anew if that was longer ago, in seconds.
-            may_repeat: Whether it is asked again where the program ended before it answered.
+            loaded_s_max: Reload the application if it was loaded more than this many seconds ago.
+            may_repeat: Whether to repeat the request if the program exits before it answers.
 
         Raises:
-            RuntimeError: The application cannot be loaded, or cannot do it.
+            RuntimeError: The application cannot be loaded, or the request fails.
             OSError: Its interpreter cannot be run.
         """
         if not self._turn.acquire(timeout=timeout_s):
@@ -257,7 +257,7 @@ class ApplicationTasks:
         return masked_text(str(text), secrets_of(dict(self._source.env)))[:REASON_CHARS_MAX]
 
     def _answer(self, line: bytes, timeout_s: float) -> bytes:
-        """Return the line that answers one, nothing if the program ends before."""
+        """Send a line and return the answering line; empty if the program exits first."""
         deadline = time.monotonic() + timeout_s
         if not self._is_running:
             self.close()
@@ -273,7 +273,7 @@ class ApplicationTasks:
         return self._exchange(line, max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN)))
 
     def _loaded(self, timeout_s: float) -> bytes:
-        """Return the program's first answer. Large applications outlast a request."""
+        """Return the program's first answer. A large application may load for several requests."""
         if not select([self._process.stdout], [], [], timeout_s)[0]:
             if time.monotonic() - self._started_at < LOAD_S_MAX:
                 raise RuntimeError(STILL_LOADING)
@@ -292,7 +292,7 @@ class ApplicationTasks:
                 answer = self._process.stdout.readline(ANSWER_BYTES_MAX)
         finally:
             if not answer.endswith(b"\n"):
-                self.close()  # so that no later question gets this answer
+                self.close()  # so that no later request gets this answer
         return answer if answer.endswith(b"\n") else b""
 
     def _start(self) -> Any:

@@ -1,4 +1,4 @@
-"""A bounded number of things that hold connections, made when they are first needed."""
+"""A bounded cache of objects that hold connections, each created on first use."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ CONNECTIONS_MAX = 64
 
 
 class Stoppable(Protocol):
-    """Something that holds a connection."""
+    """An object that holds a connection."""
 
     @property
     def is_idle(self) -> bool:
         """Whether it may be stopped now."""
 
     def stop(self) -> None:
-        """Let go of the connection."""
+        """Close the connection."""
 
 
 K = TypeVar("K", bound=Hashable)
@@ -27,7 +27,7 @@ T = TypeVar("T", bound=Stoppable)
 
 
 class ConnectionCache:
-    """Things by what makes them; the idle one longest not asked for makes room for a new one."""
+    """Objects by factory and place. A full cache evicts the least recently used idle object."""
 
     def __init__(self) -> None:
         self._things: OrderedDict[Hashable, Stoppable] = OrderedDict()
@@ -36,15 +36,15 @@ class ConnectionCache:
         return len(self._things)
 
     def get(self, make: Callable[[K], T], place: K) -> T:
-        """Return the thing for a place, made if there is none; it connects to nothing yet.
+        """Return the object for a place, and create it if necessary. This does not connect.
 
         Raises:
-            Overloaded: There are too many, and all are in use.
+            Overloaded: The cache is full, and all objects are in use.
         """
         key = (make, place)
         if key not in self._things:
             made = make(place)
-            # While room is made others run, who may ask for the same, or take the room.
+            # Other greenlets run during an eviction. They may add this key or take the free slot.
             while key not in self._things and len(self._things) >= CONNECTIONS_MAX:
                 self._make_room()
             self._things.setdefault(key, made)

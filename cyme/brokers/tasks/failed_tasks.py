@@ -1,10 +1,10 @@
-"""The messages of failed tasks that workers keep at a broker: read in one pass, and sent again.
+"""Reads and resends the messages of failed tasks that workers keep at a broker.
 
 ``cyme.tasks.failed_tasks`` keeps them. Laws:
 
-* a message goes to the exchange and the routing key that it came by, its body as it is;
-* what was sent is not kept any more, and what was not sent stays where it was, in its order;
-* what the broker may have taken already is not sent again.
+* a message goes to its original exchange and routing key, with its body unchanged;
+* a sent message is no longer kept; unsent messages stay where they were, in their order;
+* a message that the broker may already have accepted is not sent again.
 """
 
 from __future__ import annotations
@@ -32,13 +32,13 @@ from cyme.models.records import Broker
 T = TypeVar("T")
 
 CONNECT_S = 10.0
-#: One question to the broker may take so long, in seconds.
+#: The timeout of one request to the broker, in seconds.
 ANSWER_S = 15.0
 
 
 @contextmanager
 def failed_tasks(broker: Broker, connection_name: str) -> Iterator[FailedTasks]:
-    """Begin a pass over what is kept at a broker; its end gives back what was not sent."""
+    """Begin a pass over a broker's failed tasks. Unsent tasks are returned when it ends."""
     if broker.scheme not in AMQP_SCHEMES | REDIS_SCHEMES:
         raise NotSupported(
             f"Workers cannot keep failed tasks on a broker of the type {broker.scheme}."
@@ -59,7 +59,7 @@ def failed_tasks(broker: Broker, connection_name: str) -> Iterator[FailedTasks]:
 
 
 class _Answering:
-    """A pass whose every step ends in bounded time, and fails with an error of ours."""
+    """A pass whose steps end in bounded time and raise only errors of ``cyme.errors``."""
 
     def __init__(self, kept: FailedTasks, broker: Broker) -> None:
         self._kept = kept

@@ -1,8 +1,9 @@
 """Failed tasks in the queue ``cyme.failed``.
 
-A message is acknowledged once the broker has confirmed the one that was sent for it. All others
-stay unacknowledged, and are put back in their order as the channel closes. A consumer with a small
-window takes them, and gives way to the next one when that is full: so the broker is never held up.
+A kept message is acknowledged once the broker has confirmed its resent copy. All others stay
+unacknowledged, and the broker requeues them in order when the channel closes. Each consumer has a
+small prefetch window, and a new consumer replaces it when that is full. So the broker is never held
+up.
 """
 
 from __future__ import annotations
@@ -24,15 +25,15 @@ from cyme.brokers.tasks.messages import renewed
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, QUEUE
 from cyme.worker_protocol.rabbitmq import is_absent
 
-#: So many messages come at a time.
+#: The prefetch count of each consumer.
 WINDOW: Final = 200
-#: Where none has come for so long there may be no more, in seconds.
+#: After this many seconds without a message, check whether the queue is empty.
 SILENCE_S: Final = 0.5
 
-#: So many messages may wait to be confirmed.
+#: The maximum number of sent messages that wait for a confirm.
 UNCONFIRMED_MAX: Final = 100
 
-#: RabbitMQ takes a message with a user's name from that user alone.
+#: RabbitMQ accepts a message with a ``user_id`` only from that user.
 _NOT_OURS: Final = "user_id"
 
 
@@ -52,7 +53,7 @@ class FailedTaskQueue:
         self.refused: set[str] = set()
         self._connection = connection
         self._reading = connection.channel()
-        self._reading.auto_decode = False  # a body is to stay as it is
+        self._reading.auto_decode = False  # bodies must stay unchanged
         self._sending = connection.channel()
         self._sending.confirm_select()
         self._sending.events["basic_ack"].add(self._on_taken)
@@ -70,7 +71,7 @@ class FailedTaskQueue:
                 return  # no task has failed yet
             raise  # the node that has them is down
         self._reading.basic_qos(0, WINDOW, False)
-        # Not by their number: what an earlier pass has given back may still be on its way there.
+        # The queue's depth is no guide: messages of an earlier pass may still be returning.
         for _ in range(0, COUNT_MAX, WINDOW):
             came = 0
             for message in self._window():
@@ -80,13 +81,13 @@ class FailedTaskQueue:
                     kept = _Kept(message.delivery_tag, loads(sent), body)
                     task = FailedTask(kept.sent["id"], kept.sent["at"], kept)
                 except (ValueError, KeyError, TypeError):
-                    continue  # it is none that a worker has kept
+                    continue  # not a message that a worker kept
                 yield task
             if came < WINDOW:
                 return
 
     def _window(self) -> Iterator[Any]:
-        """Take as many messages as come at a time, or what there is."""
+        """Yield one window of messages, or fewer if the queue runs empty."""
         came: deque[Any] = deque()
         tag = self._reading.basic_consume(QUEUE, exclusive=True, callback=came.append)
         taken = 0
@@ -101,7 +102,7 @@ class FailedTaskQueue:
                 if not self._reading.queue_declare(QUEUE, passive=True).message_count:
                     break
         self._reading.basic_cancel(tag)
-        yield from came  # for each that was acknowledged another one has come
+        yield from came  # each acknowledgement let one more message arrive
 
     @property
     def unsure(self) -> frozenset[str]:
@@ -141,7 +142,7 @@ class FailedTaskQueue:
             self._connection.drain_events()
 
     def wait(self, duration_s: float) -> None:
-        # What the broker has taken is acknowledged meanwhile.
+        # Acknowledge the messages that the broker confirms meanwhile.
         ends_at = time.monotonic() + duration_s
         with suppress(TimeoutError):
             while self._unconfirmed and (left_s := ends_at - time.monotonic()) > 0:
@@ -156,11 +157,11 @@ class FailedTaskQueue:
             self._connection.drain_events()
 
     def give_back(self) -> None:
-        """Have what was not sent put back; the next pass finds it when this returns."""
+        """Requeue the unsent messages, so that the next pass finds them."""
         self._reading.close()
 
     def _exists(self, exchange: str) -> bool:
-        """Tell whether an exchange exists; to send to another one would cost the channel."""
+        """Return whether an exchange exists. Publishing to a missing one closes the channel."""
         if exchange not in self._exchanges:
             try:
                 with self._connection.channel() as channel:
@@ -171,7 +172,7 @@ class FailedTaskQueue:
                 self._exchanges[exchange] = True
         return self._exchanges[exchange]
 
-    # --- what the broker says of what was sent ---------------------------------------------------
+    # --- publisher confirms and returns ----------------------------------------------------------
 
     def _on_taken(self, tag: int, multiple: bool) -> None:
         for task in self._settled(tag, multiple):
@@ -183,7 +184,7 @@ class FailedTaskQueue:
         self.refused.update(task.id for task in self._settled(tag, multiple))
 
     def _on_returned(self, _error: object, _exchange: str, _key: str, message: Any) -> None:
-        """Take note that no queue takes a message; that it was taken is said afterwards."""
+        """Record that no queue accepts a message. The broker still confirms it afterwards."""
         # Messages of Celery's first protocol have the id in their body, and here.
         self.refused.add(message.headers.get("id") or message.properties["correlation_id"])
 

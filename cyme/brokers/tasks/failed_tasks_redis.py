@@ -1,4 +1,4 @@
-"""Failed tasks in a hash of Redis; each is moved to its queue in one step, so that none is lost."""
+"""Failed tasks in a Redis hash. Each is moved to its queue atomically, so none is lost."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from cyme.worker_protocol.redis import evaluate
 
 SCAN_SCRIPT = "return redis.call('ZSCAN', KEYS[1], ARGV[1], 'COUNT', 200)"
 READ_SCRIPT = "return redis.call('HGET', KEYS[1], ARGV[1])"
-#: Takes a task out, and puts its message into queues if there are any; tells whether it was there.
+#: Removes a task and pushes its message to the given queues, if any. Returns whether it existed.
 MOVE_SCRIPT = """
 if redis.call('ZREM', KEYS[2], ARGV[1]) == 0 then return 0 end
 local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
@@ -29,7 +29,7 @@ for queue = 3, #KEYS do redis.call('LPUSH', KEYS[queue], ARGV[2]) end
 return 1
 """
 
-#: Others run for so long between two parts of the list, in seconds.
+#: Yield to other greenlets for this many seconds between two pages of the scan.
 PAUSE_S = 0.001
 
 
@@ -70,7 +70,7 @@ class FailedTaskHash:
     def send(self, task: FailedTask) -> None:
         kept = evaluate(self._channel, READ_SCRIPT, [MESSAGES], task.id)
         if kept is None:
-            return  # it has made room for newer ones
+            return  # it was evicted for newer tasks
         kept = loads(kept)
         message = kept["message"]
         message["headers"] = renewed(message.get("headers") or {}, time.time())
@@ -96,7 +96,7 @@ class FailedTaskHash:
         gevent.sleep(duration_s)
 
     def settle(self) -> None:
-        """As the port."""
+        """Do nothing: Redis has already answered each step."""
 
     def give_back(self) -> None:
         """Do nothing: a message stays where it is until it is sent."""

@@ -1,12 +1,12 @@
-"""The gateway: which connection a task goes out by, and where its result comes back.
+"""The gateway: chooses the connection that sends a task, and the source of its result.
 
-Where a result is looked for follows from where the worker puts it:
+The gateway looks for a result where the worker puts it:
 
-* a result backend that was named, or the broker itself where it is Redis: polled;
-* ``rpc://``, which is what workers on other brokers use: the branch's reply queue.
+* in a configured result backend, or in the broker itself if that is Redis: it polls them;
+* with ``rpc://``, which workers on other brokers use: in the branch's reply queue.
 
-Results of the tasks that a user's application sent itself are where that says, and are read by its
-own interpreter.
+If a user's application sent a task itself, its settings decide where the result is, and its own
+interpreter reads it.
 """
 
 from __future__ import annotations
@@ -60,9 +60,9 @@ class CeleryTaskGateway:
     """The ``TaskGateway`` port, on Celery's task messages and result backends.
 
     Args:
-        branch_id: The branch's id: ids of tasks and the reply queue carry it.
-        kept: Where results are kept that a broker delivers once.
-        environment: What the interpreters of applications inherit.
+        branch_id: The branch's id, which is part of task ids and of the reply queue's name.
+        kept: Stores the results that a broker delivers only once.
+        environment: The environment that the interpreters of applications inherit.
     """
 
     def __init__(
@@ -92,7 +92,7 @@ class CeleryTaskGateway:
         return late_import("celery.app").Celery("cyme.gateway", set_as_current=False)
 
     def start(self) -> None:
-        """Begin to remove results that were kept for long enough."""
+        """Start to remove expired results periodically."""
         self._pruner.start()
 
     def stop(self, timeout_s: float) -> None:
@@ -107,7 +107,7 @@ class CeleryTaskGateway:
         except CymeError as exc:
             logger.warning("expired results will be removed later: %s", exc)
 
-    # --- what holds connections: one for each place ----------------------------------------------
+    # --- objects that hold connections, one for each place ---------------------------------------
 
     def _sender(self, broker: Broker) -> TaskSender:
         return TaskSender(broker, self._name, self._clock)
@@ -125,7 +125,7 @@ class CeleryTaskGateway:
         return ResidentApplication(self._application, self._clock)
 
     def _serializer(self, _app: str) -> ResidentApplication:
-        """Return an interpreter apart from that of the runs, in which a hook may hang."""
+        """Return a separate interpreter, because a hook may hang the one that sends runs."""
         return ResidentApplication(self._application, self._clock)
 
     def _asked(self, source: ApplicationSource) -> ApplicationTasks:
@@ -215,7 +215,7 @@ class CeleryTaskGateway:
         is_broker = broker_key(place) == broker_key(broker)
         return self._connections.get(self._polled, broker if is_broker else place)
 
-    # --- what an application does with its own tasks ---------------------------------------------
+    # --- tasks that an application handles itself ------------------------------------------------
 
     def application_outcome(
         self, task_id: str, *, source: ApplicationSource, wait_s: float, timeout_s: float
@@ -273,7 +273,7 @@ class CeleryTaskGateway:
 
 
 def _is_replied(broker: Broker, result_backend: str | None) -> bool:
-    """Tell whether workers send results back through the broker."""
+    """Return whether workers send results back through the broker."""
     if result_backend is None:
         return broker.scheme not in REDIS_SCHEMES
     return result_backend.partition("://")[0] == "rpc"

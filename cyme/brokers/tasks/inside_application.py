@@ -1,11 +1,11 @@
-"""Does with the tasks of a Celery application what only the application can.
+"""The program for task operations that only the Celery application itself can perform.
 
 It runs in the application's own interpreter (``cyme/tasks/bin/celery --program``) and works on
 Python 3.8. It imports the standard library, Celery, and those modules of Cyme that do the same. Its
 arguments are those of ``cyme.loading.load``.
 
-Each line that it reads is a request in JSON, each line that it writes the answer, or
-``{"error": why}``. The application's own output goes to standard error.
+Each input line is a request in JSON. Each output line is the answer, or ``{"error": why}``. The
+application's own output goes to standard error.
 
 These requests change nothing:
 
@@ -34,7 +34,7 @@ These act:
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 
-It ends when no request has come for a while, and with the branch that started it.
+The program exits when it has been idle for a while, and with the branch that started it.
 """
 
 from __future__ import annotations
@@ -54,14 +54,14 @@ from cyme.brokers.tasks.inside.sending import last_line, prepared, run_sent, sen
 from cyme.brokers.tasks.inside.serializing import serialized
 from cyme.loading import load
 
-#: After so many seconds without a request it ends.
+#: The program exits after this many seconds without a request.
 IDLE_S = 60.0
 
 
 def loaded(name: str, arguments: list[str]) -> Any:
     """Return the application as a worker loads it."""
     app = load(name, arguments).app
-    app.conf.task_always_eager = False  # tasks are to be sent, not to run here
+    app.conf.task_always_eager = False  # tasks must be sent, not run here
     watch_publishing()
     return app
 
@@ -94,7 +94,7 @@ def serve(output: TextIO, name: str, *arguments: str) -> None:
             app = app or loaded(name, list(arguments))
             [(question, asked)] = json.loads(line).items()
             answer = ANSWERS[question](app, asked)
-        except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
+        except (Exception, SystemExit) as exc:  # noqa: BLE001 - any exception is the answer
             traceback.print_exc()
             answer = {"error": last_line(exc)}
         output.write(json.dumps(answer, default=plain) + "\n")
@@ -102,9 +102,9 @@ def serve(output: TextIO, name: str, *arguments: str) -> None:
 
 
 def main(*arguments: str) -> None:
-    sys.dont_write_bytecode = True  # a question leaves no file in the project
+    sys.dont_write_bytecode = True  # a request must leave no file in the project
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as answered:
         os.dup2(2, 1)
         serve(answered, *arguments)
-    # Threads that the application has begun shall keep nobody waiting.
+    # Do not wait for threads that the application has started.
     os._exit(0)

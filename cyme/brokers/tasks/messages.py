@@ -1,4 +1,4 @@
-"""Tasks as messages of Celery."""
+"""Builds Celery's task messages."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ from cyme.urls import masked
 TASK = "cyme.tasks.webhook"
 FANOUT = "fanout"
 
-#: Headers with moments that a task would wait for, or be discarded after.
+#: Headers with the times before which a task waits, or after which it is discarded.
 _MOMENTS = ("eta", "expires")
 
 
 def webhook_task(
     app: Any, task_id: str, request: WebhookRequest, options: SendOptions, *, now: float
 ) -> Any:
-    """Write a queued URL as a task; any Celery application knows the protocol."""
+    """Build the task for a queued URL. Any Celery application can build the message."""
     task = app.amqp.as_task_v2(
         task_id,
         TASK,
@@ -50,7 +50,7 @@ def webhook_task(
 
 
 def application_task(app: Any, request: TaskRequest) -> Any:
-    """Write a task of somebody's application."""
+    """Build the message for a task of a user's application."""
     args, kwargs = json.loads(request.arguments)
     eta, expires = (
         None if at is None else datetime.fromtimestamp(at, UTC)
@@ -81,7 +81,7 @@ def addressed(
 
 
 def renewed(headers: Mapping[str, Any], now: float) -> dict[str, Any]:
-    """Return the headers of a failed task as it runs again: without what the first run used up."""
+    """Return the headers for rerunning a failed task: reset retries, clear past ETA and expiry."""
     fresh = dict(headers)
     if fresh.get("retries"):
         fresh["retries"] = 0

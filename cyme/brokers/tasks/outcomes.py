@@ -1,4 +1,4 @@
-"""What Celery's result backends hold of a task, read as plain JSON: nothing is unpickled."""
+"""Parses task results from Celery's result backends as plain JSON. Nothing is unpickled."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Mapping
 
 from cyme.models.tasks import TaskOutcome, TaskState
 
-#: What a task is told to have become if its worker wrote what nobody but Python can read.
+#: The outcome of a task whose worker stored the result in a format other than JSON.
 UNREADABLE = TaskOutcome(
     state=TaskState.FAILURE,
     result={
@@ -22,25 +22,25 @@ UNREADABLE = TaskOutcome(
 #: Stands for a result that cannot be read.
 UNREADABLE_PAYLOAD = b"null"
 
-#: What a backend may hold; the others are known by the events of tasks alone.
+#: The states that a backend may store. The others come only from task events.
 _STATES = frozenset(TaskState) - {TaskState.REJECTED, TaskState.LOST}
 _WITH_EXCEPTION = frozenset({TaskState.FAILURE, TaskState.RETRY, TaskState.REVOKED})
 _SURROGATE = b"\\ud"
 
 
 def outcome_of(payload: bytes) -> TaskOutcome:
-    """Read the JSON that a result backend holds of a task; ``UNREADABLE`` for all else."""
+    """Parse a task's JSON from a result backend. Returns ``UNREADABLE`` for anything else."""
     try:
         meta = json.loads(payload, object_hook=_plain)
         if _SURROGATE in payload.lower():
-            # Half a character cannot be written as UTF-8, so a reply could not hold it.
+            # A lone surrogate cannot be encoded as UTF-8, so a reply could not contain it.
             text = json.dumps(meta, ensure_ascii=False).encode(errors="replace")
             meta = json.loads(text)
     except (ValueError, RecursionError):
         return UNREADABLE
     if not isinstance(meta, dict) or not isinstance(meta.get("status"), str):
         return UNREADABLE
-    # A state of the user's own making is one that a task has while it runs.
+    # A custom state means that the task is running.
     state = TaskState(meta["status"]) if meta["status"] in _STATES else TaskState.STARTED
     result, traceback = meta.get("result"), meta.get("traceback")
     if state in _WITH_EXCEPTION and isinstance(result, dict):
@@ -53,7 +53,7 @@ def outcome_of(payload: bytes) -> TaskOutcome:
 
 
 def _plain(found: dict[str, object]) -> object:
-    """Return what Kombu wrote for a type that JSON lacks (a date, a UUID) as its text."""
+    """Unwrap a value that kombu has tagged because JSON lacks its type (a date, a UUID)."""
     if found.keys() == {"__type__", "__value__"}:
         return found["__value__"]
     return found

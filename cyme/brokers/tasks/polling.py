@@ -1,6 +1,6 @@
-"""Results from a store that must be asked: one greenlet asks for all who wait.
+"""Polls a result store. One greenlet polls on behalf of all waiting callers.
 
-However many wait, there is one connection, and one look at the store at a time.
+There is one connection and one poll at a time, however many callers wait.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from cyme.urls import masked
 
 logger = logging.getLogger(__name__)
 
-#: A store that failed is asked again after so long, in seconds.
+#: A store that failed is polled again after this many seconds.
 RETRY_S = 2.0
-#: What it may take to give up a look, in seconds.
+#: The timeout of aborting a poll, in seconds.
 STOP_S = 1.0
 
 
@@ -30,8 +30,8 @@ class ResultStore(Protocol):
     """A result backend of Celery.
 
     Attributes:
-        note: Why it never knows of a result, in words; empty if it may.
-        interval_s: How often it is asked while somebody waits.
+        note: Why the store never has results, in words; empty if it may have some.
+        interval_s: The polling interval while a caller waits.
     """
 
     url: str
@@ -39,19 +39,19 @@ class ResultStore(Protocol):
     interval_s: float
 
     def poll(self, task_ids: Sequence[str]) -> Mapping[str, bytes]:
-        """Return the JSON that is there of the tasks; may raise anything."""
+        """Return the stored JSON of those tasks that have a result. May raise anything."""
 
     def absence(self, reason: object) -> BrokerUnavailable:
-        """Return the error for a look that failed, for a reason in words or an exception."""
+        """Return the error for a failed poll. ``reason`` is a text or an exception."""
 
     def close(self) -> None:
-        """Disconnect; a later look connects again."""
+        """Disconnect. A later poll connects again."""
 
 
 class PolledResults:
-    """Asks a store for the outcomes that somebody waits for.
+    """Polls a store for the outcomes that callers wait for.
 
-    Its methods raise ``BrokerUnavailable`` where the store cannot be asked in time.
+    Its methods raise ``BrokerUnavailable`` if the store cannot be polled in time.
     """
 
     def __init__(self, store: ResultStore, clock: Clock) -> None:
@@ -63,12 +63,12 @@ class PolledResults:
         self._looking = PeriodicTask(self._look, period_s=self._left_s, what="looking for results")
 
     def start(self) -> None:
-        """Begin to look, as soon as somebody waits."""
+        """Start the greenlet, which polls while a caller waits."""
         if not self._looking.is_running:
             self._looking.start()
 
     def stop(self) -> None:
-        """Look no more and disconnect."""
+        """Stop polling and disconnect."""
         self._looking.stop(STOP_S)
         self._store.close()
 
@@ -77,14 +77,14 @@ class PolledResults:
         return not self._waiters
 
     def outcome(self, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return what the store holds of a task now."""
+        """Return a task's current outcome in the store."""
         waiter = self._waited(ResultWaiter(task_id, until_final=False), timeout_s)
         if not waiter.over.is_set():
             raise self._store.absence(f"it does not answer within {timeout_s:g} s")
         return waiter.result()
 
     def wait(self, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return a task's outcome once it is final, or what is known at the deadline."""
+        """Return a task's outcome once it is final, or its current outcome at the deadline."""
         return self._waited(ResultWaiter(task_id, until_final=True), timeout_s).result()
 
     def _waited(self, waiter: ResultWaiter, timeout_s: float) -> ResultWaiter:
@@ -95,15 +95,15 @@ class PolledResults:
             waiter.over.wait(timeout_s)
         return waiter
 
-    # --- the greenlet that looks -----------------------------------------------------------------
+    # --- the polling greenlet --------------------------------------------------------------------
 
     def _left_s(self) -> float | None:
-        """Return how long there is to the next look, in seconds; None while nobody waits."""
+        """Return the time until the next poll, in seconds; None while no caller waits."""
         return max(0.0, self._due_at - self._clock.monotonic()) if self._waiters else None
 
     def _look(self) -> None:
         fresh, self._fresh = self._fresh, []
-        # Who comes anew is served at once, all together at intervals.
+        # Poll for new waiters at once, and for all waiters at intervals.
         is_due = self._clock.monotonic() >= self._due_at
         wanted = self._waiters.tasks() if is_due else list(dict.fromkeys(fresh))
         pause_s = self._store.interval_s
@@ -113,12 +113,12 @@ class PolledResults:
             self._due_at = self._clock.monotonic() + pause_s
 
     def _poll(self, wanted: list[str]) -> bool:
-        """Tell those who wait what the store holds; return whether it answered."""
+        """Pass the store's outcomes to the waiters, and return whether the store answered."""
         try:
             found = self._store.poll(wanted)
             outcomes = {task_id: outcome_of(payload) for task_id, payload in found.items()}
         except Exception as exc:
-            # Stores raise what their clients raise; it ends here, and the next look is a new one.
+            # A store may raise any error of its client. The next poll tries again.
             logger.debug("the results of %s failed", masked(self._store.url), exc_info=True)
             self._waiters.fail(wanted, self._store.absence(exc))
             return False

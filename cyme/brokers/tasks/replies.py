@@ -1,12 +1,12 @@
-"""Results that come back through the broker: one durable reply queue a branch and broker.
+"""Results that return through the broker, in one durable reply queue per branch and broker.
 
 RabbitMQ keeps no results. Celery's ``rpc://`` delivers each of them once, to the queue that the
 task names. Laws:
 
-* the queue is durable and outlives the branch for a day: a branch that was away collects what
-  came meanwhile;
-* a result is acknowledged to the broker when it is kept here: at any moment one of the two has it;
-* while the broker is away nothing is lost, and the consumer tries again for ever.
+* the queue is durable and outlives the branch for a day, so a branch that was down collects the
+  results that arrived meanwhile;
+* the branch acknowledges a result only after storing it, so one of the two always has it;
+* nothing is lost while the broker is down, and the consumer retries forever.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from cyme.models.tasks import PENDING, TaskOutcome
 
 logger = logging.getLogger(__name__)
 
-#: The queue goes when no branch has consumed from it for so long.
+#: The broker deletes the queue when no branch has consumed from it for this long.
 QUEUE_EXPIRES_S = 24 * 3600
 #: The oldest results make room for the newest.
 QUEUE_MAX = 100_000
@@ -42,27 +42,27 @@ QUEUE_BYTES_MAX = 512 * 1024 * 1024
 
 #: How long a result is kept, in seconds.
 KEPT_S = 3600.0
-#: Of so many tasks that go on it is remembered what they have told last.
+#: The latest state is remembered for at most this many unfinished tasks.
 STATES_MAX = 1000
 
-#: A broker that says nothing for two of these is not there.
+#: The heartbeat interval in seconds. A broker that misses two heartbeats counts as down.
 HEARTBEAT_S = 30
 #: How many results are kept in one commit at most.
 BATCH_MAX = 64
-#: How long more results are waited for, once one has come.
+#: How long to wait for more results after one has arrived.
 GATHER_S = 0.002
 TICK_S = 5.0
 OPEN_TIMEOUT_S = 10.0
 RECONNECT_S_MIN = 0.2
 RECONNECT_S_MAX = 15.0
-#: What somebody waits for a broker that was away a moment ago.
+#: How long a caller waits for the consumer to reconnect and catch up.
 GRACE_S = 1.0
 
 
 class KeptResults(Protocol):
     """A durable and bounded store of results.
 
-    Its methods raise ``StorageUnavailable`` or ``DeadlineExceeded`` where it fails for the moment.
+    Its methods raise ``StorageUnavailable`` or ``DeadlineExceeded`` on a temporary failure.
     """
 
     def keep_result(self, task_id: str, payload: bytes, expires_at: float) -> None:
@@ -72,7 +72,7 @@ class KeptResults(Protocol):
         """Return a task's result, or None when none is kept."""
 
     def prune_results(self, now: float) -> int:
-        """Remove what expired before ``now``, in seconds since 1970; return how many it was."""
+        """Remove results that expired before ``now`` (seconds since 1970); return their number."""
 
 
 def reply_queue_of(branch_id: str) -> Declaration:
@@ -89,7 +89,7 @@ def reply_queue_of(branch_id: str) -> Declaration:
 class ReplyResults:
     """Collects the results that come through one broker.
 
-    Its methods raise ``BrokerUnavailable`` where a result is not known, and the broker is away.
+    Its methods raise ``BrokerUnavailable`` if a result is unknown and the broker is down.
     """
 
     def __init__(
@@ -101,16 +101,16 @@ class ReplyResults:
         self._clock = clock
         self._hint = branch_hint(branch_id)
         self.reply_queue = reply_queue_of(branch_id)
-        #: What tasks have told that go on, which nothing else keeps.
+        #: The latest states of unfinished tasks. They are stored nowhere else.
         self._states = LRUCache(limit=STATES_MAX)
         self._waiters = ResultWaiters()
-        #: What has come since the last batch was kept: messages, and results of ours by task.
+        #: The current batch, not stored yet: its messages, and this branch's results by task.
         self._came: list[Message] = []
         self._ended: dict[str, bytes] = {}
         self._backlog = 0
-        #: Whether the broker has been connected to at least once, or could not be.
+        #: Set once the consumer has first caught up, or has failed.
         self._tried = Event()
-        #: Whether everything that waited at the broker was read.
+        #: Set once the consumer has read the queue's backlog.
         self._caught_up = Event()
         self._failure: str | None = None
         self._pause_s = RECONNECT_S_MIN
@@ -123,7 +123,7 @@ class ReplyResults:
             self._collecting.start()
 
     def stop(self) -> None:
-        """Consume no more; what is not kept yet stays with the broker."""
+        """Stop consuming. Results that are not stored yet stay on the broker."""
         self._collecting.stop(LEAVE_S + DROP_S)
 
     @property
@@ -131,7 +131,7 @@ class ReplyResults:
         return not self._waiters
 
     def outcome(self, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return what is known of a task once everything that waited at the broker was read."""
+        """Return a task's current outcome, after the queue's backlog has been read."""
         self.start()
         known = self._known(task_id)
         if known.state.is_final:
@@ -144,7 +144,7 @@ class ReplyResults:
         return self._known(task_id)
 
     def wait(self, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return a task's outcome once it is final, or what is known at the deadline."""
+        """Return a task's outcome once it is final, or its current outcome at the deadline."""
         self.start()
         with self._waiters.added(ResultWaiter(task_id, until_final=True)) as waiter:
             waiter.tell(self._known(task_id))
@@ -172,7 +172,7 @@ class ReplyResults:
     def _collect(self) -> None:
         try:
             self._consume_until_it_fails()
-        except Exception as exc:  # noqa: BLE001 - it is tried again; the broker has it all
+        except Exception as exc:  # noqa: BLE001 - retried later; the broker keeps the results
             self._record_failure(exc)
 
     def _consume_until_it_fails(self) -> None:
@@ -214,7 +214,7 @@ class ReplyResults:
             self._failure, self._pause_s = None, RECONNECT_S_MIN
 
     def _take(self, message: Message) -> None:
-        """Tell who waits; it is kept and acknowledged with those that come along with it."""
+        """Notify the waiters. The result is stored and acknowledged with its batch."""
         self._came.append(message)
         task_id = str(message.properties.get("correlation_id"))
         if origin_hint(task_id) != self._hint:
@@ -230,7 +230,7 @@ class ReplyResults:
             self._states[task_id] = payload
 
     def _keep(self) -> None:
-        """Keep what has come, all of it in one commit of the store, and acknowledge it."""
+        """Store the current batch in one commit, and acknowledge it."""
         savings = [gevent.spawn(self._keep_one, *each) for each in self._ended.items()]
         gevent.joinall(savings, raise_error=True)
         if self._came:
@@ -259,7 +259,7 @@ class ReplyResults:
 
 
 def _payload(message: Message) -> bytes:
-    """Return a result's JSON; it is decoded where it is read."""
+    """Return a result's JSON, still encoded."""
     if message.content_type != "application/json":
         return UNREADABLE_PAYLOAD
     body = message.body

@@ -1,7 +1,7 @@
 """An application that stays loaded, as beat and workers do, for work that cannot wait for a load.
 
 New code replaces the loaded code only once it has loaded. Until then, and if it never does, the
-earlier interpreter goes on.
+earlier interpreter stays in use.
 """
 
 from __future__ import annotations
@@ -19,9 +19,9 @@ from cyme.models.clock import Clock
 
 logger = logging.getLogger(__name__)
 
-#: Code that did not load is tried again after so long, in seconds.
+#: Code that did not load is tried again after this many seconds.
 RETRY_S: Final = 60.0
-#: The same where no earlier code runs. Each try takes a second or more of a processor.
+#: The same delay when no earlier code runs. Each try takes a second or more of CPU time.
 ALONE_RETRY_S: Final = 10.0
 
 
@@ -51,7 +51,7 @@ class ResidentApplication:
     def updated(
         self, source: ApplicationSource, version: Hashable, timeout_s: float
     ) -> ApplicationTasks:
-        """Return the interpreter with the newest code that loads; ``version`` changes with that.
+        """Return the interpreter with the newest code that loads. ``version`` identifies code.
 
         Raises:
             BrokerUnavailable: No interpreter runs, and the application cannot be loaded.

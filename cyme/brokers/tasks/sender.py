@@ -2,14 +2,14 @@
 
 Laws:
 
-* one message at a time: brokers confirm in order, and a broker that hangs blocks nobody but
-  those who send to it;
-* a queue that exists is not declared: who declares it otherwise than the application does ends the
-  application's connections. The broker has confirmed the message when ``send`` returns;
-* what may have been published is never published again; only a connection that turns out to be
-  dead before that is replaced on the way;
-* RabbitMQ under an alarm delivers later what it is sent. So after the first task it is sent no
-  others until it says that the alarm is over.
+* one message at a time: brokers confirm in order, and a hung broker blocks only the callers that
+  send to it;
+* an existing queue is not declared, because a declaration that differs from the application's ends
+  the application's connections. The broker has confirmed the message when ``send`` returns;
+* a message that may have been published is never published again; a dead connection is replaced
+  only if that is detected before publishing;
+* during an alarm, RabbitMQ accepts messages and delivers them later. So after the first task, the
+  sender sends no others until RabbitMQ reports that the alarm is over.
 """
 
 from __future__ import annotations
@@ -48,14 +48,14 @@ DELAYING = level_name(27)
 #: AMQP's reply code for a queue that does not exist.
 NOT_FOUND = 404
 
-#: How long a declaration is believed to hold. A queue that is gone is noticed anyway.
+#: How long a declaration is cached. On AMQP, a deleted queue is noticed when a message returns.
 DECLARED_S = 15.0
-#: Where kombu plays the broker, a connection remembers for ever what was declared over it. So with
-#: so many declarations it gives way to a new one.
+#: With kombu's virtual transports, a connection remembers its declarations forever. So the sender
+#: replaces the connection after this many declarations.
 DECLARED_MAX = 1024
-#: A connection that was not used for so long may have been forgotten on the way.
+#: A connection that was idle for this long is replaced, because the network may have dropped it.
 IDLE_S = 60.0
-#: One that was not used for so long may have been ended, which the broker has said then.
+#: A connection that was idle for this long is first checked for a close by the broker.
 QUIET_S = 1.0
 
 
@@ -79,15 +79,15 @@ class TaskSender:
         """Publish a task; the broker has it when this returns. ``TaskGateway`` says what is raised.
 
         Args:
-            queues: Declared before where they do not exist: the one that it is for, and the one
-                that its result comes back through.
+            queues: Declared first unless they exist: the task's queue, and the reply queue for its
+                result.
         """
         with self._in_turn(timeout_s):
             self._prepare(queues)
             task = self._delayed(task, *queues[:1])
             self._publish(task)
             if self._returned and queues:
-                # Nobody took it, so it can be sent again: somebody has deleted the queue.
+                # The queue was deleted. No queue got the message, so it is safe to resend.
                 self._declared.clear()
                 self._declare(queues)
                 self._publish(task)
@@ -99,7 +99,7 @@ class TaskSender:
                 )
 
     def declare(self, queue: Declaration, *, timeout_s: float) -> None:
-        """Declare a queue unless it exists; errors as of ``send``."""
+        """Declare a queue unless it exists. Raises the errors of ``send``."""
         with self._in_turn(timeout_s):
             self._prepare([queue])
 
@@ -122,10 +122,10 @@ class TaskSender:
     def stop(self) -> None:
         self._hang_up(LEAVE_S if self.is_idle else DROP_S)
 
-    # --- before it is published ------------------------------------------------------------------
+    # --- before publishing -----------------------------------------------------------------------
 
     def _prepare(self, queues: Sequence[Declaration]) -> None:
-        """Be connected to a broker that knows the queues."""
+        """Make sure that the sender is connected and the queues exist."""
         now = self._clock.monotonic()
         quiet_s = now - self._used_at
         if quiet_s > IDLE_S or len(self._declared) >= DECLARED_MAX:
@@ -147,7 +147,7 @@ class TaskSender:
         self._used_at = now
 
     def _listen(self) -> None:
-        """Raise if the broker has said that it ends the connection, or takes no messages."""
+        """Raise if the broker has closed the connection, or blocks publishers."""
         if self._is_amqp and self._connection is not None:
             take_in(self._connection)
         if self._is_blocked:
@@ -163,45 +163,45 @@ class TaskSender:
 
     def _open_channel(self) -> None:
         if self._connection is not None:
-            # Only AMQP returns what no queue takes.
+            # Only AMQP returns unroutable messages.
             on_return = self._take_back if self._is_amqp else None
             channel = open_channel(self._connection)
             self._producer = Producer(channel, auto_declare=False, on_return=on_return)
 
     def _declare(self, queues: Sequence[Declaration]) -> None:
-        """Declare what does not exist; the application may have declared it in another way."""
+        """Declare only missing queues; the application may have declared others differently."""
         now = self._clock.monotonic()
         for queue in queues:
             key = repr(queue.as_dict(recurse=True))
             if is_broadcast(queue):
                 queue.exchange(self._producer.channel).declare()
             elif now - self._declared.get(key, -DECLARED_S) >= DECLARED_S and not queue.exclusive:
-                # An exclusive one is the worker's: only the connection that declares it may use it.
+                # An exclusive queue is the worker's: only the declaring connection may use it.
                 if queue.exchange.type == FANOUT or not self._exists(queue):
                     declare(queue, self._producer.channel)
                 self._declared[key] = now
 
     def _exists(self, queue: Declaration) -> bool:
-        """Tell whether a queue exists.
+        """Return whether a queue exists.
 
-        On Redis any does that workers can declare, since its first message creates it.
+        On Redis, any queue that workers can declare counts, since its first message creates it.
         """
         channel = self._producer.channel
         try:
             channel.queue_declare(queue=queue.name, passive=True)
         except ChannelError as exc:
             if self._is_amqp:
-                self._open_channel()  # the broker closed the other one over the question
+                self._open_channel()  # the failed declaration closed the channel
                 return bool(exc.code != NOT_FOUND)
         return self._is_amqp or queue.exchange.type in channel.exchange_types
 
-    # --- published -------------------------------------------------------------------------------
+    # --- publishing ------------------------------------------------------------------------------
 
     def _delayed(self, task: PreparedTask, queue: Declaration | None = None) -> PreparedTask:
-        """Return a task that is to wait as the broker keeps it until then, if it can.
+        """Route a task with an ETA through the broker's delayed delivery, if that is available.
 
-        Waiting tasks take up the prefetch window of a worker on a quorum queue, until it takes no
-        others. So Celery's workers declare exchanges in which the broker keeps them.
+        On a quorum queue, tasks with an ETA fill a worker's prefetch window, until it takes no
+        others. So Celery's workers declare exchanges through which the broker delays such tasks.
         """
         if queue is None or (queue.queue_arguments or {}).get("x-queue-type") != "quorum":
             return task
@@ -249,7 +249,7 @@ class TaskSender:
         raise self._blocked("The task will be delivered when the broker recovers.")
 
     def _on_unblocked(self) -> None:
-        # Over this connection it confirms what was sent before; the next task takes another one.
+        # The broker will confirm earlier messages on this connection, so use a new one.
         raise ConnectionError("it was blocked")
 
     def _blocked(self, what_follows: str) -> BrokerUnavailable:
@@ -257,7 +257,7 @@ class TaskSender:
         return BrokerUnavailable(f"The broker {url}: {BLOCKED}. {what_follows}", reason=BLOCKED)
 
     def _let_go(self) -> None:
-        """Leave a connection over which something failed, but for one that tells of an alarm."""
+        """Drop the connection after a failure, unless it must report the end of an alarm."""
         if not self._is_blocked:
             self._hang_up()
 

@@ -1,8 +1,8 @@
-"""Result backends that queued URLs may have: Redis is asked by the branch, others by a program.
+"""Result backends for queued URLs. The branch polls Redis itself, and a program the others.
 
 Laws:
 
-* nothing is unpickled: a backend that can hold results in no other form is not asked;
+* nothing is unpickled: a backend that can store results only as pickles is not read;
 * keys, addresses and options are those of Celery's own backend classes.
 """
 
@@ -24,16 +24,16 @@ from cyme.models.application import ApplicationSource
 from cyme.models.records import Broker
 from cyme.worker_protocol.redis import settings_at_broker
 
-#: Their rows, or their clients, hold pickled objects whatever the settings say.
+#: These backends, or their clients, pickle results whatever the settings say.
 PICKLING_SCHEMES = frozenset({"cache", "database", "db"})
 
 REDIS_TIMEOUT_S = 2.0
-#: Keys of one MGET at most.
+#: The maximum number of keys in one MGET.
 KEYS_MAX = 200
 
 
 def reader_of(place: Broker) -> ApplicationSource:
-    """Return the application that reads any other backend than Redis, whose client may block.
+    """Return the application that reads a non-Redis backend, whose client could block a branch.
 
     Raises:
         NotSupported: Results cannot be read from there.
@@ -48,7 +48,7 @@ def reader_of(place: Broker) -> ApplicationSource:
 
 
 class RedisStore:
-    """Redis, Valkey, and what speaks their protocol: one connection, many keys in one question."""
+    """Redis, Valkey and compatible servers: one connection, many keys per request."""
 
     note = ""
     interval_s = 0.1
@@ -94,8 +94,8 @@ def _backend_at(place: Broker) -> Any:
         redis_socket_connect_timeout=REDIS_TIMEOUT_S,
     )
     backend: Any = app.backend
-    # By itself the client would try again for longer than anybody waits. Once is enough for a
-    # connection that has been lost since the last look.
+    # By default the client retries for longer than any caller waits. One retry is enough for a
+    # connection that was lost since the last poll.
     backend.connparams["retry"] = Retry(NoBackoff(), 1)
     return backend
 

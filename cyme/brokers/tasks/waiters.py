@@ -1,4 +1,4 @@
-"""Those who wait to hear of a task: an event each, and no thread and no connection."""
+"""Callers that wait for a task's outcome. Each needs an event, but no thread or connection."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ WAITERS_MAX = 10_000
 
 @dataclass(slots=True, eq=False)
 class ResultWaiter:
-    """Somebody who waits to hear of a task.
+    """A caller that waits for a task's outcome.
 
     Attributes:
-        until_final: Whether only its final state ends the wait, not any answer at all.
-        failure: Why the last attempt to know more has failed, if it has.
+        until_final: Whether only a final state ends the wait; otherwise any answer does.
+        failure: Why the last poll failed; None if it succeeded.
         over: Set when the wait is over.
     """
 
@@ -32,7 +32,7 @@ class ResultWaiter:
     over: Event = field(default_factory=Event)
 
     def tell(self, outcome: TaskOutcome) -> None:
-        """Say what is known of the task; what is final stays."""
+        """Update the outcome, unless it is already final."""
         if self.outcome.state.is_final:
             return
         self.outcome, self.failure = outcome, None
@@ -40,20 +40,20 @@ class ResultWaiter:
             self.over.set()
 
     def fail(self, failure: BrokerUnavailable) -> None:
-        """Say that nothing can be known; who waits for the final state waits on."""
+        """Record a failed poll. A caller that waits for a final state keeps waiting."""
         self.failure = failure
         if not self.until_final:
             self.over.set()
 
     def result(self) -> TaskOutcome:
-        """Return what is known at the end; raise why the last attempt to know has failed."""
+        """Return the outcome. Raises the last poll's failure unless the outcome is final."""
         if self.failure is not None and not self.outcome.state.is_final:
             raise self.failure
         return self.outcome
 
 
 class ResultWaiters:
-    """All who wait, by task."""
+    """All waiters, by task."""
 
     def __init__(self) -> None:
         self._by_task: dict[str, list[ResultWaiter]] = {}
@@ -61,7 +61,7 @@ class ResultWaiters:
 
     @contextmanager
     def added(self, waiter: ResultWaiter) -> Iterator[ResultWaiter]:
-        """Have somebody told of a task while the block lasts; ``Overloaded`` if too many wait."""
+        """Register a waiter for the block. Raises ``Overloaded`` if there are too many."""
         if self._count >= WAITERS_MAX:
             raise Overloaded(f"{WAITERS_MAX} requests wait for tasks already; try again.")
         self._count += 1
@@ -79,7 +79,7 @@ class ResultWaiters:
         return self._count
 
     def tasks(self) -> list[str]:
-        """Return the tasks that somebody waits for and whose end nobody knows yet."""
+        """Return the tasks that still have a waiting caller."""
         return [
             task_id
             for task_id, waiters in self._by_task.items()
@@ -87,12 +87,12 @@ class ResultWaiters:
         ]
 
     def tell(self, task_id: str, outcome: TaskOutcome) -> None:
-        """Say what is known of a task to all who wait for it."""
+        """Pass a task's outcome to all its waiters."""
         for waiter in self._by_task.get(task_id, ()):
             waiter.tell(outcome)
 
     def fail(self, task_ids: list[str], failure: BrokerUnavailable) -> None:
-        """Say to those who wait for the tasks that nothing can be known."""
+        """Report a failed poll to the waiters of these tasks."""
         for task_id in task_ids:
             for waiter in self._by_task.get(task_id, ()):
                 waiter.fail(failure)

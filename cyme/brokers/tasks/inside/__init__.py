@@ -1,4 +1,4 @@
 """The parts of ``inside_application``, which run in the application's own interpreter.
 
-They import the standard library, Celery and each other alone, and work on Python 3.8.
+They import only the standard library, Celery and each other, and work on Python 3.8.
 """

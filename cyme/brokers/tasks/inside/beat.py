@@ -25,7 +25,7 @@ from cyme.brokers.tasks.inside.recording import Call, written_down
 from cyme.brokers.tasks.inside.results import plain
 from cyme.zone_names import name_of_zone
 
-#: What the modules of ``dbm`` add to the name of a file.
+#: The suffixes that the ``dbm`` modules add to a file's name.
 _SUFFIXES = ("", ".db", ".dat", ".dir", ".pag", "-wal")
 
 _CLEANUP = "celery.backend_cleanup"
@@ -75,7 +75,7 @@ def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry
 
 
 def as_from_beat(task: Any, args: Any, kwargs: Any, options: Any) -> Call:
-    """Return a call with the header by which a task can tell that it is a periodic one."""
+    """Return a call with the header that marks its task as periodic."""
     if not isinstance(task, str):
         raise TypeError(f"its task is a {type(task).__name__}, not a name")
     headers = {**(options.get("headers") or {}), "celery_beat_task": True}
@@ -94,7 +94,7 @@ def _last_runs(app: Any) -> dict[str, Any]:
                     shutil.copyfile(path + suffix, copy + suffix)
             with shelve.open(copy, flag="r") as kept:  # noqa: S301 - the application's own file
                 return {name: entry.last_run_at for name, entry in dict(kept["entries"]).items()}
-    except Exception:  # noqa: BLE001 - there may be none, or beat writes it at this moment
+    except Exception:  # noqa: BLE001 - the file may be missing, or beat is writing it
         return {}
 
 
@@ -118,8 +118,8 @@ def described(app: Any, name: str, read: Callable[[], Entry], *, declares: bool)
             **fields,
         }
     except OperationalError:
-        raise  # the broker is away, which is no fault of the entry
-    except Exception as exc:  # noqa: BLE001 - an entry that cannot be read costs no other
+        raise  # the broker is down, which is not the entry's fault
+    except Exception as exc:  # noqa: BLE001 - one unreadable entry must not fail the others
         traceback.print_exc()
         return {"name": name, "why": str(exc) or type(exc).__name__}
 

@@ -9,7 +9,7 @@ from typing import Any
 from cyme.brokers.tasks.inside.beat import entries_of
 from cyme.brokers.tasks.inside.django_beat import has_tables, read_tables
 
-#: Schedulers that know ``beat_schedule`` alone, and those that read Django's tables.
+#: Schedulers that read only ``beat_schedule``, and those that read Django's tables.
 _PLAIN = frozenset({"celery.beat.PersistentScheduler", "celery.beat.Scheduler"})
 _DJANGO = frozenset({"django", "django_celery_beat.schedulers.DatabaseScheduler"})
 
@@ -24,7 +24,7 @@ def beat_schedule(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> di
     else:
         entries = entries_of(app, declares=not is_dry_run)
         found = {"source": "application", "version": "", "entries": entries}
-    # The default is no choice: many projects name their scheduler by ``celery beat -S`` alone.
+    # The default proves nothing: many projects name their scheduler only in ``celery beat -S``.
     if scheduler in _PLAIN and _has_redbeat(app):
         scheduler = _REDBEAT
     if scheduler not in _PLAIN | _DJANGO and found["entries"] is not None:

@@ -17,12 +17,12 @@ from zlib import crc32
 
 from cyme.brokers.tasks.inside.beat import Entry, as_from_beat, described, entries_of, stamp
 
-#: Rows that expire so soon are read each time.
+#: While a row expires within this time, the tables are read on every request.
 EXPIRES_SOON = timedelta(seconds=30)
 
 
 def has_tables() -> bool:
-    """Tell whether django-celery-beat is among the project's applications."""
+    """Return whether django-celery-beat is among the project's installed apps."""
     try:
         from django.apps import apps
     except ImportError:
@@ -31,7 +31,7 @@ def has_tables() -> bool:
 
 
 def read_tables(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> dict[str, Any]:
-    """Return the fields of ``BeatSchedule``; the entries are null where the version is known."""
+    """Return the fields of ``BeatSchedule``. The entries are null if the version is known."""
     from django.db import connections
     from django.utils.timezone import now as django_now
     from django_celery_beat.models import PeriodicTask, PeriodicTasks
@@ -62,7 +62,7 @@ def read_tables(app: Any, known: str, *, is_new: bool, is_dry_run: bool) -> dict
             "entries": entries,
         }
     finally:
-        connections.close_all()  # the next question is to see what was written since
+        connections.close_all()  # so that the next request sees later writes
 
 
 def _write_configured_entries(app: Any) -> None:
@@ -85,7 +85,7 @@ def _rows() -> list[tuple[str, bool, Any]]:
     from django.core.exceptions import ValidationError
     from django_celery_beat.models import PeriodicTask
 
-    unreadable = (ValidationError, ValueError, TypeError)  # a database that is away is none of them
+    unreadable = (ValidationError, ValueError, TypeError)  # an unavailable database is none of them
     query = PeriodicTask.objects.select_related("interval", "crontab", "solar", "clocked")
 
     def row_named(name: str) -> Any:
@@ -147,7 +147,7 @@ def _column(row: Any, name: str, kind: type[Any]) -> Any:
 
 
 def _since(row: Any) -> float:
-    """Return the moment after which runs of a row are to be sent.
+    """Return the moment after which a row's runs are due.
 
     Without a zone, beat writes times in UTC, and Django in its own.
     """
@@ -162,7 +162,7 @@ def _since(row: Any) -> float:
 
 
 def note_runs(ran: dict[str, float]) -> dict[str, Any]:
-    """Write down when rows ran last, and disable those that run once."""
+    """Record when rows last ran, and disable the one-off rows among them."""
     from django.conf import settings
     from django.db import connections
     from django_celery_beat.models import PeriodicTask, PeriodicTasks

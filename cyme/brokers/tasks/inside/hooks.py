@@ -1,7 +1,7 @@
 """Finds the code of an application that takes part in sending a task, without running it.
 
 Such a *hook* may take a lock, add a header, choose a queue or send nothing, and it may decide
-differently each time. A stored message cannot replace it, and a question must not trigger it.
+differently each time. A stored message cannot replace it, and a read must not trigger it.
 """
 
 # ruff: noqa: PLC0415 - Celery may be missing
@@ -58,7 +58,7 @@ def backend_class(app: Any) -> Any:
 
 
 def is_stock(owner: Any, method: str) -> bool:
-    """Tell whether a method is Celery's own, and neither overridden nor wrapped."""
+    """Return whether a method is Celery's own, and neither overridden nor wrapped."""
     return _package_of(getattr_static(owner, method)) in _STOCK
 
 

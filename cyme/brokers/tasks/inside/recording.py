@@ -1,10 +1,10 @@
-"""Writes a task down as a message, for ``cyme.models.prepared_tasks``.
+"""Records a task as a message, for ``cyme.models.prepared_tasks``.
 
 Laws:
 
 * only Celery's own code runs: no hook of the application, and no result backend;
-* nothing is published. A connection is opened only where the queue is to be declared;
-* where a hook takes part in sending, the plan in the message leaves each run to the application.
+* nothing is published, and a connection is opened only to declare the queue;
+* if a hook takes part in sending, the plan in the message leaves each run to the application.
 """
 
 # ruff: noqa: PLC0415, UP017 - Celery may be missing, and Python may be an old one
@@ -50,7 +50,7 @@ class _Published(BaseException):
 
 
 def written_down(app: Any, call: Call, plan: dict[str, Any], *, declares: bool) -> dict[str, Any]:
-    """Return the message of a call, with its plan. The body is null where a hook has to make it.
+    """Return the message of a call, with its plan. The body is null if a hook must build it.
 
     Raises:
         TypeError: The task takes other arguments.
@@ -88,7 +88,7 @@ def _check_arguments(task: Any, call: Call) -> None:
 
 
 def _recorded(app: Any, call: Call, *, declares: bool) -> dict[str, Any] | None:
-    """Return the message that Celery's own code makes; None where a library has replaced that."""
+    """Return the message that Celery's own code builds; None if a library replaced that code."""
     from celery import Celery, signals
     from celery.app.task import Task
     from celery.backends.base import DisabledBackend
@@ -119,7 +119,7 @@ def _recorded(app: Any, call: Call, *, declares: bool) -> dict[str, Any] | None:
         return None
     queues = [each for each in options.pop("declare", None) or () if each is not None]
     message = _message(body, options, queues)
-    if call.options.get("countdown"):  # it begins anew with each run
+    if call.options.get("countdown"):  # the countdown restarts with each run
         message["headers"].update({"eta": None, COUNTDOWN_HEADER: float(call.options["countdown"])})
     if declares:
         _declare(app, queues)
@@ -159,7 +159,7 @@ def _declare(app: Any, queues: Sequence[Any]) -> None:
     from kombu.common import maybe_declare
 
     with app.producer_or_acquire() as producer:
-        producer.connection.ensure_connection(max_retries=1, interval_start=0)  # not for ever
+        producer.connection.ensure_connection(max_retries=1, interval_start=0)  # bounded retries
         for each in queues:
             maybe_declare(each, producer.channel)
 

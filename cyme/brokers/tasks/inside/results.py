@@ -9,7 +9,7 @@ from typing import Any
 
 
 def plain(value: Any) -> Any:
-    """Return what JSON has no form for as text."""
+    """Convert a value that JSON cannot represent to a list or a string."""
     if isinstance(value, (set, frozenset, tuple)):
         return list(value)
     if isinstance(value, (bytes, bytearray)):
@@ -18,14 +18,14 @@ def plain(value: Any) -> Any:
 
 
 def told(meta: Any) -> Any:
-    """Return what a backend holds of a task as JSON can tell it."""
+    """Return a backend's metadata of a task in a JSON-serializable form."""
     result = meta.get("result")
     if isinstance(result, BaseException):
         message = [str(part) for part in result.args]
         result = {"exc_type": type(result).__name__, "exc_message": message}
     try:
         json.dumps(result, default=plain)
-    except (TypeError, ValueError, RecursionError):  # keys that are no text, or a circle
+    except (TypeError, ValueError, RecursionError):  # non-string keys, or a circular reference
         result = repr(result)
     return {
         "status": str(meta.get("status")),
@@ -35,7 +35,7 @@ def told(meta: Any) -> Any:
 
 
 def why_not_kept(app: Any) -> str:
-    """Return why nobody but who sent a task can read its result, in words; empty if one can."""
+    """Return why the application keeps no results that Cyme can read; empty if it keeps them."""
     from celery.backends.base import DisabledBackend
     from celery.backends.rpc import RPCBackend
 
@@ -47,7 +47,7 @@ def why_not_kept(app: Any) -> str:
 
 
 def meta_of(app: Any, task_id: str) -> Any:
-    """Return what the backend holds of a task; what is unreadable is a failure of that task."""
+    """Return the backend's metadata of a task. An unreadable result counts as a failure."""
     from kombu.exceptions import KombuError
 
     try:

@@ -160,7 +160,7 @@ def _not_sent(error: Exception) -> dict[str, Any]:
     from kombu.exceptions import EncodeError, OperationalError
 
     if isinstance(error, (OperationalError, OSError)):
-        raise error  # a server is away, so the caller may try again
+        raise error  # a server is down, so the caller may try again
     if isinstance(error, (TypeError, EncodeError)):
         return {"refused": "args", "why": str(error)}
     kind = "declined" if type(error).__name__ in _DUPLICATES else "failed"
