@@ -63,7 +63,7 @@ __all__ = [
     "Unavailable", "ReleaseFailed",
 ]  # fmt: skip
 
-#: Where each is, errors aside: a program loads what it uses, and the command must answer at once.
+#: The module of each name except the errors. Imports are lazy, so the command starts quickly.
 _MODULES = {
     "apps": ("App", "Apps"),
     "branches": ("Branch", "Move", "Token", "Tokens"),

@@ -15,13 +15,13 @@ _PORTS = {"http": 80, "https": 443}
 
 @dataclass(frozen=True, slots=True)
 class BranchAddress:
-    """Where a branch is reached."""
+    """The address of a branch."""
 
-    url: str  # the URL without a last slash; it holds no secret
-    is_secure: bool  # whether TLS is spoken
-    host: str  # A name or an address, without brackets
+    url: str  # the URL without a trailing slash; it contains no secret
+    is_secure: bool  # whether it uses TLS
+    host: str  # a name or an IP address, without brackets
     port: int
-    prefix: str  # the path that a proxy puts before the branch's own, without a last slash
+    prefix: str  # the path that a proxy puts before the branch's own, without a trailing slash
 
 
 def address_of(url: str) -> BranchAddress:
@@ -61,7 +61,7 @@ def address_of(url: str) -> BranchAddress:
 
 
 def _shown(url: str) -> str:
-    """Return a URL as it may be told: without what stands before an ``@``."""
+    """Return a URL that is safe to show: without the credentials before an ``@``."""
     scheme, separator, rest = url.rpartition("://")
     return f"{scheme}{separator}{rest.rpartition('@')[2]}"
 

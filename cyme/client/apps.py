@@ -20,7 +20,7 @@ from cyme.client.tasks import AppTasks, Task, queue_url
 
 
 class App(RunsWorkers):
-    """An app: the defaults of its instances, its instances, queues and schedules."""
+    """An app: the defaults of its instances, and its instances, queues and schedules."""
 
     kind = "App"
 

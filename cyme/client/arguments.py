@@ -8,7 +8,7 @@ from typing import TypedDict
 
 #: One name, or several.
 Names = str | Iterable[str] | None
-#: A moment, or so many seconds ago.
+#: A point in time, or a number of seconds ago.
 Moment = float | datetime | str | None
 
 

@@ -1,4 +1,4 @@
-"""Branches, the cluster that they form, and the tokens that they know."""
+"""Branches, their cluster and their API tokens."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ class Token:
 
     name: str
     role: str  # ``viewer``, ``operator`` or ``admin``
-    created_at: datetime | None = None  # when it was made; None where that was not told
+    created_at: datetime | None = None  # None if the branch did not report it
     token: str = field(default="", repr=False)
 
 

@@ -26,7 +26,7 @@ logger = logging.getLogger(__name__)
 TIMEOUT_S = 30.0
 RETRIES = 2
 
-#: Between two attempts, where the branch does not say when; doubled each time, in seconds.
+#: The first retry delay in seconds, if the branch names none. It doubles with each attempt.
 PAUSE_S_FIRST = 0.1
 PAUSE_S_MAX = 5.0
 
@@ -85,7 +85,7 @@ class Calls:
             fields["Content-Type"] = "application/json"
         if is_idempotent is None:
             is_idempotent = method in _IDEMPOTENT and not _is_conditional(fields)
-        # Who waits longer than usual expects the answer to come late.
+        # A caller that sets its own timeout expects a slow answer.
         is_quick = method in _READS and timeout_s is None
         request = Request(
             method, path, query_of(query or {}), fields, body, is_idempotent, is_quick
@@ -211,7 +211,7 @@ def _is_conditional(headers: Mapping[str, str]) -> bool:
 
 
 def _rest_of(opened: Opened, deadline: Deadline) -> bytes:
-    """Return the body of a refusal, or what comes of it."""
+    """Return the body of an error answer, or as much of it as arrives."""
     parts = []
     try:
         while part := opened.read(deadline.at_most_s(deadline.timeout_s or 0.0)):

@@ -35,7 +35,7 @@ class ChunkDecoder:
         return bytes(found)
 
     def _next_chunk(self) -> bool:
-        """Read the line that begins a chunk; tell whether it was there."""
+        """Read the line that begins a chunk, and return whether it was complete."""
         if self._after_data:
             if len(self._buffer) < 2:  # noqa: PLR2004 - CR LF
                 return False

@@ -90,11 +90,11 @@ class Client(Apps):
     def apps(self) -> Apps:
         return Apps(self._calls, ())
 
-    def all(self) -> list[str]:  # type: ignore[override] # what users know it by
+    def all(self) -> list[str]:  # type: ignore[override] # the established public API
         """Return the names of the apps."""
         return self.all_names()
 
-    # --- what is in all apps --------------------------------------------------------------------
+    # --- objects of all apps --------------------------------------------------------------------
 
     @property
     def instances(self) -> Instances:
@@ -125,11 +125,11 @@ class Client(Apps):
         """The ids of the branches."""
         return list_of(self._calls.ask("GET", "/branches/"))
 
-    def branch(self, id: str) -> Branch:  # noqa: A002 - what it is called
+    def branch(self, id: str) -> Branch:  # noqa: A002 - the public name
         """Return a branch."""
         return Branch(self._calls, ("branches", id), {}, is_partial=True).refresh()
 
-    def branch_info(self, id: str) -> Info:  # noqa: A002 - what it is called
+    def branch_info(self, id: str) -> Info:  # noqa: A002 - the public name
         """Return one branch's details."""
         return self.branch(id).info
 
@@ -341,7 +341,7 @@ class Client(Apps):
         query = {"since": since, "limit": limit, "follow": False, **filters}
         return [Event.of(each) for each in self._calls.infos("GET", "/events/", query=query)]
 
-    # --- the branch that is asked ---------------------------------------------------------------
+    # --- the answering branch -------------------------------------------------------------------
 
     def ping(self) -> bool:
         """Return whether the branch answers."""
@@ -383,7 +383,7 @@ def _connections(
     if isinstance(token, str):
         token = {each.url: token for each in addresses}
     tokens = {address_of(url).url: each for url, each in (token or {}).items()}
-    # A token that was read from a file ends with a line end.
+    # A token that was read from a file ends with a newline.
     tokens = {url: each.strip() for url, each in tokens.items()}
     for each in tokens.values():
         if not each.isascii() or not each.isprintable():

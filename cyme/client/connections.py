@@ -39,12 +39,12 @@ if TYPE_CHECKING:
 logger = logging.getLogger(__name__)
 
 CONNECT_TIMEOUT_S = 5.0
-#: A branch that says nothing for so long is passed over by a read, if there is another one.
+#: A quick read moves on to another branch, if there is one, after this many seconds of silence.
 GRACE_S = 8.0
-#: After so much silence the other machine is asked whether it is still there, in seconds.
+#: TCP keepalive probes start after this many seconds of silence.
 SILENCE_S = 60
 IDLE_MAX = 8
-#: A branch closes a connection that was silent for longer than this.
+#: Idle connections are reused only for this long, because a branch closes them later.
 IDLE_S_MAX = 20.0
 
 REPLY_BYTES_MAX = 256 * 1024 * 1024
@@ -101,7 +101,7 @@ class Connections:
         deadline: Deadline,
         read: Callable[[_BranchConnection, HTTPResponse], T],
     ) -> T:
-        """Return what is read of the first branch that answers; each has a time to begin to."""
+        """Return the answer of the first branch that answers. Quick reads skip a silent one."""
         first, count = self._good, len(self._addresses)
         for offset in range(count):
             index = (first + offset) % count
@@ -136,7 +136,7 @@ class Connections:
             try:
                 return connection, connection.ask(request, deadline, token)
             except ConnectionFailed:
-                # The branch closed it just now, most likely; if so, nothing was done.
+                # Most likely the branch has just closed it, and did not get the request.
                 if not request.is_idempotent:
                     raise
         connection = _BranchConnection(address)
@@ -183,7 +183,7 @@ class Connections:
 
 
 class _BranchConnection(HTTPConnection):
-    """A connection to a branch, with the request that it serves and the deadline of that."""
+    """A connection to a branch, with its current request and that request's deadline."""
 
     def __init__(self, address: BranchAddress) -> None:
         super().__init__(address.host, address.port)
@@ -194,10 +194,10 @@ class _BranchConnection(HTTPConnection):
         self.answer: _AnswerBytes
         self._pid = os.getpid()
         self.auto_open = 0
-        self.response_class = self._response  # type: ignore[assignment] # it makes them
+        self.response_class = self._response  # type: ignore[assignment] # a factory is enough
 
     def is_fresh(self) -> bool:
-        """Tell whether the branch has not closed it, as far as one can know."""
+        """Return whether the connection can be reused, as far as the client can know."""
         if self.sock is None or time.monotonic() - self.idle_since > IDLE_S_MAX:
             return False
         if self._pid != os.getpid():
@@ -205,7 +205,7 @@ class _BranchConnection(HTTPConnection):
         try:
             return not select([self.sock], [], [], 0)[0]
         except ValueError:
-            return False  # more descriptors than select() knows
+            return False  # the descriptor is too high for select()
 
     def begin(self, request: Request, deadline: Deadline, tls: ssl.SSLContext | None) -> None:
         """Connect, for a request."""
@@ -214,9 +214,9 @@ class _BranchConnection(HTTPConnection):
         try:
             self.connect()
             self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            # A log may be silent for days: only so is it noticed that the other machine is gone.
+            # A log may be silent for days. Only keepalive detects that the other machine is gone.
             self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-            if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise after hours, as the system has it
+            if hasattr(socket, "TCP_KEEPIDLE"):  # otherwise the system's default of hours applies
                 self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, SILENCE_S)
             if tls is not None:
                 self.sock = tls.wrap_socket(self.sock, server_hostname=self.address.host)
@@ -236,7 +236,7 @@ class _BranchConnection(HTTPConnection):
             raise error.suggesting(*remedies) from exc
 
     def ask(self, request: Request, deadline: Deadline, token: str | None) -> HTTPResponse:
-        """Send a request, and return its answer once the head is there."""
+        """Send a request, and return its answer once the headers have arrived."""
         self.request_served, self.deadline = request, deadline
         headers = {"User-Agent": "cyme-client", "Accept": "application/json", **request.headers}
         if token is not None:
@@ -255,7 +255,7 @@ class _BranchConnection(HTTPConnection):
             raise
 
     def failed(self, exc: OSError | HTTPException) -> ClientError:
-        """Return what a program is told of an error of the connection."""
+        """Return the client error for an exception of the connection."""
         asked, url = self.request_served, self.address.url
         if isinstance(exc, TimeoutError):
             is_read = asked.method in {"GET", "HEAD"}
@@ -283,13 +283,13 @@ class _BranchConnection(HTTPConnection):
 
     def _response(self, sock: socket.socket, **options: Any) -> HTTPResponse:
         self.answer = _AnswerBytes(self, sock)
-        return HTTPResponse(self.answer, **options)  # type: ignore[arg-type] # as of a socket
+        return HTTPResponse(self.answer, **options)  # type: ignore[arg-type] # it acts as a socket
 
 
 class _AnswerBytes(io.RawIOBase):
-    """The bytes that answer a request, each read no longer than the deadline is away.
+    """The bytes of an answer. No read waits beyond the deadline.
 
-    It has the socket until it is closed, even where its connection is closed before.
+    This object keeps the socket open until it is closed, even if the connection closes first.
     """
 
     def __init__(self, connection: _BranchConnection, sock: socket.socket) -> None:
@@ -311,7 +311,7 @@ class _AnswerBytes(io.RawIOBase):
         return self._socket.recv_into(buffer)
 
     def end(self) -> None:
-        """Have a read stop waiting."""
+        """Interrupt a waiting read."""
         with suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
 
@@ -328,7 +328,7 @@ class Streamed:
         self._response = response
         self._is_closed = False
         self._is_read = False
-        # The response's own way to read chunks loses what had come when the time is up.
+        # ``HTTPResponse``'s own chunk reader loses received data on a timeout.
         self._chunks = ChunkDecoder() if response.chunked else None
         self.status = response.status
         self.headers: Mapping[str, str] = _fields(response)
@@ -369,8 +369,9 @@ class Streamed:
         return b""
 
     def close(self) -> None:
-        # ``read`` checks for this after it has said that it reads; here it is the other way around,
-        # so one of the two sees the other and closes what nobody uses.
+        # ``read`` sets ``_is_read`` and then checks ``_is_closed``; this does the reverse. So at
+        # least one of two threads sees the other's flag, and closes the connection once it is
+        # unused.
         self._is_closed = True
         self._connection.answer.end()
         if not self._is_read:

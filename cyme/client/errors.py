@@ -128,7 +128,7 @@ def _error(
     }
     kind = _BY_STATUS.get(status)
     if kind is BrokerRefused and not problem:
-        kind = Unavailable  # a proxy says that there is no branch behind it at the moment
+        kind = Unavailable  # a proxy reports that its branch is unavailable
     if kind is None:
         kind = ServerFailed if status >= 500 else ClientError  # noqa: PLR2004 - RFC 9110, 15.6
     if kind is InvalidRequest:

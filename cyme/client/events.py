@@ -15,17 +15,17 @@ from cyme.client.sse import Frame
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something that happened."""
+    """An event in the cluster."""
 
-    id: str  # where it stands in the stream, opaque; a stream can go on after it
-    seq: int  # its number on the branch that tells it
-    at: datetime  # when
+    id: str  # its opaque position in the stream; a stream can resume after it
+    seq: int  # its number on the branch that recorded it
+    at: datetime  # when it happened
     kind: str  # ``instance.running``, ``app.created``, ``task.succeeded``, ..
     reason: str  # why, in words
-    app: str | None  # the app, None if it is about none
-    instance: str | None  # the instance, None if it is about none
-    branch: str | None  # the branch where it happened; None where it was not told
-    data: Info  # what else there is to know; ``by`` is who did it
+    app: str | None  # None if the event concerns no app
+    instance: str | None  # None if the event concerns no instance
+    branch: str | None  # the branch where it happened; None if not reported
+    data: Info  # further details; ``by`` is the caller who caused it
 
     @classmethod
     def of(cls, members: Mapping[str, Any], frame_id: str = "") -> Event:

@@ -6,14 +6,14 @@ from collections.abc import Iterator, Mapping
 from os import PathLike, fspath
 from typing import Any
 
-#: Members that nothing prints by the way.
+#: The members that ``repr`` masks.
 _SECRET = frozenset({"password", "token"})
 
 
 class Info(Mapping[str, Any]):
-    """A JSON object to read, by name or by attribute: ``info.broker.hostname``.
+    """A read-only JSON object, accessed by key or by attribute: ``info.broker.hostname``.
 
-    Objects within are of the same kind; lists are lists. It compares equal to a dict of the same
+    Nested objects are also ``Info``; lists stay lists. It compares equal to a dict of the same
     content.
     """
 

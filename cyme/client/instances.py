@@ -25,18 +25,18 @@ from cyme.client.models import (
 from cyme.client.queues import Consumers, Queue
 from cyme.client.sections import Section
 
-#: How often a state is polled while one waits for it, in seconds.
+#: The polling interval of ``Instance.wait``, in seconds.
 POLL_S = 0.25
 
 _KEY_BYTES = 16
 
-#: A worker may take so long to start, in seconds.
+#: The default timeout for a worker to start, in seconds.
 START_TIMEOUT_S = 60.0
 
 #: Segments of the path of an instance whose app is not known.
 _PATH_OF_ALL = 2
 
-#: A branch gives a move a minute, for a worker starts elsewhere meanwhile.
+#: A branch allows a minute for a move, because a worker must start on another branch.
 MOVE_TIMEOUT_S = 70.0
 
 
@@ -104,7 +104,7 @@ class Instance(RunsWorkers):
         """The name of its app."""
         return self._path[0] if len(self._path) > _PATH_OF_ALL else str(self.member("app"))
 
-    # --- what it says of itself -----------------------------------------------------------------
+    # --- reading --------------------------------------------------------------------------------
 
     def stats(self) -> Info:
         """Return the worker's statistics, as from ``celery inspect stats``."""
@@ -130,7 +130,7 @@ class Instance(RunsWorkers):
         headers = {"Accept": "text/plain"}
         return LogStream(self._calls.open(self._verb("log"), query=query, headers=headers))
 
-    # --- what can be done with it ---------------------------------------------------------------
+    # --- actions --------------------------------------------------------------------------------
 
     def update(self, *, if_match: str | None = None, **changes: Unpack[InstanceChanges]) -> Self:  # type: ignore[override]
         """Change parameters, and return the instance. None resets a parameter."""
@@ -182,7 +182,7 @@ class Instance(RunsWorkers):
 
     def autoscale(
         self,
-        max: int | None = None,  # noqa: A002 - what users know it by
+        max: int | None = None,  # noqa: A002 - the public name
         min: int | None = None,  # noqa: A002 - as above
         nowait: bool = False,
     ) -> Info:
@@ -206,7 +206,7 @@ class Instance(RunsWorkers):
         while True:
             usual_s = self._calls.timeout_s
             left_s = max(POLL_S, deadline.at_most_s(usual_s))
-            # Where there is time enough another branch is asked if one is silent.
+            # Without an explicit timeout, the client asks another branch if this one is silent.
             limit_s = left_s if left_s < usual_s else None
             self._take(self._calls.ask("GET", self.path, timeout_s=limit_s))
             if self.state in wanted:

@@ -10,10 +10,10 @@ from typing import Self
 from cyme.client.errors import Timeout
 from cyme.client.messages import Deadline, Opened
 
-#: A connection over which nothing comes for so long is looked at again, in seconds.
+#: The timeout of a single read, in seconds. The stream then reads again.
 _SILENCE_S = 3600.0
 
-#: A line that is longer comes in parts; a branch cuts lines long before.
+#: A longer line is returned in parts. A branch truncates lines at a much lower limit.
 LINE_CHARS_MAX = 64 * 1024
 
 
@@ -38,7 +38,7 @@ class LogStream(Iterator[str]):
         return line
 
     def next_line(self, timeout_s: float | None) -> str | None:
-        """Return the next line, None at the end; ``timeout_s`` None waits for ever.
+        """Return the next line, or None at the end. With ``timeout_s=None``, wait forever.
 
         You can call it again after a ``Timeout``.
         """

@@ -16,7 +16,7 @@ _SEGMENTS_BEFORE_URL = 4
 #: The path segment that makes a write asynchronous.
 ASYNC = "!"
 
-#: What names queues and tasks, in which a slash may stand, in a path.
+#: The path segments after which a name may contain a slash: those for queues and tasks.
 _NAMED_BY_APPLICATIONS = frozenset({"queue", "queues", "tasks"})
 
 
@@ -35,7 +35,7 @@ class Request:
     path: str  # the path, percent-encoded, without the query
     query: str = ""  # the query, percent-encoded, without the question mark
     headers: Mapping[str, str] = field(default_factory=dict)
-    body: bytes | None = None  # what is sent; None is nothing
+    body: bytes | None = None  # None for no body
     is_idempotent: bool = False
     is_quick: bool = False
 
@@ -128,7 +128,7 @@ class Transport(Protocol):
 
 
 def _without_url(path: str) -> str:
-    """Return a path, cut where the URL begins that it queues (``/<app>/queue/<queue>/<url>``)."""
+    """Return a path without its queued URL, if it has one (``/<app>/queue/<queue>/<url>``)."""
     segments = path.split("/", _SEGMENTS_BEFORE_URL)
     queues_url = len(segments) > _SEGMENTS_BEFORE_URL and segments[2] == "queue"
     return "/".join([*segments[:_SEGMENTS_BEFORE_URL], "..."]) if queues_url else path

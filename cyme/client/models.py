@@ -46,7 +46,7 @@ def mapping(value: Any) -> Mapping[str, str]:
 
 
 def names(value: Any) -> tuple[str, ...]:
-    """Return names."""
+    """Return the names as a tuple; it is empty if the value is missing."""
     return () if value is None else tuple(value)
 
 
@@ -89,7 +89,7 @@ class Model:
         return path_of(*self._path)
 
     def member(self, name: str) -> Any:
-        """Return a member of the representation, None where the branch knows no such member."""
+        """Return a member of the representation, or None if the branch has no such member."""
         if name not in self._info and self._is_partial:
             self.refresh()
         return self._info.get(name)
@@ -115,7 +115,7 @@ class Model:
         self._take(self._calls.ask("PUT", self.path, members=changes, headers=conditions(if_match)))
 
     def update(self, *, if_match: str | None = None, **changes: Any) -> Self:
-        """Change parameters, by the names of the HTTP API; None resets one. Return it."""
+        """Change parameters by their names in the HTTP API; None resets one. Return the object."""
         self.write(changes, if_match=if_match)
         return self
 

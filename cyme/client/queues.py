@@ -136,7 +136,7 @@ class Consumers(Section[Queue]):
         by_name = {queue.name: queue for queue in declared.all()}
         found = []
         for name in wanted:
-            with suppress(NotFound):  # its application declared it, and does so no more
+            with suppress(NotFound):  # its application no longer declares it
                 found.append(by_name.get(name) or self.get(name))
         return found
 

@@ -15,7 +15,7 @@ M = TypeVar("M", bound=Model)
 class Section(Collection[str], Generic[M]):
     """A collection of named objects. Iterate over their names, or get a model by name.
 
-    A new section names its ``model`` and has an ``add`` that ends in ``_put``.
+    A subclass sets ``model`` and defines an ``add`` that calls ``_put``.
     """
 
     model: type[M]
@@ -54,7 +54,7 @@ class Section(Collection[str], Generic[M]):
         return self.model(self._calls, path, members, etag=etag, is_partial=is_partial)
 
     def _path_to(self, name: str, members: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return the path of one of them as segments; what is in an app says in which."""
+        """Return the path segments of an object. An object of an app names that app itself."""
         if self._path and "app" in members:
             return str(members["app"]), self._path[-1], name
         return (*self._path, name)
@@ -120,7 +120,7 @@ class Section(Collection[str], Generic[M]):
         timeout_s: float | None = None,
         is_idempotent: bool | None = None,
     ) -> M:
-        """Create or change one of them, and return it as far as the answer tells of it."""
+        """Create or change an object and return it. The model is partial if the answer is 202."""
         segments = [*self._path, *([ASYNC] if nowait else []), *([name] if name else [])]
         reply = self._calls.ask(
             "PUT",

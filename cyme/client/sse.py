@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from cyme.client.errors import BadReply
 
-#: A line, and the data of a frame, may be so long.
+#: The maximum length of a line, and of a frame's data.
 LINE_CHARS_MAX = 4 * 1024 * 1024
 DATA_CHARS_MAX = 16 * 1024 * 1024
 
@@ -19,8 +19,8 @@ _RETRY_DIGITS_MAX = 9
 class Frame:
     """One event of a stream."""
 
-    event: str  # its type, ``message`` where none was given
-    data: str  # what it says
+    event: str  # its type; ``message`` by default
+    data: str  # its payload
     id: str  # the last id that the stream gave
 
 

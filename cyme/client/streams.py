@@ -23,16 +23,16 @@ from cyme.client.events import Event, Row, event_in, row_in
 from cyme.client.messages import Deadline, Opened
 from cyme.client.sse import Frame, FrameParser
 
-#: A branch says something at least every 15 s; two of three may be late.
+#: A branch sends a heartbeat at least every 15 s. This tolerates two late ones.
 HEARTBEAT_S = 45.0
 
 RECONNECTS_MAX = 10
 
-#: Between two attempts, unless the branch says otherwise; doubled each time, in seconds.
+#: The first reconnect delay in seconds, if the branch names none. It doubles with each attempt.
 PAUSE_S_FIRST = 0.5
 PAUSE_S_MAX = 15.0
 
-#: An id that is longer is not given back.
+#: A longer id is not sent back to the branch.
 ID_CHARS_MAX = 1024
 
 T = TypeVar("T", bound=Event | Row)
@@ -109,16 +109,16 @@ class EventStream(Iterator[T], Generic[T]):
         self._break_off()
 
     def _found(self, frame: Frame) -> T | None:
-        """Return what a frame says, None if that is nothing to hand on."""
+        """Return the event or row in a frame, or None if the caller does not get it."""
         if frame.event == "message":
-            return event_in(frame)  # type: ignore[return-value] # T has events always
+            return event_in(frame)  # type: ignore[return-value] # T always includes Event
         row = row_in(frame)
         if row.kind == "dropped":
             self.dropped += int(row.data.get("count", 0))
         elif row.kind == "hello":
             self.branch = str(row.data.get("branch", ""))
             self._began_at = self._began_at or row.data.get("at")
-        return row if self._with_rows else None  # type: ignore[return-value] # and rows then
+        return row if self._with_rows else None  # type: ignore[return-value] # T includes Row then
 
     def _read(self) -> None:
         try:
@@ -175,7 +175,7 @@ class EventStream(Iterator[T], Generic[T]):
             opened.close()
 
     def _pause(self, exc: Exception) -> None:
-        # What breaks once in a while is made anew at once; what never lasts is not.
+        # Reconnect at once after an occasional break, but back off if connections do not last.
         lasted_s = time.monotonic() - self._opened_at
         if self._failures == 1 and not isinstance(exc, Unavailable) and lasted_s >= PAUSE_S_FIRST:
             return
@@ -192,7 +192,7 @@ class EventStream(Iterator[T], Generic[T]):
 
 
 def _may_be_sent(event_id: str) -> bool:
-    """Tell whether a header can hold an id: what is told of ids is up to the branch."""
+    """Return whether an id is valid in a header. The branch chooses the format of ids."""
     return (
         bool(event_id)
         and len(event_id) <= ID_CHARS_MAX

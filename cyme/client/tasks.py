@@ -19,7 +19,7 @@ from cyme.client.messages import Deadline, as_text, path_of
 #: One request waits no longer than this for a task, in seconds; a longer wait takes several.
 WAIT_S_MAX = 60.0
 
-#: The answer to a wait may come so much later than the wait ended, in seconds.
+#: Extra time for the answer to arrive after a wait has ended, in seconds.
 _WAIT_SLACK_S = 10.0
 
 #: Everything that a URL may contain as it is.
@@ -86,7 +86,7 @@ class Task:
         return _result(object_of(self._calls.ask("GET", self._path("result"))))
 
     def wait(self, timeout_s: float | None = WAIT_S_MAX) -> TaskResult:
-        """Wait until the task is done, for ever if ``timeout_s`` is None; return its outcome.
+        """Wait until the task is done, forever if ``timeout_s`` is None; return its outcome.
 
         Raises ``TaskPending``, a ``TimeoutError``, if the task is not done in time.
         """

@@ -28,7 +28,7 @@ class Kind(StrEnum):
     """The kind of object that a change applies to."""
 
     APP = "app"
-    LIMIT = "limit"  # before the workers that it is to bind
+    LIMIT = "limit"  # before the workers to which it applies
     QUEUE = "queue"
     INSTANCE = "instance"
     SCHEDULE = "schedule"
@@ -39,16 +39,16 @@ class Prune(StrEnum):
     """Which objects are deleted if the fleet does not declare them."""
 
     NOTHING = "nothing"
-    WITHIN = "within"  # what the fleet's own apps have
-    ALL = "all"  # and apps
+    WITHIN = "within"  # the objects within the fleet's own apps
+    ALL = "all"  # also whole apps
 
 
 @dataclass(frozen=True, slots=True)
 class FieldChange:
     """A parameter that changes. Its values may be secrets; None is the default."""
 
-    name: str  # the parameter; ``env.NAME`` for one of the environment, ``labels.KEY`` alike
-    old: Any = field(repr=False)  # its value so far, None where it had none. It may be a secret.
+    name: str  # the parameter; ``env.NAME`` for a variable, ``labels.KEY`` for a label
+    old: Any = field(repr=False)  # the current value, None if unset; it may be a secret
     new: Any = field(repr=False)
 
     @property
@@ -68,8 +68,8 @@ class FieldChange:
 class Line:
     """A line of the description of a change."""
 
-    mark: str  # ``+`` for what comes, ``-`` for what goes, ``~`` for what changes
-    text: str  # the rest of it
+    mark: str  # ``+`` for an addition, ``-`` for a deletion, ``~`` for a change
+    text: str  # the rest of the line
 
     def __str__(self) -> str:
         return f"{self.mark} {self.text}"
@@ -79,10 +79,10 @@ class Line:
 class Change:
     """One change of a cluster: of one app, limit, queue, instance or schedule."""
 
-    action: Action  # what is done
-    kind: Kind  # what it is done to
+    action: Action  # what the change does
+    kind: Kind  # the kind of object
     app: str  # the name of the app
-    name: str  # the name of what changes; the app's again for an app
+    name: str  # the name of the object; for an app, the same as ``app``
     fields: tuple[FieldChange, ...] = ()
     parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
 

@@ -81,7 +81,7 @@ class _Writer:
         self.variables: dict[str, str | None] = {}
 
     def parameters(self, parameters: Parameters, *path: str) -> Mapping[str, Any]:
-        """Return parameters as the file says them."""
+        """Return parameters as they are written in the file."""
         return {key: self._value(key, value, path) for key, value in parameters.items()}
 
     def _value(self, key: str, value: Any, path: tuple[str, ...]) -> Any:
@@ -93,14 +93,14 @@ class _Writer:
             return {name: self._variable_of(name, value[name], path) for name in sorted(value)}
         if key in {"options", "args", "kwargs"}:
             found = _escaped(value) if key == "options" else self._arguments(key, value, path)
-            # Only JSON can say null.
+            # TOML has no null, so use JSON.
             return json.dumps(found) if _has_null(found) else found
         if isinstance(value, str):
             return self._text(value, (*path, key))
         return _escaped(value)
 
     def _arguments(self, name: str, value: Any, path: tuple[str, ...]) -> Any:
-        """Return what a task is called with, with references in the place of secrets."""
+        """Return a task's arguments, with references in place of secrets."""
         match value:
             case str():
                 return self._variable_of(name, value, path)
@@ -135,7 +135,7 @@ class _Writer:
         if MASK not in hidden:
             return str(_escaped(url))
         if not password or MASK in hidden.partition("?")[2] or not has_one_password(url):
-            # A secret that is no password, or not the only one: all of the URL is one.
+            # The secret is not a single password, so the whole URL becomes a variable.
             known = None if url == hidden else url
             return f"${{{self._refer((*path, 'url'), known)}}}"
         known = None if password == MASK else quote(password, safe="")
@@ -143,7 +143,7 @@ class _Writer:
         return with_password(str(_escaped(hidden)), f"${{{name}}}")
 
     def _refer(self, path: tuple[str, ...], value: str | None) -> str:
-        """Return the name of a variable of this value."""
+        """Register a variable for a value, and return its unique name."""
         name = re.sub(r"[^A-Z0-9]+", "_", "_".join(path).upper()).strip("_")
         name = name if not name[:1].isdigit() else f"_{name}"
         unique, number = name, 1
@@ -155,7 +155,7 @@ class _Writer:
 
 
 def _escaped(value: Any) -> Any:
-    """Return a value in which ``$`` means itself."""
+    """Return a value with each ``$`` escaped."""
     match value:
         case str():
             return value.replace("$", "$$")

@@ -35,12 +35,12 @@ FILE_BYTES_MAX = 16 * 1024 * 1024
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}\Z")
 _REFERENCE = re.compile(r"\$(?:(\$)|\{([A-Za-z_][A-Za-z0-9_]*)\}|([A-Za-z_][A-Za-z0-9_]*))")
-_UNWRITABLE = re.compile("[\0\ud800-\udfff]")  # the latter is how Python reads other encodings
+_UNWRITABLE = re.compile("[\0\ud800-\udfff]")  # surrogates stand for bytes that are not UTF-8
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 
 _BROKER_FIELDS = ("hostname", "port", "userid", "password", "virtual_host")
 
-#: What may hold anything that JSON can.
+#: The parameters that may contain any JSON value.
 _JSON: Mapping[str, tuple[type, str]] = {
     "options": (dict, "a table, or a JSON object in quotes"),
     "kwargs": (dict, "a table, or a JSON object in quotes"),
@@ -75,7 +75,7 @@ def read(path: str | PathLike[str], environ: Mapping[str, str]) -> Fleet:
 
 def parse(text: str, *, file: str = "fleet.toml", environ: Mapping[str, str]) -> Fleet:
     """Return the fleet in a text, which may refer to the variables in ``environ``."""
-    import tomllib  # noqa: PLC0415 - programs without a fleet do without
+    import tomllib  # noqa: PLC0415 - only fleet files need it
 
     try:
         document = tomllib.loads(text.removeprefix("\ufeff"))
@@ -89,7 +89,7 @@ def parse(text: str, *, file: str = "fleet.toml", environ: Mapping[str, str]) ->
 
 
 class _Reader:
-    """Reads a document and collects what is wrong with it."""
+    """Reads a document and collects its faults."""
 
     def __init__(self, file: str, environ: Mapping[str, str]) -> None:
         self._file = file
@@ -190,7 +190,7 @@ class _Reader:
         return found
 
     def _value(self, table: str, key: str, value: Any, wanted: type) -> Any:
-        """Return what a key says, None where that is wrong."""
+        """Return the value of a key, or None if it is invalid."""
         match value:
             case _ if key in _JSON:
                 return self._json(table, key, value)
@@ -238,7 +238,7 @@ class _Reader:
         if not (parts.get("hostname") or "").strip():
             self._fault(table, "broker.hostname", "is missing; or give the broker as a URL")
             return None
-        from urllib.parse import quote  # noqa: PLC0415 - brokers are URLs as a rule
+        from urllib.parse import quote  # noqa: PLC0415 - most brokers are given as URLs
 
         def quoted(name: str, default: str) -> str:
             return quote(parts.get(name) or default, safe="")
@@ -249,7 +249,7 @@ class _Reader:
         return f"amqp://{login}@{host}:{parts.get('port') or 5672}/{quoted('virtual_host', '/')}"
 
     def _json(self, table: str, key: str, value: Any) -> Any:
-        """Return a value of any depth; JSON in a text can say null, which TOML cannot."""
+        """Return a nested value. A JSON string is accepted too, because TOML has no null."""
         kind, wanted = _JSON[key]
         is_whole = isinstance(value, str) and _REFERENCE.fullmatch(value)
         if is_whole and (value := self._text(table, key, value)) is None:
@@ -262,7 +262,7 @@ class _Reader:
         if not isinstance(value, kind):
             self._fault(table, key, f"must be {wanted}")
             return None
-        # What comes from a variable refers to no others.
+        # References inside a variable's value are not expanded.
         return value if is_whole else self._deeply(table, key, value)
 
     def _deeply(self, table: str, key: str, value: Any) -> Any:
@@ -284,7 +284,7 @@ class _Reader:
         return None
 
     def _text(self, table: str, key: str, value: str) -> str | None:
-        """Return a text with the variables in it; None if one is not set."""
+        """Return a text with its variables expanded; None if one is not set."""
         missing = [
             name
             for found in _REFERENCE.finditer(value)

@@ -17,7 +17,7 @@ from cyme.models.records import PARAMETERS
 
 Parameters = Mapping[str, Any]
 
-#: The type of a value in a file, where that is no text.
+#: The type of a value in a file, for the kinds that are not strings.
 _TYPES: Mapping[Kind, type] = {
     **SCALAR_TYPES,
     **dict.fromkeys((Kind.NAMES, Kind.JSON_LIST), list),
@@ -36,7 +36,7 @@ QUEUE_PARAMETERS = _types("queue")
 SCHEDULE_PARAMETERS = _types("schedule")
 LIMIT_PARAMETERS: Mapping[str, type] = {"at_once": int, "rate": str, "per": str, "total": int}
 
-#: What an app has beside its parameters, and the parameters of that.
+#: The sections of an app, and the parameters of the objects in each.
 SECTIONS: Mapping[str, Mapping[str, type]] = {
     "queues": QUEUE_PARAMETERS,
     "instances": INSTANCE_PARAMETERS,
@@ -91,14 +91,14 @@ class FleetApp:
     schedules.
     """
 
-    # A representation that is printed by the way shall show no password.
+    # These fields are left out of ``repr``, because they may contain passwords.
     parameters: Parameters = field(default_factory=dict, repr=False)  # how its workers are run
     queues: Mapping[str, Parameters] = field(default_factory=dict, repr=False)
     instances: Mapping[str, Parameters] = field(default_factory=dict, repr=False)
     schedules: Mapping[str, Parameters] | None = field(default=None, repr=False)
     #: Whether Cyme sends the entries of its application's beat. A plan never turns that off.
     follows_beat: bool = field(default=False, kw_only=True)
-    #: Its scaling policy; empty if it has none, and None if the fleet does not say.
+    #: Its scaling policy; empty if it has none, and None if the fleet does not mention it.
     scaling: Parameters | None = field(default=None, kw_only=True)
     #: By the names of their tasks; None leaves the app's limits as they are.
     limits: Mapping[str, Parameters] | None = field(default=None, repr=False, kw_only=True)
@@ -114,14 +114,14 @@ class Fleet:
 
 @dataclass(frozen=True, slots=True)
 class FleetFault:
-    """One thing that is wrong with a fleet file."""
+    """One fault in a fleet file."""
 
     file: str
-    table: str  # the table in it, as ``apps.shop.instances.w1``; empty for the file as a whole
-    key: str  # the key in that; empty for the table as a whole
+    table: str  # the table, such as ``apps.shop.instances.w1``; empty for the whole file
+    key: str  # the key in that table; empty for the whole table
     detail: str  # what is wrong, and what would be right
-    is_forbidden: bool = False  # whether it is right, and takes another role
-    is_unset: bool = False  # whether a variable of the environment is missing
+    is_forbidden: bool = False  # whether the value is valid but needs a higher role
+    is_unset: bool = False  # whether an environment variable is missing
 
     def __str__(self) -> str:
         where = " ".join(each for each in (self.table and f"[{self.table}]", self.key) if each)

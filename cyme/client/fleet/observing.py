@@ -47,7 +47,7 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     instances, policies = _by_app(own, instance_parameters), scaling.policies(client)
     schedules: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # an older branch has none
-        # Those that an application says itself stand in no fleet file.
+        # Schedules that follow the application do not belong in a fleet file.
         told = [each for each in client.all_schedules(runs=False) if not each.source]
         schedules = _by_app(told, schedule_parameters)
     limits: Mapping[str, Mapping[str, Parameters]] = {}
@@ -72,7 +72,7 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
 def _by_app(
     models: Iterable[Queue | Instance | Schedule | Limit], parameters: Callable[[Info], Parameters]
 ) -> Mapping[str, Mapping[str, Parameters]]:
-    """Return the parameters of each, by its app and its name."""
+    """Return the parameters of each model, by its app and its name."""
     found: dict[str, dict[str, Parameters]] = {}
     for each in models:
         found.setdefault(each.app, {})[each.name] = parameters(each.info)

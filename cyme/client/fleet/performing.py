@@ -47,7 +47,7 @@ from cyme.client.queues import Queues
 from cyme.client.schedules import Schedules
 from cyme.errors import worded
 
-#: What makes the parameters of a thing of its representation.
+#: For each kind, the function that reads the parameters from a representation.
 _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
     Kind.APP: app_parameters,
     Kind.QUEUE: queue_parameters,
@@ -56,7 +56,7 @@ _PARAMETERS: Mapping[Kind, Callable[[Info], Parameters]] = {
     Kind.LIMIT: limit_parameters,
 }
 
-#: Told of every change that was tried: what it was, and what it failed with.
+#: Called after each attempted change, with the change and its error, or None.
 OnStep = Callable[[Change, ClientError | None], None]
 
 
@@ -64,7 +64,7 @@ OnStep = Callable[[Change, ClientError | None], None]
 class Failure:
     """A change that was tried and failed."""
 
-    change: Change  # what was tried
+    change: Change  # the attempted change
     error: ClientError  # why it failed
 
 
@@ -72,9 +72,9 @@ class Failure:
 class Outcome:
     """The result of applying a plan."""
 
-    done: tuple[Change, ...]  # what was done, in that order
-    failed: tuple[Failure, ...]  # what was tried and failed
-    not_tried: tuple[Change, ...]  # what was left out because of what failed
+    done: tuple[Change, ...]  # the changes that were made, in order
+    failed: tuple[Failure, ...]  # the changes that failed
+    not_tried: tuple[Change, ...]  # the changes that were skipped because of a failure
 
     @property
     def is_complete(self) -> bool:
@@ -117,7 +117,7 @@ def apply(client: Client, plan: Plan, on_step: OnStep | None = None) -> Outcome:
 
 
 def _needs_any(change: Change, failed: Iterable[Failure], not_tried: Iterable[Change]) -> bool:
-    """Tell whether a change needs something that was not done."""
+    """Return whether a change depends on one that was not made."""
     missing = [*(each.change for each in failed), *not_tried]
     if change.action == Action.DELETE:
         return bool(missing)
@@ -163,7 +163,7 @@ def _perform(client: Client, change: Change) -> None:
             else:
                 instance.move(branch)
         case Action.DELETE:
-            with suppress(NotFound):  # somebody else did it
+            with suppress(NotFound):  # it is already deleted
                 model = section.get(change.name)
                 model.delete(if_match=model.etag)
         case Action.TAKE_OVER:
@@ -259,7 +259,7 @@ def _tried(change: Change) -> dict[str, Any]:
 
 
 def _table(refused: Mapping[str, Any]) -> str:
-    """Return where a fleet file has a thing."""
+    """Return the name of an object's table in a fleet file."""
     app = f"apps.{key_text(refused['app'])}"
     if refused["kind"] == Kind.APP:
         return app

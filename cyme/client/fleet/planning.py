@@ -1,8 +1,8 @@
-"""What there is to do so that a cluster becomes what is wanted, and who restarts for it. Pure.
+"""Plans the changes that make a cluster match a fleet, and the restarts they cause. No I/O.
 
-The order: apps, then their limits, queues, instances and schedules, each created or changed; then
-the deletions, the other way around. Only an instance whose name is wanted in another app goes
-before that one is created, for names of instances are unique.
+A plan first creates or changes apps, then their limits, queues, instances and schedules. The
+deletions follow in reverse order. The exception is an instance whose name is wanted in another app:
+it is deleted first, because instance names are unique.
 """
 
 from __future__ import annotations
@@ -32,8 +32,8 @@ from cyme.models.fields import Effect
 from cyme.models.pools import POOLS
 from cyme.models.records import PARAMETERS
 
-#: The parameters of each kind, and which of them the cluster chooses where nobody does: left out,
-#: these stay as they are.
+#: The parameters of each kind, and those that the cluster chooses by default. If a file leaves one
+#: of the latter out, it keeps its value.
 _PARAMETERS: Mapping[Kind, tuple[Mapping[str, type], frozenset[str]]] = {
     Kind.APP: (WORKER_PARAMETERS, frozenset({"broker"})),
     Kind.LIMIT: (LIMIT_PARAMETERS, frozenset()),
@@ -52,7 +52,7 @@ _FIXED_POOLS = frozenset(name for name, pool in POOLS.items() if not pool.can_au
 
 _ORDER = tuple(each for each in Kind if each != Kind.SCALING)
 
-#: Everything in a fleet, by its kind, its app and its name, which is the app's again for an app.
+#: All objects in a fleet, by kind, app and name. For an app, the last two are the same.
 _Things = dict[tuple[Kind, str, str], Parameters]
 
 
@@ -131,12 +131,12 @@ def _things(fleet: Fleet) -> _Things:
 
 
 def _ordered(keys: Iterable[tuple[Kind, str, str]], first: int = 1) -> list[tuple[Kind, str, str]]:
-    """Return things in the order in which they need each other, or with -1 the other way around."""
+    """Sort objects in dependency order; with ``first=-1``, in reverse."""
     return sorted(keys, key=lambda key: (first * _ORDER.index(key[0]), *key[1:]))
 
 
 def _is_pruned(kind: Kind, wanted: FleetApp | None, prune: Prune) -> bool:
-    """Tell whether a thing that is not wanted is deleted; ``wanted`` is its app."""
+    """Return whether to delete an undeclared object; ``wanted`` is its app in the fleet."""
     if wanted is None:
         return prune == Prune.ALL
     return prune != Prune.NOTHING and getattr(wanted, f"{kind}s") is not None
@@ -149,7 +149,7 @@ def _changes(
     now: Parameters | None,
     wanted: Parameters,
 ) -> Iterator[Change]:
-    """Yield what makes one thing what is wanted: nothing, one change, or one and a move."""
+    """Yield the changes for one object: its creation, or an update and a move as needed."""
     known, chosen = _PARAMETERS[kind]
     if now is None:
         given = {key: wanted[key] for key in known if wanted.get(key) is not None}
@@ -183,12 +183,12 @@ def _changes(
 
 
 def _value(key: str, wanted: Any) -> Any:
-    """Return what is written so that a parameter becomes what is wanted."""
+    """Return the value to write so that a parameter gets the wanted value."""
     return [] if key == "queues" and wanted is None else wanted
 
 
 def _fields(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
-    """Yield what changes of a parameter: each key of a mapping by itself."""
+    """Yield the changes of a parameter; for a mapping, one for each changed key."""
     if key not in MAPS or not (old or new):
         yield FieldChange(key, old, new)
         return
@@ -199,7 +199,7 @@ def _fields(key: str, old: Any, new: Any) -> Iterator[FieldChange]:
 
 
 def _written(parameters: Parameters, written: Parameters) -> Parameters:
-    """Return parameters after a write; what is written as None or as no queues is gone."""
+    """Return the parameters after a write. None, or an empty list of queues, removes one."""
     after = {**parameters, **written}
     if not value_of(after, "pinned"):
         after.pop("branch", None)
@@ -211,9 +211,9 @@ def _written(parameters: Parameters, written: Parameters) -> Parameters:
 
 
 def _restarted(before: Fleet, after: Fleet) -> tuple[str, ...]:
-    """Return the instances that are to run before and after, but not with the same, as ``shop/w1``.
+    """Return the instances that stay enabled and whose launch changes, such as ``shop/w1``.
 
-    A worker that has failed is counted with the others: what does run is not known here.
+    Failed workers are included, because the plan does not know the observed state.
     """
     return tuple(
         f"{name}/{instance}"
@@ -229,7 +229,7 @@ def _differ(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
 
 
 def _run_with(app: FleetApp, name: str) -> Mapping[str, Any]:
-    """Return what the worker of an instance is started with; nothing if it is not to run."""
+    """Return the settings that an instance's worker starts with; empty if it is disabled."""
     given = {**app.parameters, **app.instances[name]}
     if not given.get("is_enabled", True):
         return {}
@@ -237,7 +237,7 @@ def _run_with(app: FleetApp, name: str) -> Mapping[str, Any]:
     found["pool"] = found["pool"] or "prefork"
     if found["pool"] in _FIXED_POOLS:
         found["limit"] = given.get("max_concurrency") or given.get("min_concurrency") or 1
-    # A queue is added and cancelled while the worker runs; only another declaration is not.
+    # A running worker can add and cancel queues. Only a changed declaration needs a restart.
     for queue in given.get("queues") or ():
         if queue in app.queues:
             found[f"queue {queue}"] = app.queues[queue]

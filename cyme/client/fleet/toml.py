@@ -1,4 +1,4 @@
-"""Writing TOML, as much of it as a fleet needs (TOML 1.0)."""
+"""Writes the subset of TOML 1.0 that a fleet file needs."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def value_text(value: Any) -> str:
         case int() | float():
             return repr(value)
         case str():
-            # What JSON escapes TOML escapes alike, and DEL besides.
+            # TOML has the same escapes as JSON, and also escapes DEL.
             return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
         case list() | tuple():
             return f"[{', '.join(value_text(each) for each in value)}]"

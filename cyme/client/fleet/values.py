@@ -15,13 +15,13 @@ from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
 from cyme.urls import MASK, masked, normal, password_in
 
-#: What is told, and compared, key by key.
+#: The parameters that are shown and compared key by key.
 MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
 
-#: Parameters whose members may be secret, as their names tell.
+#: The parameters whose members are secret if their names suggest it.
 _WITH_SECRETS = frozenset({"env", "kwargs"})
 
-#: What is told to operators alone.
+#: The parameters that a branch hides from viewers.
 _HIDDEN = frozenset({"args", "kwargs"})
 
 
@@ -40,7 +40,7 @@ def is_same(name: str, old: Any, new: Any) -> bool:
         return False
     if old == MASK and (new is not None or name in _HIDDEN):
         return True
-    if name not in MAPS:  # where an empty text is a value
+    if name not in MAPS:  # in a map, an empty text is a value
         old, new = _without_blank(old), _without_blank(new)
     if isinstance(old, str) and isinstance(new, str):
         return _is_same_text(name, old, new)
@@ -68,7 +68,7 @@ def _without_blank(value: Any) -> Any:
 
 
 def _canonical(value: Any) -> str:
-    """Return what is the same for what JSON calls the same; True is not 1 there."""
+    """Return a canonical JSON form for comparison. Unlike in Python, True differs from 1."""
     return json.dumps(value, sort_keys=True)
 
 
