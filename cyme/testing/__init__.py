@@ -1,9 +1,9 @@
-"""Fakes of everything outside: a clock, a store, workers, their brokers, tasks, a supervisor.
+"""Fakes for tests: a clock, a store, workers, their brokers, tasks and a supervisor.
 
-They fulfil the protocols of each room's ``interfaces.py`` and behave as the real things do where it
-matters: a fake worker consumes from the queues on its command line, answers while it lives and its
-broker is up, and can be killed, paused, slowed down or refused. Nothing here sleeps or waits for
-real time; a test moves the clock.
+They implement the protocols in each package's ``interfaces.py``, and behave like the real objects
+where it matters. A fake worker consumes from the queues on its command line, and answers while it
+is alive and its broker is up. A test can kill, pause, slow down or refuse it. Nothing here sleeps
+or waits for real time; a test moves the clock.
 
 A supervisor's test, in short::
 
@@ -15,7 +15,7 @@ A supervisor's test, in short::
     controls.down.add(broker.url)     # as if its broker were away
 
 ``cyme.testing.simulation`` runs whole clusters in virtual time, and ``python -m cyme.testing``
-replays what a seed does to one.
+replays the run of a seed.
 """
 
 from cyme.testing.brokers import FakeControl, FakeControls

@@ -1,4 +1,4 @@
-"""``python -m cyme.testing`` replays one run of the simulator, and tells what happened."""
+"""``python -m cyme.testing`` replays one run of the simulator, and prints what happened."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cyme.testing.simulation.release_scenario import violation_of
 from cyme.testing.simulation.run import RunResult, branches_of, events_of, shrink, simulate
 from cyme.testing.simulation.transcript import Transcript
 
-#: A long run prints its progress after each this many seeds.
+#: The number of seeds between two progress lines of a long run.
 _PROGRESS_SEEDS = 10_000
 
 

@@ -1,4 +1,4 @@
-"""Brokers that reach fake workers, until a test takes them away."""
+"""Fake brokers that reach fake workers. A test can take a broker down."""
 
 # ruff: noqa: ARG002 - the ports decide the signatures
 
@@ -13,18 +13,18 @@ from cyme.testing.workers import FakeWorker, FakeWorkers
 
 
 class FakeControls:
-    """Makes the controls of brokers, over fake workers.
+    """Creates the controls of brokers, over fake workers.
 
     Args:
-        workers: Who answers.
-        *others: Who answers as well: the workers of other branches on the same brokers.
+        workers: The workers that answer.
+        *others: The workers of other branches on the same brokers, which answer too.
 
     Attributes:
-        down: URLs of brokers that are away.
+        down: URLs of brokers that are down.
         refused: Names of queues whose declaration brokers and workers refuse, and why.
-        deadly: Names of queues that kill the worker that is told of them.
-        calls: Every call that reached a broker: its name and what it was about.
-        answers: What workers answer to commands of Celery, by command and node name.
+        deadly: Names of queues that kill a worker when it starts to consume from them.
+        calls: Every call to a broker: its name and its arguments.
+        answers: The workers' answers to Celery commands, by command and node name.
         on_call: Called with every call before it is answered; may switch greenlets, or raise.
     """
 
@@ -56,7 +56,7 @@ class FakeControl:
     def poll(
         self, nodes: Sequence[str], *, with_limits: bool, timeout_s: float
     ) -> Mapping[str, Report]:
-        """Ask all the nodes; those that are on this broker and can, answer."""
+        """Ask all the nodes. Only responsive workers on this broker answer."""
         self._reach("poll", *nodes)
         found = {node: worker for node in nodes if (worker := self._worker(node)) is not None}
         return {
@@ -67,7 +67,7 @@ class FakeControl:
         }
 
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
-        """Tell a worker to consume from a queue; a deadly one ends it."""
+        """Tell a worker to consume from a queue. A deadly queue kills the worker."""
         self._reach("add_consumer", node, queue.name)
         if queue.name in self._controls.refused:
             raise BrokerRefused(self._controls.refused[queue.name])
@@ -82,7 +82,7 @@ class FakeControl:
         self._answering(node, timeout_s).queues.discard(queue)
 
     def autoscale(self, node: str, minimum: int, maximum: int, *, timeout_s: float) -> None:
-        """Set a worker's limits; refused where its pool cannot change."""
+        """Set a worker's limits. A worker whose pool cannot be resized refuses."""
         self._reach("autoscale", node, str(minimum), str(maximum))
         worker = self._answering(node, timeout_s)
         if worker.limits is None:
@@ -106,7 +106,7 @@ class FakeControl:
         return self._answering(node, timeout_s).held
 
     def shutdown(self, nodes: Sequence[str], *, timeout_s: float) -> None:
-        """End the workers that are on this broker and can hear it."""
+        """End the responsive workers among the nodes on this broker."""
         self._reach("shutdown", *nodes)
         for worker in filter(None, map(self._worker, nodes)):
             worker.state, worker.exit_status = ProcessState.GONE, 0
@@ -154,7 +154,7 @@ class FakeControl:
         return None
 
     def _serves(self, worker: FakeWorker) -> bool:
-        # One that is told none is on its application's own, whichever that is.
+        # A worker without the variable uses its application's broker, which may be any.
         return worker.launch.env.get("CELERY_BROKER_URL", self._broker.url) == self._broker.url
 
     def _answering(self, node: str, timeout_s: float) -> FakeWorker:

@@ -1,8 +1,8 @@
-"""A clock that moves when it is told to."""
+"""A clock that moves only when a test advances it."""
 
 from __future__ import annotations
 
-#: Where the fake clock's wall begins: 15 August 2011, 22:06:43 UTC.
+#: The fake clock's initial wall time: 15 August 2011, 22:06:43 UTC.
 WALL_S = 1_313_446_003.0
 
 

@@ -1,5 +1,5 @@
-# ruff: noqa: ARG002 - the signatures are those of what is doubled
-"""A supervisor and other branches that say what a test says."""
+# ruff: noqa: ARG002 - the ports decide the signatures
+"""A fake supervisor and fake branches, whose answers a test sets."""
 
 from __future__ import annotations
 
@@ -16,22 +16,22 @@ from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.testing.clock import WALL_S
 
-#: What others hold a branch to be that looks after no worker.
+#: The states of a branch that manages no workers.
 _GONE = frozenset({BranchState.FAILED, BranchState.LEFT})
 
 
 class FakeSupervisor:
-    """What use cases ask of the supervisor, answered by a test.
+    """The supervisor's interface for use cases, with answers that a test sets.
 
     Attributes:
-        statuses: The state of each instance; what is not here was not seen yet.
+        statuses: The state of each instance; a missing instance has not been observed yet.
         restarted: Instances whose restart was asked for, in order.
         waited: Instances that were waited for, in order.
-        left: Instances that have a worker here still, whoever owns them.
-        told: How the workers do of the instances that this branch owns.
-        running_s: For how long workers have run, in seconds, by their instances.
-        troubles: What keeps instances from doing their work.
-        limited: How long the tasks of instances have, as it was said, in order.
+        left: Instances that still have a worker here, whichever branch owns them.
+        told: The vitals of the instances that this branch owns.
+        running_s: The uptime of each instance's worker, in seconds.
+        troubles: The problem that keeps each instance from working.
+        limited: The calls of ``limit_stop``, as instance and seconds, in order.
     """
 
     def __init__(self) -> None:
@@ -57,7 +57,7 @@ class FakeSupervisor:
         return self.statuses.get(instance, UNSEEN)
 
     def progress(self, instance: str) -> WorkerProgress:
-        """Derive the progress from the status: a worker that runs has run for long."""
+        """Derive the progress from the status. A running worker has been up for an hour."""
         status = self.status(instance)
         is_running, is_failing = (status.state == state for state in ("running", "backoff"))
         return WorkerProgress(
@@ -85,7 +85,7 @@ class FakeSupervisor:
         self.restarted.append(instance)
 
     def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
-        """Give everybody a turn."""
+        """Grant every turn."""
         return ""
 
     def limit_stop(self, instance: str, within_s: float) -> bool:
@@ -116,12 +116,12 @@ class FakeSupervisor:
 
 
 class FakeWatching:
-    """What use cases ask of whoever watches the queues: queues on no broker at all.
+    """The queue watcher's interface for use cases, without a broker.
 
     Attributes:
         depths: How many messages wait in each queue.
         told: The rows of the queues that are watched.
-        asked: How often they were asked for.
+        asked: How often ``rows`` was called.
         failure: Raised instead of an answer, unless it is None.
     """
 
@@ -163,21 +163,21 @@ class FakeWatching:
 
 
 class FakeMembers:
-    """The ``Members`` port: branches that a test names, and calls to them that it keeps.
+    """The ``Members`` port: a test names the branches, and the calls to them are recorded.
 
     Args:
         *infos: The branches; the first is this one.
 
     Attributes:
         forwarded: Every call: the branch, the call's name, its arguments.
-        answer: What performs a forwarded call; takes the branch, the name and the arguments.
-        statuses: How instances of others are, and how old that is; unknown what is not here.
+        answer: Performs a forwarded call; takes the branch, the name and the arguments.
+        statuses: The status of other branches' instances, with its age; unknown if missing.
         fenced: Whether this branch does not know yet what it owns.
         taken: The names of the instances that were taken over, in order.
-        failure: Raised when an instance is to be taken over, unless it is None.
+        failure: Raised by a takeover, unless it is None.
         before_take: Called before an instance is taken over; may wait.
         keep: Called with the record of an instance that was taken over.
-        drained_at_start: Whether this branch would take no instances if it was started again.
+        drained_at_start: Whether this branch would be drained after a restart.
         deleted: Branches that were deleted.
     """
 
@@ -228,7 +228,7 @@ class FakeMembers:
     def change(self, branch: str, **changes: object) -> None:
         id_ = BranchId(branch)
         known = self._infos.get(id_, BranchInfo(id=id_))
-        self._infos[id_] = replace(known, **changes)  # type: ignore[arg-type]  # a test's word
+        self._infos[id_] = replace(known, **changes)  # type: ignore[arg-type]  # trust the test
 
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float
@@ -237,7 +237,7 @@ class FakeMembers:
         return self.answer(branch, call, arguments)
 
     def take(self, instance: Instance, *, timeout_s: float) -> Instance:
-        """Return the instance as it is when this branch has become its home and owner."""
+        """Make this branch the instance's home and owner, and return the new record."""
         self.before_take()
         if self.failure is not None:
             raise self.failure

@@ -1,4 +1,4 @@
-"""Workers' events that a test tells."""
+"""Fake event listeners, to which a test sends workers' events."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from cyme.models.task_events import TaskEvent, WorkerEvent
 
 
 class FakeEventListeners:
-    """Makes listeners: what is told to a broker reaches who listens to it.
+    """Creates listeners, and delivers events to the sink that listens to a broker.
 
     Attributes:
-        listening: Who listens to each broker, by its URL.
+        listening: The sink of each broker, by its URL.
         log: What listeners did, in order: ``start`` or ``stop``, and the URL.
     """
 
@@ -20,18 +20,18 @@ class FakeEventListeners:
         self.log: list[tuple[str, str]] = []
 
     def listener(self, broker: Broker, sink: EventSink) -> FakeEventListener:
-        """Return a listener, which hears nothing until it is started."""
+        """Return a listener, which receives nothing until it is started."""
         return FakeEventListener(self, broker.url, sink)
 
     def tell(self, broker: Broker, *events: TaskEvent | WorkerEvent) -> None:
-        """Tell events to whoever listens to a broker."""
+        """Deliver events to the broker's sink, if it has one."""
         sink = self.listening.get(broker.url)
         if sink is not None:
             sink.take(events)
 
 
 class FakeEventListener:
-    """Hears from its start until it is stopped; made by ``FakeEventListeners``."""
+    """Receives events between its start and stop; made by ``FakeEventListeners``."""
 
     def __init__(self, listeners: FakeEventListeners, url: str, sink: EventSink) -> None:
         self._listeners = listeners
@@ -39,13 +39,13 @@ class FakeEventListener:
         self._sink = sink
 
     def start(self) -> None:
-        """Begin to hear."""
+        """Start listening."""
         self._listeners.log.append(("start", self._url))
         self._listeners.listening[self._url] = self._sink
         self._sink.on_connected()
 
     def stop(self, timeout_s: float) -> None:  # noqa: ARG002 - the port's signature
-        """Hear no more."""
+        """Stop listening."""
         self._listeners.log.append(("stop", self._url))
         if self._listeners.listening.get(self._url) is self._sink:
             del self._listeners.listening[self._url]

@@ -1,4 +1,4 @@
-"""Workers that say what they do, and processes that show where they are, as a test says."""
+"""Fake inspections of workers and stacks of processes, whose answers a test sets."""
 
 # ruff: noqa: ARG002 - the ports decide the signatures
 
@@ -16,12 +16,12 @@ class FakeInspections:
     """The ``Inspections`` port.
 
     Attributes:
-        answers: What workers say, by node name; who is not here does not answer.
+        answers: The workers' answers, by node name; a missing worker does not answer.
         failure: Why the broker does not answer; empty if it does.
-        stray_queues: The queues with messages where no worker of the cluster looks.
+        stray_queues: The queues with messages that no worker of the cluster consumes.
         backend_faults: Why result backends cannot be used, by URL.
         stacks: The calls of tasks that run in greenlets, by id.
-        asked: Whom each inspection asked, in order.
+        asked: The nodes of each inspection, in order.
     """
 
     def __init__(self) -> None:
@@ -60,10 +60,10 @@ class FakeInspections:
 
 
 class FakeStacks:
-    """What reads the stacks of processes.
+    """A fake reader of the stacks of processes.
 
     Attributes:
-        threads: What every process shows.
+        threads: The threads that every process shows.
         read_pids: The processes that were read, in order.
         failure: Raised instead of an answer, unless it is None.
     """

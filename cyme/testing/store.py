@@ -1,4 +1,4 @@
-"""A store that lasts as long as the test."""
+"""An in-memory store for tests."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class MemoryStore:
         self.writes.append(tuple(records))
 
     def fault(self) -> str | None:
-        """Return why nothing can be written, as a database tells it that noticed."""
+        """Return why nothing can be written, as a database does after a failed write."""
         return self.failure.detail if isinstance(self.failure, StorageUnavailable) else None
 
     def forget(self, records: Sequence[Record]) -> None:

@@ -1,4 +1,4 @@
-"""Workers that answer surveys, and queues that can be read, as a test says."""
+"""Fake worker surveys and a fake queue browser, whose answers a test sets."""
 
 # ruff: noqa: ARG002 - the ports decide the signatures
 

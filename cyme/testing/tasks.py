@@ -1,4 +1,4 @@
-"""A gateway that keeps the tasks that it is given."""
+"""A fake gateway that records the tasks that it is given."""
 
 # ruff: noqa: ARG002 - the ports decide the signatures
 
@@ -40,22 +40,22 @@ class Sent:
 
 
 class FakeTaskGateway:
-    """The ``TaskGateway`` port: keeps what is sent, answers what a test says.
+    """The ``TaskGateway`` port: it records sent tasks, and returns the answers that a test sets.
 
     Attributes:
         sent: Every task, in order.
-        outcomes: What became of tasks, by id.
-        sources: As which applications results were read, in order.
+        outcomes: The outcomes of tasks, by id.
+        sources: The application of each call that used one, in order.
         requests: Every task of an application, in order.
-        prepared: Every task that was sent as it had been written down, in order.
-        failed: What is kept of failed tasks, by their brokers' URLs.
+        prepared: Every prepared task that was sent, in order.
+        failed: The kept failed tasks, by their brokers' URLs.
         late: The names of tasks that are acknowledged only when they are done.
-        runs: Every run that an application was to send, in order.
+        runs: Every run that an application was asked to send, in order.
         loaded: The apps whose applications were loaded for that, in order.
-        sending: What comes of sending by an application; None for a task with the given id.
+        sending: The outcome of sending by an application; None for success with the given id.
         beat: What Celery's beat would send.
         ran: When rows of django-celery-beat ran last.
-        routing_key: By which applications say that they send tasks.
+        routing_key: The routing key in the messages that applications prepare.
         failure: Raised by the next calls, until it is set to None again.
         stopped: Whether it was stopped.
     """
@@ -109,7 +109,7 @@ class FakeTaskGateway:
     def outcome(
         self, task_id: str, *, broker: Broker, result_backend: str | None, timeout_s: float
     ) -> TaskOutcome:
-        """Return what the test said, else that the task is pending."""
+        """Return the outcome that the test set, or a pending one."""
         self._raise_failure()
         return self.outcomes.get(task_id, PENDING)
 
@@ -124,13 +124,13 @@ class FakeTaskGateway:
     def application_outcome(
         self, task_id: str, *, source: ApplicationSource, wait_s: float, timeout_s: float
     ) -> TaskOutcome:
-        """Return what the test said of the task, and remember how it was read."""
+        """Return the outcome that the test set, and record the application."""
         self._raise_failure()
         self.sources.append(source)
         return self.outcomes.get(task_id, PENDING)
 
     def late_tasks(self, source: ApplicationSource, names: Collection[str]) -> Collection[str]:
-        """Return those that the test named."""
+        """Return the given names that are in ``late``."""
         self._raise_failure()
         self.sources.append(source)
         return self.late.intersection(names)
@@ -150,7 +150,7 @@ class FakeTaskGateway:
     def send_by_application(
         self, source: ApplicationSource, request: TaskRequest, *, timeout_s: float
     ) -> Sending:
-        """Keep the task, and remember who was to send it."""
+        """Record the task and the application."""
         self._raise_failure()
         self.sources.append(source)
         self.requests.append(request)
@@ -192,7 +192,7 @@ class FakeTaskGateway:
     def prepare_by_application(
         self, source: ApplicationSource, requests: Sequence[TaskRequest], *, timeout_s: float
     ) -> Sequence[Preparation]:
-        """Return a message for each task, and remember who was to write it."""
+        """Return a message for each task, and record the application."""
         self._raise_failure()
         self.sources.append(source)
         message = {"routing_key": self.routing_key, "headers": {}, "properties": {}}
@@ -207,7 +207,7 @@ class FakeTaskGateway:
         is_dry_run: bool,
         timeout_s: float,
     ) -> BeatSchedule:
-        """Return what the test said, unless its version is known."""
+        """Return the schedule that the test set, without entries if its version is known."""
         self._raise_failure()
         self.sources.append(source)
         told = self.beat
@@ -241,7 +241,7 @@ class FakeFailedTasks:
         kept: The tasks that are kept.
         described: Their details, by id.
         resent: The ids of the tasks that were sent again, in order.
-        fails_at: Before how many steps the broker goes away once; None for never.
+        fails_at: The broker fails once, after this many tasks were resent; None for never.
     """
 
     def __init__(self, *ids: str) -> None:
@@ -274,4 +274,4 @@ class FakeFailedTasks:
         time.sleep(duration_s)
 
     def settle(self) -> None:
-        """Do nothing: what is sent is taken."""
+        """Do nothing: every sent task is accepted at once."""

@@ -1,4 +1,4 @@
-"""Tokens that are kept in a test only."""
+"""An in-memory token store for tests."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cyme.models.access import Role, TokenInfo, TokenMade
 
 
 class FakeTokenKeeping:
-    """The ``TokenKeeping`` port: tokens in memory, which say by themselves whose they are.
+    """The ``TokenKeeping`` port: tokens in memory. A default secret contains the token's name.
 
     Attributes:
         kept: Every token by its name.

@@ -1,4 +1,4 @@
-"""Logs of workers that exist in a test only."""
+"""In-memory worker logs for tests."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What may go wrong, and a schedule of it that is a function of the seed."""
+"""The kinds of fault, and a schedule of faults and requests that the seed determines."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ from cyme.testing.simulation.world import World
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduledEvent:
-    """Something that happens to a cluster; ``kind`` is in ``FAULTS``, ``ACTIONS`` or ``REQUESTS``.
+    """A fault or request. ``kind`` is in ``FAULTS``, ``ACTIONS`` or ``REQUESTS``.
 
     Attributes:
         at: Seconds from the beginning.
-        who: The machine that it happens to, or at.
-        lasts_s: For how long; for ever if it is None.
-        name: The record that it is about.
+        who: The machine that has the fault or gets the request.
+        lasts_s: The duration; None for a permanent fault.
+        name: The key of the record that it concerns.
     """
 
     at: float
@@ -39,7 +39,7 @@ class ScheduledEvent:
         return f"{self.at:.1f} {self.kind} {self.who}{lasts} ({', '.join(filter(None, told))})"
 
 
-#: Begins a fault, and returns what ends it, if anything does.
+#: Begins a fault, and returns the function that ends it, if there is one.
 Begin = Callable[[World, ScheduledEvent], object]
 
 
@@ -113,7 +113,7 @@ def _storm(world: World, event: ScheduledEvent) -> End:
 
 
 def _on_machine(begin: Callable[..., object], end: Callable[..., object]) -> Begin:
-    """Return a fault of a machine, where the world knows itself whom that disturbs."""
+    """Return a fault of one machine. The world's methods record the disturbance themselves."""
 
     def fault(world: World, event: ScheduledEvent) -> End:
         begin(world, event.who)
@@ -147,7 +147,7 @@ FAULTS: dict[str, Begin] = {
     "kill": lambda world, event: world.kill_worker(int(event.value * 1000)),
 }
 
-#: Faults that come more or less often than the others, by so much.
+#: The relative frequencies of faults; the default is 1.
 _WEIGHTS = {
     "power": 2.0,
     "isolate": 2.0,
@@ -159,14 +159,14 @@ _WEIGHTS = {
     "kill": 0.5,
 }
 
-#: For how long faults last: a short one, a long one, in seconds.
+#: The ranges for the duration of a short and a long fault, in seconds.
 _SHORT_S = (0.2, 8.0)
 _LONG_S = (15.0, 50.0)
 
 
 ACTIONS = ("put", "delete", "create", "change", "enable", "disable", "remove", "move", "count")
 
-#: The app of all instances; nobody deletes it.
+#: The app of all instances. It is never deleted.
 _SHOP: Key = ("app", APP)
 
 _DECLARATIONS: tuple[Key, ...] = (
@@ -200,7 +200,7 @@ def _do(world: World, event: ScheduledEvent) -> None:
 def schedule(
     random: Random, names: Sequence[str], until: float, kinds: Collection[str] = tuple(FAULTS)
 ) -> list[ScheduledEvent]:
-    """Return faults of these kinds and actions that begin ``until`` then, in order."""
+    """Return faults of these kinds, and actions, that begin before ``until``, in order."""
     events = [ScheduledEvent(at=5.0, kind="put", who=names[0], name=_SHOP)]
     events += [
         ScheduledEvent(
@@ -214,7 +214,7 @@ def schedule(
     ]
     events += [_action(random, names, until) for _ in range(random.randint(0, 20))]
     if kinds:
-        # A few kinds a run, so that the same thing may go wrong twice.
+        # Only a few kinds per run, so that the same fault can occur twice.
         weights = [_WEIGHTS.get(kind, 1.0) for kind in kinds]
         some = random.choices(list(kinds), weights, k=random.randint(1, 6))
         for _ in range(random.randint(1, 10)):
@@ -223,7 +223,7 @@ def schedule(
 
 
 def release_requests(random: Random, names: Sequence[str], until: float) -> list[ScheduledEvent]:
-    """Return requests that start, replace and take back releases, at any branch."""
+    """Return requests that start, replace and roll back releases, at any branch."""
     return [
         ScheduledEvent(
             at=random.uniform(8.0, until),

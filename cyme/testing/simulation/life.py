@@ -40,16 +40,16 @@ from cyme.testing.simulation.supervisor import SimulatedSupervisor
 if TYPE_CHECKING:
     from cyme.testing.simulation.world import World
 
-#: Messages that wait while a branch is paused; what comes on top is lost.
+#: The number of messages that can wait for a paused branch. Further ones are lost.
 INBOX_MAX = 5_000
 
-#: A branch that was not ticked for so long does not act until it has been, in seconds.
+#: A branch that has not ticked for this many seconds does not act until its next tick.
 LEASE_S = 3.0
 
-#: A tick comes so much later than it is planned, as the process has other things to do, in seconds.
+#: The range of a tick's delay in seconds, because the process has other work.
 _LATE_S = (0.0, 0.05)
 
-#: A commit takes so long, in seconds.
+#: The range of a commit's duration, in seconds.
 _COMMIT_S = (0.001, 0.02)
 
 
@@ -82,7 +82,7 @@ class Life:
         self.paused = False
         self.leaving = False
         self.ticked_at = self.now
-        self._planned: object = None  # stands for that tick
+        self._planned: object = None  # identifies the planned tick
         self.supervisor = SimulatedSupervisor(self)
         self.service = Service(self)
         self.releases = SimulatedReleases(self)
@@ -113,7 +113,7 @@ class Life:
         self.supervisor.begin()
 
     def end(self) -> None:
-        """End at once. What is on its way to the disk may get there or not."""
+        """End at once. Each pending write may or may not reach the disk."""
         if not self.alive:
             return
         self.alive = False
@@ -129,7 +129,7 @@ class Life:
         self.paused = True
 
     def resume(self) -> None:
-        """Let it go on: first it takes in what arrived; what was under way ends when it will."""
+        """Resume the branch. It first handles its inbox, and then the postponed actions."""
         if not self.alive or not self.paused:
             return
         self.paused = False
@@ -147,7 +147,7 @@ class Life:
             self._plan_tick()
 
     def after(self, delay_s: float, action: Callable[..., None], *arguments: object) -> None:
-        """Plan something that happens only while this life lasts and is not paused."""
+        """Schedule an action. A pause postpones it, and the end of this life cancels it."""
         self.world.timeline.after(delay_s, self._happen, action, arguments)
 
     def _happen(self, action: Callable[..., None], arguments: tuple[object, ...]) -> None:
@@ -223,7 +223,7 @@ class Life:
         written: Callable[[Sequence[Record]], None],
         refused: Callable[[], None],
     ) -> None:
-        """Make records durable, then apply them; what waits goes in one commit."""
+        """Make records durable, then apply them. All pending writes share one commit."""
         self._writing.append(_Writing(records, written, refused))
         if len(self._writing) == 1:
             self.after(self.world.random.uniform(*_COMMIT_S), self._commit)

@@ -1,4 +1,4 @@
-"""What branches stand on: time, machines with their disks, the workers on them, the broker."""
+"""The simulated infrastructure: time, machines and their disks, workers, and the broker."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ _Entry = tuple[float, int, Callable[..., object], tuple[object, ...]]
 
 
 def chance(seed: int, purpose: str) -> Random:
-    """Return a source of chance; each purpose has one of its own, so that none disturbs another."""
-    return Random(f"{seed}/{purpose}")  # noqa: S311 - it is to repeat itself
+    """Return a random generator for one purpose, so that purposes do not affect each other."""
+    return Random(f"{seed}/{purpose}")  # noqa: S311 - a seed must be reproducible
 
 
 class Timeline:
-    """Virtual time. What falls on the same moment happens in the order in which it was planned."""
+    """Virtual time. Actions for the same moment run in the order in which they were planned."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -49,7 +49,7 @@ class Timeline:
 
 @dataclass(slots=True, kw_only=True)
 class Disk:
-    """What outlives a branch; ``known`` are the branches that it knew last, by their endpoints."""
+    """The state that outlives a branch. ``known`` has its last known peers, by endpoint."""
 
     records: dict[Key, Record] = field(default_factory=dict)
     boot: int = 0
@@ -57,7 +57,7 @@ class Disk:
     full: bool = False
 
     def merge(self, record: Record) -> tuple[Record | None, Record]:
-        """Make a record durable; return what was there of its key, and what is there now."""
+        """Make a record durable, and return the stored record before and after the merge."""
         key = key_of(record)
         before = self.records.get(key)
         after = joined(before, record)
@@ -92,15 +92,15 @@ class Disk:
 
 @dataclass(slots=True, eq=False)
 class SimulatedMachine:
-    """Where a branch lives; two machines may have branches of one id.
+    """The machine of a branch. Two machines may have branches with the same id.
 
     Attributes:
-        port: The endpoint of the next life.
-        clock_s: By how much its monotonic clock is ahead, as ``skew_s`` its wall clock.
+        port: Determines the endpoints of the next life.
+        clock_s: The offset of its monotonic clock; ``skew_s`` is that of its wall clock.
         capable: Whether it has what workers need.
-        protocol: Versions of the protocol that its program speaks.
-        twin: Whether it is a copy, or has the id of another.
-        retired: Why its branch is not to be started again, None if it is.
+        protocol: The protocol versions that its program supports.
+        twin: Whether another machine has a branch with the same id.
+        retired: Why its branch must not be started again; None if it may be.
     """
 
     name: str
@@ -145,7 +145,7 @@ class SimulatedWorker:
 
     @property
     def works(self) -> bool:
-        """Whether it takes tasks, be it for the last time."""
+        """Whether it processes tasks, even while it is stopping."""
         return self.alive and self.phase is not Phase.STARTING
 
 

@@ -1,10 +1,9 @@
-"""A network that is made of faults.
+"""A simulated network with faults.
 
-What is sent goes through connections, which keep the order and lose what they lose in one piece:
-a connection that breaks takes all that is under way in both directions with it, and is there
-again a moment later. A message to an endpoint where nobody is vanishes. What is published goes
-to whoever listens to its publisher's endpoint, each on its own way: it may be lost, come twice
-and be overtaken.
+Directed messages go through connections, which keep their order. A connection that breaks loses all
+messages in transit in both directions, and is restored a moment later. A message to an unused
+endpoint is dropped. A published message goes separately to each subscriber of the publisher's
+endpoint, and may be lost, duplicated or reordered.
 """
 
 from __future__ import annotations
@@ -21,24 +20,25 @@ from cyme.testing.simulation.machines import Timeline
 if TYPE_CHECKING:
     from cyme.testing.simulation.life import Life
 
-#: It takes a subscriber so long to reach its publisher, in seconds.
+#: The range of the time that a subscriber takes to connect, in seconds.
 _SUBSCRIBING_S = (0.001, 0.1)
 
-#: A second copy of a message comes so much later, in seconds.
+#: The range of a duplicate's delay, in seconds.
 _ECHO_S = (0.0, 0.5)
 
-#: A connection that broke is there again after so long, in seconds.
+#: The range of the time until a broken connection is restored, in seconds.
 _BROKEN_S = (0.05, 1.5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Weather:
-    """How the whole network is; likelihoods are from 0 to 1.
+    """The conditions of the whole network. Probabilities are from 0 to 1.
 
     Attributes:
-        latency_s: The shortest and the longest way of a message; short ones are more frequent.
-        loss: Of a published message to be lost, or a sent one to break its connection.
-        echo: Of a message to arrive twice.
+        latency_s: The minimum and maximum latency; short latencies are more frequent.
+        loss: The probability that a published message is lost, or that a directed one breaks its
+            connection.
+        echo: The probability that a message arrives twice.
         ordered: Whether published messages of one branch arrive in order too.
     """
 
@@ -48,7 +48,7 @@ class Weather:
     ordered: bool = False
 
 
-#: Tells whether nothing passes from one machine to another.
+#: Returns whether messages from one machine to another are blocked.
 Wall = Callable[[str, str], bool]
 
 
@@ -57,7 +57,7 @@ class _Connection:
     """A connection of one branch's client end to another's ROUTER socket.
 
     Attributes:
-        back_at: When it is there again after a break.
+        back_at: When it is restored after a break.
         arrivals: When the latest message to the client, and to the server, arrives.
     """
 
@@ -69,7 +69,7 @@ class _Connection:
 
 
 def split(*groups: Collection[str]) -> Wall:
-    """Return a wall between groups of machines; who is in no group is alone."""
+    """Return a wall between groups of machines. A machine in no group is isolated."""
     group_of = {name: number for number, group in enumerate(groups) for name in group}
     return lambda source, target: group_of.get(source, source) != group_of.get(target, target)
 
@@ -79,12 +79,12 @@ def one_way(source: str, target: str) -> Wall:
 
 
 class Network:
-    """Carries messages between the living.
+    """Carries messages between running branches.
 
     Attributes:
-        deaf: Machines that lose what is published, and how likely.
-        slow: Machines whose messages take longer, by so many seconds at most.
-        on_message: Called with every message that is sent, its sender and to how many it goes.
+        deaf: Machines that lose published messages, each with the probability.
+        slow: Machines whose messages take longer, each with the maximum delay in seconds.
+        on_message: Called for every message, with its sender and its number of recipients.
     """
 
     def __init__(self, timeline: Timeline, random: Random, weather: Weather) -> None:
@@ -210,7 +210,7 @@ class Network:
 
     def _latency_s(self, here: str, there: str) -> float:
         shortest, longest = self.weather.latency_s
-        # The cube makes long ways rare: the mean is a quarter of the longest.
+        # The cube makes long latencies rare: the mean is a quarter of the maximum.
         delay_s = shortest + (longest - shortest) * self._random.random() ** 3
         if self.slow:
             extra_s = self.slow.get(here, 0.0) + self.slow.get(there, 0.0)

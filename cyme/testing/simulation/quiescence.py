@@ -1,6 +1,6 @@
-"""What must hold once faults have stopped for long enough.
+"""The invariants that must hold once faults have stopped for long enough.
 
-Each rule returns what does not hold (yet), in words; nothing if it does.
+Each rule yields a description of each violation, and nothing if it holds.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 Rule = Callable[["World"], Iterator[str]]
 
-#: What a branch that is not there is held to be.
+#: The states that other branches may have for an absent branch.
 _GONE = (None, BranchState.FAILED, BranchState.LEFT)
 
 
@@ -64,7 +64,7 @@ def workers_are_where_they_belong(world: World) -> Iterator[str]:
         workers = [
             worker
             for worker in world.broker.workers(instance.name)
-            # Nobody stops a worker whose branch does not return.
+            # A worker is never stopped if its branch does not return.
             if world.is_looked_after(worker) or (owner is not None and worker.machine == owner.name)
         ]
         told = ", ".join(f"{w.phase} on {w.machine}" for w in workers) or "none"
@@ -95,7 +95,7 @@ def acknowledged_writes_survive(world: World) -> Iterator[str]:
     there = {life.name for life in lives}
     for record, machine in world.watch.acknowledged:
         if machine not in there:
-            continue  # it may have gone before it could tell anybody
+            continue  # the machine may have died before it passed the write on
         for life in lives:
             found = life.machine.disk.records.get(key_of(record))
             if found is None or _content_order(found) < _content_order(record):
@@ -115,7 +115,7 @@ RULES: Sequence[Rule] = (
 
 
 def unrest(world: World, rules: Sequence[Rule] = RULES) -> list[str]:
-    """Return what does not hold (yet), at most ten of it, with the rules that demand it."""
+    """Return at most ten current violations, each with the name of its rule."""
     found: list[str] = []
     for rule in rules:
         for what in rule(world):

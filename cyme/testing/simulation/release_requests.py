@@ -25,7 +25,7 @@ from cyme.models.releases import Places, RolloutOptions, Writer
 from cyme.supervisor.rules.rollout import BranchReport, CodeCheck, WorkerProgress
 from cyme.supervisor.rules.task_comparison import Comparison
 
-#: What callers do. ``set-unreleased`` is a change of the app by an earlier Cyme.
+#: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.
 REQUESTS = ("deploy", "set", "set-unreleased", "rollback")
 
 #: How code behaves; most of it is good.
@@ -76,7 +76,7 @@ def requested(
 
 
 def started_again(app: App, latest: Release, writer: Writer) -> list[Record]:
-    """Return the records of a release for the settings that an app has and its workers have not."""
+    """Return the records of a release for app settings that the workers do not have yet."""
     revisions = releases.changed(releases.current(app, latest), app)
     return _starting(app, latest, revisions, ReleaseKind.CHANGE, writer)
 
@@ -127,7 +127,7 @@ def progress_of(release: Release, instance: str, spec: WorkerSpec, age_s: float)
     """Return the progress of a worker that was started with ``spec``."""
     if spec.workdir != releases.revision_for(release, instance).spec.workdir:
         return WorkerProgress(instance=instance)
-    # Code that reached everyone unjudged has to pass here, or no way back would end.
+    # Code that reached all workers unchecked must pass here, or no rollback to it could end.
     match behaviour_of(spec) if spec.workdir != release.before.spec.workdir else "good":
         case "crashes":
             return WorkerProgress(instance=instance, failures=2, trouble="it crashes")

@@ -1,9 +1,9 @@
 """Releases alone, without the cluster's protocol, so that a seed takes about a millisecond.
 
 Two or three branches keep their records in a ``RecordIndex`` and join them with ``merged``. Callers
-deploy, change the app and go back, on any branch. The steps of the driver come from the real rules.
-Each record travels alone, and may be lost, late, doubled or overtaken. Branches are cut off, are
-killed between the reports and the write of a step, and lose their instances to other branches.
+deploy, change the app and roll back, on any branch. The driver's steps come from the real rules.
+Each record travels alone, and may be lost, delayed, duplicated or reordered. Branches are cut off,
+are killed between the reports and the write of a step, and lose their instances to other branches.
 
 The whole simulator (``run``) also has what this one only assumes: gossip and sync, failure
 detection, fences, takeovers by the real protocol, and full disks. Here a branch learns of an absent
@@ -56,10 +56,11 @@ APP = AppName("shop")
 _STEPS = (8, 24)
 _REQUESTS_MAX = 3
 
-#: After the faults, a release must have ended within this many looks of its driver.
+#: After the faults, a release must end within this many rounds of its driver.
 _LOOKS_MAX = 40
 
-#: Probabilities: of a record, of a branch that has new records, and of a clock.
+#: The probabilities that a record is lost or duplicated, that a branch reconciles new records at
+#: once, and that clocks are skewed.
 _LOST, _DOUBLED, _PROMPT, _SKEWED = 0.2, 0.2, 0.8, 0.3
 
 _STATES = tuple(ReleaseState)
@@ -72,7 +73,7 @@ Say = Callable[[str], None]
 
 
 class _Branch(RecordIndex):
-    """The records of a branch, which outlive it, and its workers, which do too."""
+    """The records and the workers of a branch. Both outlive its process."""
 
     def __init__(self, name: str, skew_s: float, instances: Iterable[Instance]) -> None:
         super().__init__(name)
@@ -119,7 +120,7 @@ class ReleaseScenario:
     """One seed. ``run`` raises ``Violation`` if a law of releases is broken."""
 
     def __init__(self, seed: int, say: Say | None = None) -> None:
-        self._random = random = Random(seed)  # noqa: S311 - a seed must repeat itself
+        self._random = random = Random(seed)  # noqa: S311 - a seed must be reproducible
         self._say = say
         self._now = 100.0
         names = ("b1", "b2", "b3")[: random.choice((2, 3, 3))]
@@ -135,7 +136,7 @@ class ReleaseScenario:
         self._written: list[Record] = []
         self._requests = 0
         self._deployed: set[str] = set()  # the marks that came by a deploy
-        self._wanted: WorkerSpec | None = None  # of the last request, if nothing competes with it
+        self._wanted: WorkerSpec | None = None  # the last request's, if nothing competes with it
         self._wanted_deploy = 0  # its number, if that request is a deploy
         self._is_calm = False
 
@@ -192,7 +193,7 @@ class ReleaseScenario:
 
     def _write(self, branch: _Branch, records: Iterable[Record]) -> None:
         if self._wanted_deploy and branch.latest and branch.latest.number < self._wanted_deploy:
-            self._wanted = None  # an earlier release goes on there, and may write the app
+            self._wanted = None  # an earlier release continues there, and may write the app
         for record in records:
             if self._say is not None:
                 self._tell(branch, f"writes {_described(record)}")

@@ -62,7 +62,7 @@ class SimulatedReleases:
             )
         return releases.released(app, release, instance).spec
 
-    # --- what callers ask -------------------------------------------------------------------------
+    # --- requests of callers ----------------------------------------------------------------------
 
     def request(self, kind: str, value: float) -> None:
         app = self.app
@@ -157,7 +157,7 @@ class SimulatedReleases:
         return BranchReport(check=check_of(release), workers=workers)
 
 
-# --- what must hold -------------------------------------------------------------------------------
+# --- invariants -----------------------------------------------------------------------------------
 
 
 def no_worker_has_half_a_release(life: Life, worker: SimulatedWorker) -> None:
@@ -166,7 +166,7 @@ def no_worker_has_half_a_release(life: Life, worker: SimulatedWorker) -> None:
 
 
 def one_release_runs_at_a_time(life: Life) -> None:
-    """After a branch has looked after its workers, all belong to its latest release."""
+    """After a branch has reconciled its workers, all belong to its latest release."""
     release = life.releases.latest
     if release is None:
         return

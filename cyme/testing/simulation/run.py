@@ -1,4 +1,4 @@
-"""One run of the simulator: a seed, what goes wrong by it, and whether the rules held."""
+"""One run of the simulator: a seed, its faults, and whether the invariants held."""
 
 from __future__ import annotations
 
@@ -13,22 +13,22 @@ from cyme.testing.simulation.transcript import Transcript
 from cyme.testing.simulation.watch import RunFigures, Violation
 from cyme.testing.simulation.world import NodeFactory, World
 
-#: Clusters of this many branches, where nobody says how many.
+#: The default range for the number of branches.
 SMALL = (2, 7)
 
-#: Faults begin within so long, where nobody says how long, in seconds.
+#: The default range for the time until which faults begin, in seconds.
 _UNTIL_S = (15.0, 60.0)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunResult:
-    """What a run came to.
+    """The result of a run.
 
     Attributes:
-        settled_s: Seconds from the end of the faults until everything was as it should be.
+        settled_s: Seconds from the end of the faults until the cluster had settled.
         seconds: How long it lasted in virtual time.
         happened: How many steps it took.
-        digest: Runs that went the same way have the same.
+        digest: A hash of the transcript; identical runs have the same.
         latest: The latest lines of its transcript.
     """
 
@@ -55,7 +55,7 @@ def branches_of(seed: int) -> int:
 def events_of(
     seed: int, branches: int, *, kinds: Collection[str] = tuple(FAULTS), until: float | None = None
 ) -> list[ScheduledEvent]:
-    """Return what happens by a seed, as which leaves open what is not given."""
+    """Return the faults and requests of a seed. The seed also chooses ``until`` if it is None."""
     random = chance(seed, "schedule")
     own = random.uniform(*_UNTIL_S)
     names = [f"b{number}" for number in range(1, branches + 1)]
@@ -101,7 +101,7 @@ def simulate(
         last = max((event.at + (event.lasts_s or 0.0) for event in events), default=0.0)
         world.run(min(last, events[-1].at + 25.0 if events else 0.0) + 1.0)
         world.heal()
-        if random.random() < 0.8:  # noqa: PLR2004 - mostly everybody returns
+        if random.random() < 0.8:  # noqa: PLR2004 - usually all branches return
             world.return_all()
         settled_s = world.settle()
     except Violation as broken:
@@ -123,7 +123,7 @@ def simulate(
 def shrink(result: RunResult, *, node: NodeFactory = Node) -> RunResult:
     """Return a run of fewer events that breaks the same rule."""
     assert result.violation is not None
-    # What begins a run stays: without it everything would be another story.
+    # Keep the first event: it creates the app, and the rest of the run depends on that.
     first_event, *events = result.events
     chunk = max(1, len(events) // 2)
     while True:

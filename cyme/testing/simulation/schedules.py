@@ -1,8 +1,8 @@
-"""Periodic tasks in virtual time: branches that die, stand still and are cut off, and their broker.
+"""Simulates periodic tasks with a broker and branches that die, stall and are cut off.
 
-The timetable is the real one. The broker keeps the law that each lease keeps
-(``cyme.brokers.schedules``): it takes runs and the moment until which they go together, and from
-the holder alone. What a branch sends may come long after it was decided::
+The timetable is the real one. The broker follows the law of every lease
+(``cyme.brokers.schedules``): it accepts runs and their moment atomically, and only from the holder.
+A branch's message may arrive long after the branch decided to send it::
 
     python -m cyme.testing.simulation.schedules 0 1000000
 """
@@ -18,17 +18,17 @@ from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
 from cyme.scheduler.timetable import LATE_S_MAX, Run, Timetable, recurrence
 from cyme.testing.simulation.watch import Violation
 
-#: The broker gives the lease to another branch after so long a silence, in seconds.
+#: The broker gives the lease to another branch after this many seconds of silence.
 LEASE_S: Final = 8.0
 #: Clocks differ by no more than twice this, in seconds.
 CLOCK_S: Final = 0.5
-#: A branch gives up a message that is not answered for so long, in seconds.
+#: A branch gives up on a message that is not answered within this many seconds.
 ANSWER_S: Final = 10.0
 
 BRANCHES: Final = 3
 BEGIN_S: Final = 1_000_000.0
 SECONDS: Final = 75.0
-#: When something goes wrong, one thing at a time, and how long that lasts at most.
+#: The start and the maximum duration of each fault. Faults do not overlap.
 FAULTS_S: Final = ((5.0, 25.0), (40.0, 20.0))
 
 _KINDS: Final = ("die", "stand still", "cut off", "stuck", "broker")
@@ -36,7 +36,7 @@ _KINDS: Final = ("die", "stand still", "cut off", "stuck", "broker")
 
 @dataclass(slots=True)
 class _Branch:
-    """One branch; ``token`` names its hold of the lease."""
+    """One branch. ``token`` identifies its current or last hold of the lease."""
 
     number: int
     clock_s: float
@@ -71,9 +71,9 @@ class Simulation:
         """Let time pass; return how many runs were sent.
 
         Raises:
-            Violation: A run was sent twice, or was not sent in time though the broker was there.
+            Violation: A run was sent twice, or was not sent in time though the broker was up.
         """
-        chance = Random(self.seed)  # noqa: S311 - it is to be repeated
+        chance = Random(self.seed)  # noqa: S311 - a seed must be reproducible
         branches = [
             _Branch(number, chance.uniform(-CLOCK_S, CLOCK_S)) for number in range(BRANCHES)
         ]
@@ -107,14 +107,14 @@ class Simulation:
         branches: list[_Branch],
         chance: Random,
     ) -> None:
-        """Have something go wrong, mostly with the branch that has the lease."""
+        """Inject a fault, usually into the branch that has the lease."""
         holders = [each for each in branches if each.token == self._holder]
         branch = chance.choice(holders or branches)
         if kind == "broker":
             self._holder = 0 if chance.getrandbits(1) else self._holder  # it was restarted
             return
         if kind == "stuck" and branch.timetable is not None:
-            # What was decided comes late, when others may have done it, or the same branch again.
+            # These runs arrive late, when this branch or another may have sent them again.
             runs = branch.timetable.due(now + branch.clock_s)
             until = now + branch.clock_s
             self._stuck.append(_Sent(now + 2 * lasts_s, branch, branch.token, runs, until))
@@ -144,7 +144,7 @@ class Simulation:
         self._arrive(_Sent(now, branch, branch.token, runs, until), now)
 
     def _arrive(self, sent: _Sent, now: float) -> None:
-        """Have the broker take runs and their moment, both or neither."""
+        """Have the broker accept runs and their moment, both or neither."""
         if sent.token != self._holder or not self._is_up:
             if sent.token == sent.branch.token:
                 sent.branch.timetable = None

@@ -1,4 +1,4 @@
-"""What clients and other branches ask of a branch, as far as a cluster sees it."""
+"""Simulates the requests of clients and other branches, as far as they affect the cluster."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ APP = AppName("shop")
 
 CALL_S = 5.0
 
-#: What another branch asks is done within so long, in seconds.
+#: The range of the time that a call from another branch takes, in seconds.
 _PERFORM_S = (0.001, 0.05)
 
 Arguments = dict[str, str]
@@ -67,7 +67,7 @@ class Service:
         self._commit(replace(record, version=version, deleted=kind == "delete"), _nothing)
 
     def ask(self, name: str, kind: str, target: str = "") -> None:
-        """Do something to an instance, here or at the branch that it is to be done at.
+        """Perform an action on an instance, here or on the responsible branch.
 
         The kinds are ``create`` (on the target), ``change``, ``enable``, ``disable``, ``delete``
         and ``move`` (to the target).
@@ -208,7 +208,7 @@ class Service:
 
 
 def _nothing() -> None:
-    """Do nothing: nobody waits."""
+    """Do nothing: no caller waits."""
 
 
 def _outcome(ok: bool, value: str) -> str:

@@ -1,4 +1,4 @@
-"""A supervisor as far as a cluster sees it: starts and stops workers as ownership asks."""
+"""A minimal supervisor: it starts and stops workers as their ownership requires."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ if TYPE_CHECKING:
 
 RECONCILE_S = 1.0
 
-#: A change is reconciled so soon, in seconds.
+#: The delay before a change is reconciled, in seconds.
 _NUDGE_S = 0.05
 
-#: A worker starts, and stops gracefully, within so long, in seconds.
+#: The ranges of the time that a worker takes to start, and to stop gracefully, in seconds.
 _START_S = (0.5, 3.0)
 _STOP_S = (0.2, 3.0)
 
-#: The broker, and the machine, are examined within so long, in seconds.
+#: The range of the time that examining the broker and the machine takes, in seconds.
 _EXAMINE_S = (0.05, 1.0)
 
-#: How likely a worker that is prepared does not come up.
+#: The probability that a standby worker fails to start.
 _STILLBORN = 0.03
 
 _STATES = {
@@ -152,7 +152,7 @@ class SimulatedSupervisor:
         worker.spec = self._life.releases.spec_for(instance)
         worker.started_at = self._world.timeline.now
         no_worker_has_half_a_release(self._life, worker)
-        # The process comes up, or ends, whatever becomes of the branch meanwhile.
+        # The process starts regardless of what happens to the branch meanwhile.
         self._world.timeline.after(self._start_s(), self._up, worker)
 
     def _up(self, worker: SimulatedWorker) -> None:

@@ -1,4 +1,4 @@
-"""What happened in a run: lines for the reader, and a digest that tells two runs apart."""
+"""The log of a run: lines for the reader, and a digest that distinguishes runs."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LINES_MAX = 400
 
 
 class Transcript:
-    """What happened in a run; ``write`` takes every line, those of messages only if wanted."""
+    """The log of a run. ``write`` gets every line; ``messages`` adds lines for messages."""
 
     def __init__(self, write: Callable[[str], None] | None = None, *, messages: bool = False):
         self.messages = messages
@@ -24,7 +24,7 @@ class Transcript:
 
     @property
     def digest(self) -> str:
-        """16 hexadecimal digits: runs that went the same way have the same."""
+        """16 hexadecimal digits, which are equal for identical runs."""
         return self._hash.copy().hexdigest()
 
     @property
@@ -39,7 +39,7 @@ class Transcript:
             self._write(line)
 
     def mark(self, now: float, who: str, what: str, number: int = 0) -> None:
-        """Note something that only the digest needs to know."""
+        """Add an entry to the digest only, without a line."""
         self._hash.update(f"{now!r} {who} {what} {number}".encode())
 
 

@@ -1,7 +1,7 @@
-"""What must hold at every step of a run, whatever happens.
+"""The invariants that must hold at every step of a run.
 
-Every rule is a method that is named by what it demands and raises ``Violation`` with what broke it.
-What must hold in the end stands in ``cyme.testing.simulation.quiescence``.
+Each rule is a method that is named after its invariant, and raises ``Violation`` with the details.
+``cyme.testing.simulation.quiescence`` has the invariants of the final state.
 """
 
 from __future__ import annotations
@@ -36,17 +36,18 @@ if TYPE_CHECKING:
     from cyme.testing.simulation.machines import SimulatedMachine
     from cyme.testing.simulation.world import World
 
-#: A call may be settled so long after its deadline: two ticks, and what a stall adds to them.
+#: A call may be settled this long after its deadline: two ticks, plus the effect of a stall.
 _SETTLE_S = 1.0
 
-#: How much a branch may send in any one second: so much, and so much more for every other branch.
+#: The messages that a branch may send in one second: a base, plus an amount for each branch.
 MESSAGES_PER_S_MAX = 400
 MESSAGES_PER_S_PER_BRANCH_MAX = 20
 
-#: A death is known by all within so long, in seconds, be it after a false alarm.
+#: All branches detect a death within this many seconds, even after a false alarm.
 _DETECTION_S = 20.0
 
-#: Patience for what is rare, or for something else than a takeover.
+#: The settings that ``bound_s`` does not sum: it counts them separately, or they do not apply to an
+#: ordinary takeover.
 _NOT_COUNTED = frozenset({"takeover_s", "majority_factor", "rank_s", "forget_s", "tries_max"})
 
 
@@ -59,15 +60,15 @@ class Violation(AssertionError):
 
 @dataclass(slots=True)
 class RunFigures:
-    """What a run came to.
+    """The statistics of a run.
 
     Attributes:
         messages: By kind; a published one counts for every listener.
         messages_per_s_max: The most that one branch sent in one second.
         writes: Changes of ownership.
         actions: Calls that were performed.
-        acknowledged: Writes that clients were told to be done.
-        orphaned_s_max: For how long an instance had nobody that took it over.
+        acknowledged: Writes that were acknowledged to clients.
+        orphaned_s_max: The longest time that an instance waited for a takeover.
     """
 
     messages: Counter[str] = field(default_factory=Counter)
@@ -87,10 +88,10 @@ class _OpenCall:
 
 
 class Watch:
-    """Sees to it that the rules hold.
+    """Checks the invariants.
 
     Attributes:
-        acknowledged: What clients were told to be written, and by which machine.
+        acknowledged: The records that were acknowledged to clients, each with the machine.
         highest: The greatest record of each key that was ever durable anywhere.
     """
 
@@ -115,7 +116,7 @@ class Watch:
             self.epochs_grow_by_one(machine, highest, after)
         merged = joined(highest, after)
         assert not isinstance(merged, Statement)
-        self.highest[key] = merged  # type: ignore[assignment]  # the join of two records is one
+        self.highest[key] = merged  # type: ignore[assignment]  # two records join to a record
 
     def no_record_falls_back(
         self, machine: SimulatedMachine, before: Record, after: Record
@@ -265,7 +266,7 @@ class Watch:
     def no_hand_over_passes_zero_workers(
         self, life: Life, worker: SimulatedWorker, record: Instance
     ) -> None:
-        """Whoever gives an instance up does so when its new owner's worker was started."""
+        """A branch gives an instance up only after the new owner's worker has been started."""
         world = self._world
         others = [other for other in world.broker.workers(record.name) if other is not worker]
         if any(other.phase is not Phase.STOPPING for other in others):
@@ -357,10 +358,10 @@ class Watch:
 
 
 def bound_s(policy: OwnershipPolicy, branches: int) -> float | None:
-    """Return for how many seconds an instance may have nobody that takes it over.
+    """Return the maximum time that an instance may wait for a takeover, in seconds.
 
-    That is to detect the failure, grace, every rank and everything that may have to be tried again;
-    None if instances are not taken over at all.
+    It is the sum of failure detection, the grace period, the delays of all ranks, and all timeouts
+    that may cause a retry. It is None if takeovers are disabled.
     """
     if policy.takeover_s is None:
         return None

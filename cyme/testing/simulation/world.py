@@ -25,7 +25,7 @@ from cyme.testing.simulation.quiescence import RULES, Rule, unrest
 from cyme.testing.simulation.transcript import Transcript
 from cyme.testing.simulation.watch import Violation, Watch
 
-#: Less patience than a real cluster has, so that runs are short.
+#: Shorter timeouts than in a real cluster, so that runs are short.
 HASTY = OwnershipPolicy(
     takeover_s=5.0,
     majority_factor=3.0,
@@ -41,19 +41,19 @@ HASTY = OwnershipPolicy(
     write_s=4.0,
 )
 
-#: What does not hold must come to hold within so long once faults have stopped, in seconds, and
-#: stay so for a while.
+#: Once faults have stopped, all rules must hold within the first time, and keep holding for the
+#: second, in seconds.
 SETTLE_S_MAX = 150.0
 SETTLED_S = 6.0
 _POLL_S = 1.0
 
-#: After a fault its branch is not held to promises about others for so long, in seconds.
+#: For this many seconds after a fault, its branch is exempt from rules that involve others.
 DISTURBED_S = 60.0
 
-#: A beacon is heard so often, in seconds.
+#: The range of the interval between beacons, in seconds.
 _BEACON_S = (1.0, 3.0)
 
-#: Without beacons this many branches are named to all others.
+#: Without beacons, every branch gets the addresses of this many branches to join.
 _SEEDS = 3
 
 NodeFactory = Callable[[NodeSettings, Iterable[Record]], Node]
@@ -62,7 +62,8 @@ NodeFactory = Callable[[NodeSettings, Iterable[Record]], Node]
 class World:
     """A cluster in virtual time: the branches ``b1`` and so on.
 
-    They find each other by beacons; without, some are named to all, and addresses never change.
+    They find each other by beacons. Without beacons, they join a few known branches, and addresses
+    never change.
     """
 
     def __init__(
@@ -137,10 +138,10 @@ class World:
         rules: Sequence[Rule] = RULES,
         stays_s: float = SETTLED_S,
     ) -> float:
-        """Let time pass until all has been as it should be for ``stays_s``; return since when.
+        """Run until all rules have held for ``stays_s``; return the seconds until they held.
 
         Raises:
-            Violation: It did not come to that within ``timeout_s``.
+            Violation: The rules did not hold within ``timeout_s``.
         """
         began = self.timeline.now
         since: float | None = None
@@ -238,9 +239,9 @@ class World:
         self.start(name)
 
     def halted(self, life: Life, reason: str) -> None:
-        """Take note that a branch ended itself, as another one has its place.
+        """Record that a branch has halted, because another branch has its id.
 
-        Whoever runs the machine takes the copy away, and its workers with it.
+        The machine's operator then removes the copy and its workers.
         """
         machine = life.machine
         self.disturb(machine.name)
@@ -318,7 +319,7 @@ class World:
                 self.drain(name, drained=False)
 
     def return_all(self, within_s: float = 1.0) -> None:
-        """Start all that are not there, but for copies of branches that are."""
+        """Start all absent branches, except copies of branches that are running."""
         for name, machine in self.machines.items():
             machine.powered = True
             self.timeline.after(self.random.uniform(0.0, within_s), self._return, name)
