@@ -1,4 +1,4 @@
-"""Text as people save it: in UTF-8, with or without a byte-order mark, or in Windows' UTF-16."""
+"""Decodes text files: UTF-8 with or without a byte-order mark, or Windows' UTF-16."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ def decoded(content: bytes) -> str:
     """Return the text in a file.
 
     Raises:
-        ValueError: It is in another encoding; the message ends a sentence about the file.
+        ValueError: The file has another encoding. The message is a clause about the file.
     """
     mark, encoding = next((each for each in _MARKS if content.startswith(each[0])), (b"", "utf-8"))
     try:
@@ -28,10 +28,10 @@ def decoded(content: bytes) -> str:
 
 
 def without_mark(content: bytes) -> bytes:
-    """Return a secret as it was meant: an editor may have put a mark before it, or UTF-16."""
+    """Return a secret without the byte-order mark or UTF-16 encoding that an editor added."""
     if not content.startswith(tuple(mark for mark, _ in _MARKS)):
         return content
     try:
         return decoded(content).encode()
-    except ValueError:  # these are bytes drawn by chance
+    except ValueError:  # random bytes that happen to start with a mark
         return content

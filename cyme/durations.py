@@ -11,7 +11,7 @@ _SECONDS = re.compile(rf"{_COUNT}\Z")
 
 
 def seconds_in(text: str) -> float | None:
-    """Return the seconds in a duration, None if the text is none; a bare number is seconds."""
+    """Return the seconds in a duration, or None if it is invalid. A bare number is seconds."""
     text = text.strip()
     if _SECONDS.match(text):
         return float(text)
@@ -26,7 +26,7 @@ def seconds_in(text: str) -> float | None:
 
 
 def duration_text(seconds: float) -> str:
-    """Return a duration so that ``seconds_in`` reads exactly that."""
+    """Format a duration so that ``seconds_in`` reads back the same value."""
     if seconds != int(seconds):
         return f"{seconds}s"
     parts, rest = [], int(seconds)

@@ -67,7 +67,7 @@ REPEAT = Remedy("repeat", text="try again")
 
 
 def worded(message: str, remedies: Iterable[Remedy], words: Mapping[str, str]) -> str:
-    """Return a message with other words for its remedies; ``words`` has a template an action."""
+    """Reword the remedies in a message. ``words`` maps each action to a template."""
     for each in remedies:
         if each.text and each.action in words:
             message = message.replace(
@@ -77,7 +77,7 @@ def worded(message: str, remedies: Iterable[Remedy], words: Mapping[str, str]) -
 
 
 class CymeError(Exception):
-    """Something went wrong in a way that Cyme understands."""
+    """The base class of all errors that Cyme expects and can explain."""
 
     remedies: tuple[Remedy, ...] = ()
 
@@ -95,23 +95,23 @@ class CymeError(Exception):
         return self
 
 
-# --- what a branch answers, and its client raises again -------------------------------------------
+# --- errors that a branch answers with, and that the client raises again --------------------------
 
 
 class ClientError(CymeError):
-    """Something went wrong between a program and a branch.
+    """A request to a branch failed.
 
     Attributes:
         detail: What happened, and what to do about it.
-        status: The HTTP status of the answer; None where there was none.
-        type: The URN that names the kind of error, empty where the branch named none.
-        title: The same in words.
-        request: What was asked, as ``GET /foo/``; empty where nothing was.
+        status: The HTTP status of the answer; None if there was no answer.
+        type: The URN of the kind of error; empty if the branch named none.
+        title: The kind of error in words.
+        request: The request, such as ``GET /foo/``; empty if none was made.
         url: The branch that was asked, without secrets.
         problem: All members of the problem document (RFC 9457).
     """
 
-    # What a branch raises, or tells another one, has these alone.
+    # An error that a branch raises, or sends to another branch, has only these defaults.
     status: int | None = None
     request = ""
     url = ""
@@ -165,9 +165,9 @@ class InvalidRequest(ClientError, ValueError):
 
 
 class NotFound(ClientError, KeyError):
-    """The named thing does not exist."""
+    """The named object does not exist."""
 
-    kind = ""  # what it is, and its name, which a branch tells others
+    kind = ""  # the object's kind and name, which a branch passes on to other branches
     name = ""
 
     @classmethod
@@ -182,7 +182,7 @@ class NotFound(ClientError, KeyError):
 
 
 class Conflict(ClientError):
-    """The request contradicts what exists."""
+    """The request conflicts with the current state."""
 
 
 class PreconditionFailed(ClientError):
@@ -190,19 +190,19 @@ class PreconditionFailed(ClientError):
 
 
 class TooLarge(ClientError):
-    """The request, or what it would make, exceeds a limit."""
+    """The request, or its result, exceeds a limit."""
 
 
 class NotSupported(ClientError):
-    """The branch cannot do this; it may be of another version than who asks."""
+    """The branch cannot do this. Its version may differ from the caller's."""
 
 
 class NotAuthenticated(ClientError):
-    """The caller showed no token, or one that is not known."""
+    """The caller sent no token, or an unknown one."""
 
 
 class Forbidden(ClientError):
-    """The caller is known and may not do this."""
+    """The caller is authenticated but may not do this."""
 
 
 class Misdirected(ClientError):
@@ -214,10 +214,10 @@ class BrokerRefused(ClientError):
 
 
 class Unavailable(ClientError):
-    """Something that the request needs is away for the moment.
+    """A service that the request needs is temporarily unavailable.
 
     Attributes:
-        retry_after_s: When to try again, in seconds; None where the branch did not say.
+        retry_after_s: When to try again, in seconds; None if the branch did not say.
     """
 
     def __init__(self, detail: str, retry_after_s: float | None = 5.0, **fields: Any) -> None:
@@ -225,30 +225,30 @@ class Unavailable(ClientError):
         self.retry_after_s = retry_after_s
 
 
-# --- what stands behind a branch ---------------------------------------------------------------
+# --- failures of the services behind a branch --------------------------------------------------
 
 
 class BrokerUnavailable(Unavailable):
     """A message broker does not answer.
 
     Attributes:
-        reason: Why, in a few words; empty if only the message says it.
+        reason: A short form of the cause; empty if only the message has it.
     """
 
     reason = ""
 
     def __init__(self, detail: str, retry_after_s: float = 5.0, *, reason: str = "") -> None:
         super().__init__(detail, retry_after_s)
-        if reason:  # which does not travel to other branches
+        if reason:  # the reason is not sent to other branches
             self.reason = reason
 
 
 class OwnerUnreachable(Unavailable):
-    """The branch that owns the record cannot be asked."""
+    """The branch that owns the record cannot be reached."""
 
 
 class NotOwner(Unavailable):
-    """The record belongs to another branch (by now), which is to be asked instead.
+    """Another branch owns the record now, so the caller must ask that branch.
 
     Attributes:
         owner: The id of that branch.
@@ -269,7 +269,7 @@ class StorageUnavailable(Unavailable):
         """Return the error for a file that could not be written.
 
         Args:
-            error: Why, as the system says it.
+            error: The operating system's error.
             detail: What was not written, and what to do.
         """
         return StorageFull(detail) if error.errno in _NO_ROOM else cls(detail)
@@ -292,17 +292,17 @@ class WorkerStartFailed(CymeError):
 
 
 class ProtocolError(CymeError):
-    """A peer sent bytes that are not of the protocol; they were counted and dropped."""
+    """A peer sent bytes that violate the protocol; they were counted and dropped."""
 
 
 # --- programs ----------------------------------------------------------------------------------
 
 
 class StartupError(CymeError):
-    """A program cannot start as it was asked to.
+    """A program cannot start with the given settings.
 
     Attributes:
-        exit_code: What the program returns to its caller.
+        exit_code: The program's exit code.
     """
 
     exit_code = 1
@@ -351,6 +351,6 @@ class EmbeddedBrokerFailed(StartupError):
 
 
 class DuplicateBranch(StartupError):
-    """Another branch of this id is alive in the cluster."""
+    """Another branch with this id is alive in the cluster."""
 
     exit_code = 9

@@ -18,7 +18,7 @@ _SECRET_WORDS = (
     "pass", "pw", "secret", "token", "key", "credential", "dsn", "auth", "private", "sig"
 )  # fmt: skip
 
-#: Texts among the options of a transport that are no secrets; numbers never are.
+#: Transport options whose text values are not secret. Numbers are never secret.
 _HARMLESS = frozenset(
     {"confirm_publish", "fanout_prefix", "global_keyprefix", "master_name", "queue_name_prefix",
      "queue_order_strategy", "region", "sep"}

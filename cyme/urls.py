@@ -1,12 +1,12 @@
-"""URLs of brokers, result backends and databases: read, checked, masked.
+"""Parses, checks and masks the URLs of brokers, result backends and databases.
 
 Laws:
 
-* several URLs in one text are a failover list, separated by ``;`` as Celery has it;
-* a password may hold anything, so what stands before the last ``@`` is masked, and a URL that
-  could be read in two ways is refused: a wrong reading would connect elsewhere, and show a
-  part of the password as a host;
-* no error tells any part of a URL.
+* several URLs in one text are a failover list, separated by ``;`` as in Celery;
+* a password may contain any character, so it is masked up to the last ``@``, and an ambiguous URL
+  is refused: a wrong reading would connect to another host, and show part of the password as a host
+  name;
+* no error message contains any part of a URL.
 """
 
 from __future__ import annotations
@@ -28,33 +28,32 @@ _AFTER_HOST = re.compile(r"[/?#]")
 _HOST = re.compile(r"(?:\[[0-9A-Fa-f:.]+(?:%[^\[\]]+)?\]|[^:\[\]]*)(?::([0-9]{1,5}))?\Z")
 _PORT_MAX = 65535
 
-#: Letters and digits are never encoded by a program, so there a '%' means itself.
+#: Programs never percent-encode letters and digits, so such a '%' is a literal one.
 _RAW_PERCENT = re.compile(r"%(?![0-9A-Fa-f]{2})|%(?:3[0-9]|[46][1-9A-Fa-f]|[57][0-9Aa])")
 
 _SECRET_IN_QUERY = re.compile(r"(?i)([?&#][^?&=#]*(?:pass|secret|token|key|sig)[^?&=#]*)=([^&#]*)")
 
-#: The same in a connection string, which stands where other URLs have a host (Azure's storage).
+#: The same in a connection string, which replaces the host in some URLs (Azure's storage).
 _SECRET_IN_PLACE = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig)[^;=]*)=([^;]*)")
 
-#: A password in a URL that stands anywhere in a text: quoted, in JSON, behind an option. One
-#: that Celery has masked stays as it is.
+#: A password in a URL anywhere in a text: quoted, in JSON, after an option. A password that Celery
+#: has already masked is left as it is.
 _PASSWORD_IN_TEXT = re.compile(r"(://[^\s:/@'\"]*):(?!\*+@[^\s'\"@]*(?![^\s'\"]))[^\s'\"]*@")
-#: The name is bounded, or a long line of a log would take time by the square of its length.
+#: The name's length is bounded, or a long log line would take quadratic time.
 _SECRET_IN_TEXT = re.compile(
     r"(?i)([?&][^\s&=?]{0,64}(?:pass|secret|token|key|sig)[^\s&=]{0,64})=[^\s&\"']*"
 )
 
 
 def urls_in(text: str) -> list[str]:
-    """Return the URLs of a failover list; one URL is a list of itself."""
+    """Return the URLs of a failover list. A single URL gives a list of one."""
     return _NEXT.split(text)
 
 
 def normal(text: str) -> str:
-    """Return a failover list in which each URL has a path, and one URL as it is.
+    """Add a path to each URL of a failover list that has none, except the last.
 
-    Otherwise common parsers, those of other branches among them, take the ``;`` for a part of the
-    port.
+    Otherwise common parsers, including those of other branches, read the ``;`` as part of the port.
     """
     *others, last = urls_in(text)
     return ";".join(
@@ -64,7 +63,7 @@ def normal(text: str) -> str:
 
 
 def parts_of(text: str) -> SplitResult:
-    """Return the parts of the first URL, none where it cannot be taken apart."""
+    """Return the parts of the first URL; all are empty if it cannot be parsed."""
     try:
         parts = urlsplit(urls_in(text)[0])
         _ = parts.port
@@ -74,14 +73,14 @@ def parts_of(text: str) -> SplitResult:
 
 
 def check(text: str, example: str = _EXAMPLE) -> None:
-    """Check that every URL in a text can be read in one way only.
+    """Check that every URL in a text is unambiguous.
 
     Args:
         text: One URL, or a failover list.
-        example: A good one, for the message.
+        example: A valid URL, for the error message.
 
     Raises:
-        ValueError: One cannot; the message says how to write it.
+        ValueError: A URL is invalid or ambiguous; the message says how to write it.
     """
     for url in urls_in(text):
         if not _is_clear(url):
@@ -89,12 +88,12 @@ def check(text: str, example: str = _EXAMPLE) -> None:
 
 
 def masked(text: str) -> str:
-    """Return URLs with their passwords, and what looks like a secret in them, masked."""
+    """Return URLs with their passwords and other likely secrets masked."""
     return ";".join(_masked(url) for url in urls_in(text))
 
 
 def masked_in(text: str) -> str:
-    """Return a text in which URLs may stand anywhere, with the secrets in them masked."""
+    """Mask the secrets in all URLs that occur anywhere in a text."""
     # Every line of the log comes through here, and most contain neither.
     if "://" in text:
         text = _PASSWORD_IN_TEXT.sub(rf"\1:{MASK}@", text)
@@ -102,7 +101,7 @@ def masked_in(text: str) -> str:
 
 
 def secrets_in(text: str) -> set[str]:
-    """Return what ``masked`` hides, as it stands there and decoded: errors may repeat either."""
+    """Return the secrets that ``masked`` hides, raw and decoded. Errors may quote either."""
     found = set()
     for url in urls_in(text):
         login, rest = _divided(url)
@@ -120,7 +119,7 @@ def password_in(text: str) -> str | None:
 
 
 def has_one_password(text: str) -> bool:
-    """Tell whether the members of a failover list that have a password share it."""
+    """Return whether the members of a failover list that have a password share it."""
     return len({password_in(url) for url in urls_in(text)} - {None}) <= 1
 
 
@@ -128,8 +127,8 @@ def with_password(text: str, quoted: str) -> str:
     """Return URLs with another password, which the members of a failover list share.
 
     Args:
-        text: The URLs; where none of them has a password, each gets it.
-        quoted: What stands there then, as it is.
+        text: The URLs. If none of them has a password, each gets the new one.
+        quoted: The new password, which is inserted without further encoding.
     """
     divided = [(url.partition("://")[0], *_divided(url)) for url in urls_in(text)]
     has_any = any(":" in (login or "") for _, login, _ in divided)
@@ -144,12 +143,12 @@ def with_password(text: str, quoted: str) -> str:
 
 
 def restored(text: str, known: str | None, password: str | None = None) -> str | None:
-    """Return URLs with what was masked in them; None if that cannot be told.
+    """Return URLs with their masked secrets restored; None if a secret is unknown.
 
     Args:
-        text: The URLs as somebody sends them back.
-        known: What they are so far.
-        password: Their password, where it is told beside them.
+        text: The URLs as a client sends them back.
+        known: The current URLs, unmasked.
+        password: Their password, if the client sends it separately.
     """
     is_told = password not in {None, MASK}
     if known is not None and MASK in text and text == masked(known):
@@ -162,10 +161,10 @@ def restored(text: str, known: str | None, password: str | None = None) -> str |
 
 
 def _divided(url: str) -> tuple[str | None, str]:
-    """Return the login in a URL, None if there is none, and what follows it."""
+    """Split a URL into its login (None if it has none) and the rest."""
     scheme, _, rest = url.partition("://")
     login, at, _ = rest.rpartition("@")
-    # A path of the web may hold an '@'; elsewhere one behind a ':' ends a password.
+    # An HTTP path may contain an '@'. In other URLs, an '@' after a ':' ends a password.
     if ":" not in login or scheme.lower() in {"http", "https"}:
         login, at, _ = _AFTER_HOST.split(rest, maxsplit=1)[0].rpartition("@")
     return (login, rest[len(login) + 1 :]) if at else (None, rest)
@@ -186,7 +185,7 @@ def _masked(url: str) -> str:
 
 
 def _is_clear(url: str) -> bool:
-    """Tell whether a URL can be read in one way only, which is how Celery reads it."""
+    """Return whether a URL has only one reading, which is also Celery's."""
     scheme = _SCHEME.match(url)
     if scheme is None or "#" in url:
         return False
@@ -207,7 +206,7 @@ def _is_clear(url: str) -> bool:
 
 
 def _is_host(text: str) -> bool:
-    """Tell whether a text is a host, with or without a port."""
+    """Return whether a text is a host, with or without a port."""
     found = _HOST.match(text)
     return found is not None and (found[1] is None or 1 <= int(found[1]) <= _PORT_MAX)
 
