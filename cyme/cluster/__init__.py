@@ -1,5 +1,5 @@
 """The branches as a cluster.
 
-``protocol`` decides, and is pure; ``codec`` turns messages into bytes, ``sockets`` carries them,
-and ``rpc`` performs what other branches ask for.
+``protocol`` makes the decisions and does no I/O. ``codec`` turns messages into bytes, ``sockets``
+carries them, and ``rpc`` performs the calls of other branches.
 """

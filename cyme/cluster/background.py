@@ -18,19 +18,19 @@ from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
 
-#: Batches that wait for the disk; what is more is found again by sync.
+#: The most batches that may wait for the disk. Sync recovers the records of dropped batches.
 BATCHES_MAX = 1_000
 MERGE_TIMEOUT_S = 10.0
 
-#: What changes within this many seconds is written together.
+#: Address changes within this many seconds are saved together.
 PAUSE_S = 0.1
 
-#: What could not be kept is tried again after this many seconds.
+#: A failed save is retried after this many seconds.
 RETRY_S = 5.0
 
 
 class BackgroundCalls:
-    """Does so many things at a time."""
+    """A bounded pool of greenlets."""
 
     def __init__(self, at_once_max: int, log: RateLimitedLog) -> None:
         self._pool = Pool(at_once_max)
@@ -41,7 +41,7 @@ class BackgroundCalls:
         return bool(self._pool.full())
 
     def run(self, perform: Callable[..., None], *arguments: object) -> None:
-        """Begin something; when there is too much it is not done, and will be asked for again."""
+        """Start a call in the background. If the pool is full, drop it; the caller must retry."""
         if self.full:
             self._log.warn("too many concurrent operations", perform.__name__)
             return
@@ -57,14 +57,14 @@ class BackgroundCalls:
 def _guarded(perform: Callable[..., None], *arguments: object) -> None:
     try:
         perform(*arguments)
-    except Exception:  # the top of a greenlet: there is nobody above to raise to
+    except Exception:  # top of a greenlet: no caller can handle the error
         logger.exception("%s failed", perform.__name__)
 
 
 class RecordMerger:
     """Merges records of other branches, a batch at a time.
 
-    ``refused`` is told which were not merged, and may come again.
+    ``refused`` is called with the records that were not merged. They may arrive again.
     """
 
     def __init__(
@@ -101,7 +101,7 @@ class RecordMerger:
             refused = self._records.merge(batch, MERGE_TIMEOUT_S)
         except CymeError as exc:
             self._refuse(batch, exc.detail)
-        except Exception:  # the top of a greenlet; others wait behind this batch
+        except Exception:  # top of a greenlet; later batches must still be merged
             logger.exception("merging records of other branches failed")
             self._refused(batch)
         else:
@@ -114,12 +114,12 @@ class RecordMerger:
 
 
 class KnownAddresses:
-    """Keeps the latest addresses of known branches; ``remember`` may take its time."""
+    """Saves the latest addresses of known branches in the background; ``remember`` may block."""
 
     def __init__(self, remember: Callable[[Mapping[str, str]], None], log: RateLimitedLog) -> None:
         self._remember = remember
         self._log = log
-        self._latest: Mapping[str, str] | None = None  # unless it is kept already
+        self._latest: Mapping[str, str] | None = None  # None once it is saved
         self._keeping = PeriodicTask(
             self._keep,
             period_s=lambda: None if self._latest is None else RETRY_S,
@@ -131,7 +131,7 @@ class KnownAddresses:
         self._keeping.start()
 
     def stop(self, timeout_s: float) -> None:
-        """Keep what was taken last, if the disk takes it in time, and nothing from then on."""
+        """Stop, and try to save the latest addresses within the timeout."""
         self._keeping.stop(timeout_s)
         with gevent.Timeout(timeout_s, False):
             self._keep()

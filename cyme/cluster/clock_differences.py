@@ -13,16 +13,16 @@ from typing import Final
 
 from cyme.models.records import BranchId
 
-#: So many heartbeats of a branch are compared, and none that is older, in seconds.
+#: The estimate uses at most this many heartbeats of a branch, up to this age in seconds.
 COMPARED_MAX: Final = 20
 AGE_S_MAX: Final = 60.0
 BRANCHES_MAX: Final = 1_000
 
-#: Clocks may differ by so much, in seconds: the runs of schedules depend on them.
+#: The tolerated difference between clocks, in seconds. Schedules depend on the clocks.
 DIFFERENCE_S_MAX: Final = 1.0
 NAMED_MAX: Final = 5
 
-#: Clocks that differ by less count as right where days matter, in seconds.
+#: For checks on the scale of days, clocks agree if they differ by less than this, in seconds.
 AGREED_S: Final = 3600.0
 
 
@@ -31,19 +31,19 @@ class ClockDifferences:
         self._told: dict[BranchId, deque[tuple[float, float]]] = {}
 
     def note(self, branch: BranchId, now: float, ahead_s: float) -> None:
-        """Take note of a heartbeat, at a monotonic time.
+        """Record a heartbeat that arrived at the monotonic time ``now``.
 
-        The clock here was ``ahead_s`` ahead of what it tells, the time that it took included.
+        ``ahead_s`` is the local time minus the time in the heartbeat, so it includes the transit.
         """
         if branch not in self._told:
-            # Branches come and go for as long as this one runs.
+            # Prune old entries, because branches keep coming and going.
             self._told = {each: told for each, told in self._told.items() if _new(told, now)}
             if len(self._told) >= BRANCHES_MAX:
                 return
         self._told.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
 
     def fault(self, me: BranchId, now: float) -> str:
-        """Return the sentence of an alert if this branch has to raise one, else an empty text.
+        """Return the text of an alert if this branch must raise one, else an empty string.
 
         A clock is off if it differs from the majority, this branch's own vote included. If the vote
         is tied, as between two branches, the first branch by the alphabet names both sides.
@@ -65,7 +65,7 @@ class ClockDifferences:
         return f"the clock of {me} is {_difference(ahead_s)} those of the other branches"
 
     def agree(self, now: float) -> bool:
-        """Tell whether others told the time, and most of them about that of the clock here."""
+        """Return whether other branches reported their time, and the median is close to ours."""
         found = self._found(now)
         return bool(found) and abs(median(found.values())) < AGREED_S
 

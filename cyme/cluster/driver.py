@@ -64,44 +64,44 @@ from cyme.supervisor.supervisor import Supervisor
 
 logger = logging.getLogger(__name__)
 
-#: A branch that was not ticked for so long does not act until it has been, in seconds: longer
-#: than a hub is busy, and far shorter than it takes others to act in its place.
+#: A branch stops acting when its last tick is this old, in seconds. That is longer than a busy hub
+#: delays a tick, and far shorter than other branches wait before a takeover.
 LEASE_S = 3.0
 
-#: After a stall what waits at the sockets is taken in for so long before time goes on, in seconds.
+#: After a stall, the sockets are drained for this many seconds before the next tick.
 DRAIN_S = 0.2
 
 WRITE_TIMEOUT_S = 10.0
 
-#: What was stamped by a wrong clock is looked for once in this many seconds.
+#: The period of the search for records that a wrong clock stamped, in seconds.
 STAMPS_PERIOD_S = 60.0
 
-#: So many branches are asked for their time then, each for so long, in seconds.
+#: If there are such records, this many branches are asked for their time, with this timeout.
 TIME_ASKED_MAX = 3
 TIME_TIMEOUT_S = 5.0
 
-#: A call is settled by its deadline; this is for the tick that does it, in seconds.
+#: Extra seconds to wait after a call's deadline, for the tick that settles the call.
 SETTLE_S = 1.0
 
 EXAMINATIONS_MAX = 8
 WRITES_MAX = 64
 
-#: Events of branches: so many at once, as when a cluster forms, and so many a second later.
+#: The rate limit of events about branches. The burst is for a cluster that is forming.
 TOLD_AT_ONCE_MAX = 500
 TOLD_PER_S = 2.0
 
-#: Each part has so long to end, the last words to go out among them, in seconds.
+#: The seconds that each part has to stop, which includes sending the last messages.
 PART_STOP_TIMEOUT_S = 1.0
 
 
 class Driver:
     """Drives the node.
 
-    ``cluster`` is the cluster's tag in every frame. ``remember`` keeps the addresses of known
-    branches and may take its time; ``on_halt`` ends the branch, and is called once at most.
+    ``cluster`` is the cluster's tag in every message. ``remember`` saves the addresses of known
+    branches, and may block. ``on_halt`` ends the branch, and is called at most once.
 
     Attributes:
-        faults: Messages that were dropped because they were not of the protocol.
+        faults: The number of messages that were dropped because they violated the protocol.
     """
 
     def __init__(
@@ -152,7 +152,7 @@ class Driver:
             self._stamp_anew, period_s=STAMPS_PERIOD_S, what="renewing the timestamps of records"
         )
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self) -> None:
         self._records.listen(self._on_applied)
@@ -168,11 +168,11 @@ class Driver:
     def attach(
         self, supervisor: Supervisor, examine: Callable[[Instance], tuple[Verdict, str]]
     ) -> None:
-        """Say who starts workers, and who examines whether they may be started."""
+        """Set the supervisor, and the function that checks whether a takeover is allowed."""
         self._supervisor, self._examine = supervisor, examine
 
     def wait_joined(self, timeout_s: float) -> str:
-        """Wait until the start is over; return why the branch has to end, or nothing."""
+        """Wait until the branch has joined; return why it must halt, or an empty string."""
         self._joined.wait(timeout_s)
         if self._joins and not self._halted and not self.node.cluster.members.present():
             logger.warning(
@@ -202,10 +202,10 @@ class Driver:
         ):
             stop(PART_STOP_TIMEOUT_S)
 
-    # --- what others ask ------------------------------------------------------------------------
+    # --- requests from other parts --------------------------------------------------------------
 
     def now(self) -> float:
-        """Return the time for the node, which is told first if the machine slept since."""
+        """Return the monotonic time. If the machine has slept, notify the node first."""
         now = self._clock.monotonic()
         wall_ahead_s = self._clock.wall() - now
         slept_s, self._wall_ahead_s = wall_ahead_s - self._wall_ahead_s, wall_ahead_s
@@ -218,7 +218,7 @@ class Driver:
         return self._clocks.fault(self.node.cluster.me, self.now())
 
     def is_unfenced(self) -> bool:
-        # The time comes first: it may put the fence up.
+        # Call now() first, because it may raise the fence.
         return self.now() - self._ticked_at < LEASE_S and not self.node.cluster.fenced
 
     def on_status(self, instance: str, status: InstanceStatus) -> None:
@@ -251,10 +251,10 @@ class Driver:
         return settled
 
     def take(self, instance: Instance, *, timeout_s: float) -> str:
-        """Take an instance over from its living owner; return why that failed, or nothing.
+        """Move an instance here from its living owner; return why that failed, or an empty string.
 
         Raises:
-            gevent.Timeout: It took too long; it goes on.
+            gevent.Timeout: The move has not finished in time. It continues.
         """
         result = self._taken.setdefault(instance.name, AsyncResult())
         self.do(self.node.take(self.now(), instance))
@@ -296,7 +296,7 @@ class Driver:
     def on_found(self, endpoint: str) -> None:
         self.do(self.node.on_found(self.now(), endpoint))
 
-    # --- what happens to the records ------------------------------------------------------------
+    # --- changes of records ---------------------------------------------------------------------
 
     def _on_applied(self, records: Sequence[Record], here: bool) -> None:
         self.do(self.node.on_applied(self.now(), records, here=here))
@@ -305,7 +305,7 @@ class Driver:
                 self._settle_take(record.name, "")
 
     def _stamp_anew(self) -> None:
-        """Mend what was written while the clock here was far ahead, once it is right again."""
+        """Restamp the records written while this clock was far ahead, once it is right again."""
         if not self._records.is_stamped_ahead():
             return
         for member in self.node.cluster.members.present()[:TIME_ASKED_MAX]:
@@ -314,7 +314,7 @@ class Driver:
             self._records.stamp_anew(WRITE_TIMEOUT_S)
 
     def _ask_time(self, branch: BranchId) -> None:
-        """Have a branch tell its time: the heartbeats of older ones do not."""
+        """Ask a branch for its time, because the heartbeats of older versions lack it."""
         settled = self.call(branch, "vitals_here", encode({}), timeout_s=TIME_TIMEOUT_S)
         if settled.ok and settled.value is not None:
             told = decode(settled.value, BranchVitals)
@@ -351,13 +351,13 @@ class Driver:
             send(frames)
 
     def _timed(self, message: Published) -> Published:
-        """Tell others the time of this branch's clock with its heartbeats."""
+        """Add this branch's wall-clock time to a heartbeat."""
         if isinstance(message, Heartbeat):
             return replace(message, wall_ms=int(self._clock.wall() * 1000))
         return message
 
     def _record(self, told: ReportEvent) -> None:
-        """Tell the journal; what is said of branches comes from others, and so has a limit."""
+        """Record an event. Other branches cause the events about branches, so limit their rate."""
         if told.instance is None and not self._rate_limit.take(self.now()):
             self._log.warn("one or more events were dropped", f"{told.kind}, {told.reason}")
             return
@@ -419,7 +419,7 @@ class Driver:
                 if self.now() - self._ticked_at > LAG_S_MAX + TICK_S:
                     gevent.sleep(DRAIN_S)
                 self._tick_once()
-            except Exception:  # the top of a greenlet; it must go on
+            except Exception:  # top of a greenlet; the ticks must continue
                 logger.exception("a tick of the cluster failed")
 
     def _tick_once(self) -> None:

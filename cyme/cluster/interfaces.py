@@ -1,4 +1,4 @@
-"""The interfaces of the cluster: its branches, and the sockets between them."""
+"""The interfaces between the cluster's driver and its sockets."""
 
 from __future__ import annotations
 
@@ -7,20 +7,20 @@ from typing import Protocol
 
 
 class Inlet(Protocol):
-    """Takes in what arrives at the sockets of the cluster; must neither wait nor raise."""
+    """Receives the input of the cluster's sockets. Its methods must not block or raise."""
 
     def on_published(self, frames: Sequence[bytes]) -> None:
-        """Take a message that another branch published."""
+        """Handle a message that another branch published."""
 
     def on_directed(self, link: bytes, frames: Sequence[bytes]) -> None:
-        """Take a message that was sent to this branch; ``link`` leads back to its sender."""
+        """Handle a message that was sent to this branch; ``link`` leads back to its sender."""
 
     def on_found(self, endpoint: str) -> None:
-        """Take note of a branch's endpoint that the beacon found."""
+        """Handle the endpoint of a branch that was discovered by its beacon."""
 
 
 class Links(Protocol):
-    """The sockets of the cluster. No method waits; what cannot be sent now is dropped."""
+    """The sockets of the cluster. No method blocks; a message that cannot be sent is dropped."""
 
     @property
     def calls_at(self) -> str:
@@ -31,19 +31,19 @@ class Links(Protocol):
         """The endpoint of the PUB socket as others reach it."""
 
     def start(self, inlet: Inlet) -> None:
-        """Begin to read, and to announce this branch by the beacon."""
+        """Start reading, and start announcing this branch by beacon."""
 
     def stop(self, timeout_s: float) -> None:
-        """Close all sockets; what waits to be sent has that long to go."""
+        """Close all sockets, and allow ``timeout_s`` for pending messages to be sent."""
 
     def publish(self, frames: Sequence[bytes]) -> None:
-        """Publish a message to all who listen."""
+        """Publish a message to all subscribers."""
 
     def send(self, endpoint: str, frames: Sequence[bytes]) -> None:
         """Send a message to the ROUTER socket at an endpoint."""
 
     def reply(self, link: bytes, frames: Sequence[bytes]) -> None:
-        """Send a message back by the connection that one came by."""
+        """Send a message back over the connection of a received message."""
 
     def listen(self, endpoints: Collection[str]) -> None:
         """Listen to the PUB sockets at these endpoints, and to no others."""

@@ -26,21 +26,21 @@ from cyme.store.records import RecordStore
 from cyme.supervisor.interfaces import Machine
 from cyme.supervisor.rules.state import Policy
 
-#: A worker is asked so often, and has so long to answer each time, in seconds.
+#: A worker is polled up to this many times, each with this timeout in seconds.
 POLLS = 2
 POLL_TIMEOUT_S = 2.0
 
-#: Whose turn has not come after so long gives up, in seconds; a limit for what should never happen.
+#: A safety limit on the wait for a turn to poll, in seconds. It should never be reached.
 TURN_TIMEOUT_S = 60.0
 
 
 @dataclass(slots=True, eq=False)
 class _Turns:
-    """Those who want to ask one broker: a question costs the same for one worker and for many.
+    """The checks that share the polls of one broker. A poll costs the same for one worker or many.
 
     Attributes:
-        waiting: The workers that nobody has asked for yet.
-        answers: Whether workers answered, for those who wait for their turn meanwhile.
+        waiting: The workers that have not been polled yet.
+        answers: Whether each polled worker answered, kept until its check gets the lock.
     """
 
     lock: Semaphore = field(default_factory=Semaphore)
@@ -51,7 +51,7 @@ class _Turns:
 class LivenessCheck:
     """Finds out whether this branch may run an instance of a branch that is gone.
 
-    Many greenlets may examine at a time; those who ask the same broker share their questions.
+    Many greenlets may call ``examine`` at once. Checks on the same broker share their polls.
     """
 
     def __init__(
@@ -76,10 +76,10 @@ class LivenessCheck:
         self._turns: dict[Broker, _Turns] = {}
 
     def examine(self, instance: Instance) -> tuple[Verdict, str]:
-        """Return whether this branch may run an instance, and why not in words.
+        """Return whether this branch may run an instance, and if not, the reason.
 
-        Takes about ``POLLS * POLL_TIMEOUT_S`` where nobody answers, and longer where
-        the broker is busy.
+        This takes about ``POLLS * POLL_TIMEOUT_S`` if the worker is silent, and longer if the
+        broker is busy.
         """
         app = self._records.app(instance.app)
         if app is None:
@@ -128,11 +128,11 @@ class LivenessCheck:
         return Verdict.FREE, ""
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
-        """Tell whether a worker answers; whose turn it is asks for all who wait."""
+        """Return whether a worker answers. The holder of the lock polls for all waiting checks."""
         turns = self._turns.setdefault(broker, _Turns())
         turns.waiting.add(node)
         try:
-            gevent.sleep(0)  # let those join who examine in the same moment
+            gevent.sleep(0)  # let concurrent checks join this poll
             if not turns.lock.acquire(timeout=TURN_TIMEOUT_S):
                 raise DeadlineExceeded("The broker was too busy to answer in time.")
             try:
@@ -146,7 +146,7 @@ class LivenessCheck:
                 turns.lock.release()
         finally:
             turns.waiting.discard(node)
-            turns.answers.pop(node, None)  # the next examination asks anew
+            turns.answers.pop(node, None)  # the next check must poll again
             if not turns.waiting and not turns.answers:
                 self._turns.pop(broker, None)
 

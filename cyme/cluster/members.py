@@ -24,7 +24,7 @@ from cyme.store.records import RecordStore
 class ClusterMembers:
     """The branches of the cluster, as the node knows them.
 
-    ``keep_drained`` remembers over restarts whether this branch takes instances.
+    ``keep_drained`` saves whether this branch is drained, so that it survives a restart.
     """
 
     def __init__(
@@ -45,7 +45,7 @@ class ClusterMembers:
         self._keep_drained = keep_drained
         self._started_at = clock.monotonic()
 
-    # --- who is there ---------------------------------------------------------------------------
+    # --- membership -----------------------------------------------------------------------------
 
     def ids(self) -> Sequence[BranchId]:
         return [statement.branch for statement in self._cluster.statements()]
@@ -82,10 +82,10 @@ class ClusterMembers:
         return 1 + len(self._cluster.members.present())
 
     def status(self, instance: Instance) -> tuple[InstanceStatus, float]:
-        """Return how an instance of another branch is, and how old that knowledge is in seconds."""
+        """Return the status of another branch's instance, and its age in seconds."""
         owner = instance.owner
         state = self._cluster.state(owner)
-        # Of one that nobody knows nothing was heard since this branch began.
+        # An unknown branch has been silent at least since this branch started.
         heard_at = self._cluster.heard_at(owner) or self._started_at
         age_s = max(0.0, self._clock.monotonic() - heard_at)
         status_update = self._cluster.status_update(instance.name)
@@ -108,7 +108,7 @@ class ClusterMembers:
         return status, age_s
 
     def _left_alone(self, instance: Instance, status_update: StatusUpdate | None) -> InstanceStatus:
-        """Return how an instance is whose branch is not there; what that told last, if it did."""
+        """Return the status of an instance whose branch is absent, using its last update if any."""
         owner = instance.owner
         state = self._cluster.state(owner)
         since = self._clock.wall() - (self._clock.monotonic() - self._cluster.state_since(owner))
@@ -121,7 +121,7 @@ class ClusterMembers:
             since = since if was_deleted else 0.0
             why_not = "" if was_deleted else why_not  # another branch runs it soon
         if status_update is not None and status_update.state is InstanceState.STOPPED:
-            # Nobody is there to start it.
+            # It stays stopped, because its branch cannot start it.
             return InstanceStatus(
                 state=status_update.state,
                 reason=f"{status_update.reason}; {fate}",
@@ -133,7 +133,7 @@ class ClusterMembers:
         return _unknown(reason + _pinned(instance), since)
 
     def pids(self, instance: Instance) -> tuple[int, ...]:
-        """Return the processes of an instance that its owner told of last, be it there or not."""
+        """Return the pids that an instance's owner last reported, even if the owner is absent."""
         status_update = self._cluster.status_update(instance.name)
         return (
             status_update.pids
@@ -175,12 +175,12 @@ class ClusterMembers:
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float
     ) -> object:
-        """Have another branch perform a call of the service, and return what it returned.
+        """Perform a call of the controller on another branch, and return its result.
 
         Raises:
-            OwnerUnreachable: The branch cannot be asked.
+            OwnerUnreachable: The branch cannot be reached.
             DeadlineExceeded: There was no time left to ask.
-            CymeError: Whatever the call raised there.
+            CymeError: The call raised this error on the other branch.
         """
         if timeout_s <= 0:
             raise DeadlineExceeded("There was no time left to ask another branch; try again.")
@@ -190,11 +190,11 @@ class ClusterMembers:
     # --- actions --------------------------------------------------------------------------------
 
     def take(self, instance: Instance, *, timeout_s: float) -> Instance:
-        """Take an instance over from its living owner, which asks for it.
+        """Move an instance to this branch, at the request of its living owner.
 
         Raises:
-            WorkerStartFailed: The worker did not come to run here; nothing changed.
-            DeadlineExceeded: It took too long; it goes on.
+            WorkerStartFailed: The worker did not start here. Nothing has changed.
+            DeadlineExceeded: The move has not finished in time. It continues.
         """
         try:
             why_not = self._driver.take(instance, timeout_s=timeout_s)
@@ -214,7 +214,7 @@ class ClusterMembers:
         self._driver.do(self._node.delete_branch(self._driver.now(), branch))
 
     def drain(self, drained: bool, *, remembered: bool = True) -> None:
-        """Say whether this branch takes instances; where ``remembered``, over restarts too."""
+        """Set whether this branch is drained; if ``remembered``, this survives a restart."""
         if remembered:
             self._keep_drained(drained)
         profile: Profile = replace(self._cluster.profile, drained=drained)

@@ -29,9 +29,9 @@ _FILE_BYTES_MAX = 1 << 20
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Remembered:
-    """Which life of the branch it is, and the ids of others by their endpoints.
+    """The saved state: the branch's boot counter, and the ids of other branches by endpoint.
 
-    Earlier versions keep no ids; these are empty then.
+    The ids are empty if an earlier version wrote the file.
     """
 
     boot: int = 0
@@ -45,7 +45,7 @@ class ClusterMemory:
         self._known = Remembered()
 
     def begin_life(self) -> Remembered:
-        """Return what is remembered, with the boot counter one higher, which is durable then.
+        """Increment the boot counter durably, and return the saved state.
 
         Raises:
             StorageUnavailable: The file cannot be written.
@@ -55,10 +55,10 @@ class ClusterMemory:
         return self._known
 
     def keep_branches(self, branches: Mapping[str, str]) -> None:
-        """Remember where branches are.
+        """Save the addresses of branches.
 
         Raises:
-            StorageUnavailable: The file cannot be written; it is as it was.
+            StorageUnavailable: The file cannot be written. It is unchanged.
         """
         some = dict(islice(branches.items(), BRANCHES_MAX))
         self._write(replace(self._known, branches=some))

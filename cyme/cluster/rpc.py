@@ -16,10 +16,10 @@ PERFORMING_MAX = 256
 
 
 class RpcServer:
-    """Performs calls in greenlets; before it begins, and when it has finished, they are refused.
+    """Performs calls in greenlets. It refuses calls before ``begin`` and after ``finish``.
 
-    ``answer`` is told of each call its id, whether it went well, its value or its error, encoded,
-    and whether it only read.
+    ``answer`` receives each call's id, whether it succeeded, its encoded result or error, and
+    whether it was read-only.
     """
 
     def __init__(
@@ -29,14 +29,14 @@ class RpcServer:
         self._clock = clock
         self._use_cases: Callable[..., object] | None = None
         self._writes = BackgroundCalls(PERFORMING_MAX, log)
-        # Of their own, as who only reads may wait for long, and is to hold up no write.
+        # Reads have their own pool, because they may wait for long and must not delay writes.
         self._reads = BackgroundCalls(PERFORMING_MAX, log)
 
     def begin(self, use_cases: Callable[..., object]) -> None:
         self._use_cases = use_cases
 
     def finish(self, timeout_s: float) -> None:
-        """Refuse calls from now on, and give the writes under way so long to end."""
+        """Refuse further calls, and wait up to ``timeout_s`` for the writes in progress."""
         self._use_cases = None
         self._writes.join(timeout_s)
 
@@ -58,7 +58,7 @@ class RpcServer:
     def _serve(self, asked: Perform, reads: bool) -> None:
         try:
             ok, value = True, encode(self._perform(asked))
-        except Exception as exc:  # noqa: BLE001 - the caller is told, as far as it concerns it
+        except Exception as exc:  # noqa: BLE001 - the error is returned to the caller
             ok, value = False, encode_error(exc)
         self._answer(asked.call, ok, value, reads)
 

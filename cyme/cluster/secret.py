@@ -17,7 +17,7 @@ from cyme.decoding import without_mark
 from cyme.errors import DirectoryUnusable, SettingsError
 from cyme.store.files import is_private
 
-#: A secret is at least so long; one that is made here carries as many bytes of chance.
+#: The minimum length of a secret. A generated secret has this many random bytes.
 SECRET_BYTES_MIN = 32
 FILE_BYTES_MAX = 4096
 
@@ -26,8 +26,8 @@ def read_secret(path: Path) -> bytes:
     """Return the secret in a file, without the white space around it.
 
     Raises:
-        SettingsError: The file is not there, is open to others, or holds no secret; the message
-            says what to do.
+        SettingsError: The file is missing, is not private, or contains no valid secret. The message
+            gives the remedy.
     """
     try:
         with open(_opened(path), "rb") as file:
@@ -53,10 +53,10 @@ def read_secret(path: Path) -> bytes:
 
 
 def make_secret(path: Path) -> None:
-    """Write a new secret into a new file that its owner alone can read.
+    """Write a new secret into a new file that only its owner can read.
 
     Raises:
-        SettingsError: There is a file already, or it cannot be made.
+        SettingsError: The file exists already, or cannot be created.
     """
     try:
         _create(path)
@@ -73,12 +73,12 @@ def make_secret(path: Path) -> None:
 
 
 def ensure_secret(path: Path) -> bytes:
-    """Return the secret in a file, which is made if it is not there.
+    """Return the secret in a file, and create the file if it is missing.
 
-    Branches that do this at the same moment come to have the same secret.
+    Branches that call this concurrently get the same secret.
 
     Raises:
-        DirectoryUnusable: The file cannot be made.
+        DirectoryUnusable: The file cannot be created.
         SettingsError: As ``read_secret``.
     """
     if not path.exists():
@@ -96,11 +96,11 @@ def ensure_secret(path: Path) -> bytes:
 
 
 def _create(path: Path) -> None:
-    """Make the file with a new secret, which is there as a whole or not at all.
+    """Create the file with a new secret, atomically.
 
     Raises:
-        FileExistsError: There is one already.
-        OSError: It cannot be made.
+        FileExistsError: The file exists already.
+        OSError: The file cannot be created.
     """
     fresh = path.with_name(f".{path.name}.{os.getpid()}.{secrets.token_hex(4)}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC | os.O_NOFOLLOW
@@ -111,15 +111,15 @@ def _create(path: Path) -> None:
             target.write(secrets.token_urlsafe(SECRET_BYTES_MIN) + "\n")
             target.flush()
             os.fsync(target.fileno())
-        # Unlike a renaming, this fails where somebody else was first.
+        # Unlike a rename, a link fails if another process created the file first.
         os.link(fresh, path)
     finally:
         fresh.unlink(missing_ok=True)
 
 
 def _opened(path: Path) -> int:
-    """Return a descriptor of the file, if it is one that only its owner can use."""
-    # Without waiting, should it be a pipe that nobody writes to.
+    """Open the file and return its descriptor, after checking that the file is private."""
+    # O_NONBLOCK, because opening a pipe without a writer would block.
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
     try:
         _check(path, os.fstat(descriptor))

@@ -1,4 +1,5 @@
-"""Messages, arguments, results and errors as bytes.
+"""Serialization of messages, arguments, results and errors.
 
-``messages`` has what is said and its limits, ``wire`` the frames, ``calls`` what goes with calls.
+``messages`` defines the fields of messages and their limits, ``wire`` the frames, and ``calls`` the
+payloads of calls.
 """

@@ -1,16 +1,15 @@
-"""Arguments, results and errors of calls between branches as bytes.
+"""Serializes the arguments, results and errors of calls between branches.
 
-Who encodes knows the value, who decodes knows the type that it expects; nothing that is sent
-names code. Within MessagePack, a map whose only key begins with one ``$`` stands for a value of
-ours:
+The decoder is given the type to expect, so the data never selects code to run. The format is
+MessagePack. A map whose only key begins with a single ``$`` is a tagged value:
 
-* ``{"$Caller": {field: value}}``: a dataclass by the name of its class, as it was called first;
-  fields that are not known are ignored, and those that are missing take their defaults;
-* ``{"$App": [value]}``: a record, in the order and within the limits of the wire;
-* ``{"$Keep": value}``: a member of an enumeration that is neither a text nor a number.
+* ``{"$Caller": {field: value}}``: a dataclass, under the original name of its class. Unknown fields
+  are ignored, and missing fields take their defaults.
+* ``{"$App": [value]}``: a record, with the field order and the limits of the wire format.
+* ``{"$Keep": value}``: a member of an enumeration that is not based on ``str`` or ``int``.
 
-Where ``object`` is expected the value is like JSON, and a ``Broker`` may stand in it. A key of a
-map that begins with ``$`` by itself gets one more.
+A value of the type ``object`` is JSON-like data that may also contain a ``Broker``. An ordinary key
+that begins with ``$`` is escaped with a second ``$``.
 """
 
 from __future__ import annotations
@@ -69,26 +68,27 @@ from cyme.models.records import Broker
 
 logger = logging.getLogger(__name__)
 
-#: Bytes of a value at most: it leaves room for the rest of its message.
+#: The maximum size of a value. It leaves room for the rest of the message.
 VALUE_BYTES_MAX = 768 * 1024
 
-#: Faults of one error that are told, and characters of each; what is more is cut off.
+#: An error is sent with at most this many faults, each truncated to this many characters.
 FAULTS_MAX = 100
 FAULT_CHARS_MAX = 1_000
 
-#: Classes of one error that are told, itself and those above it.
+#: The most class names in an error: its own class and the base classes.
 CLASSES_MAX = 16
 
 _INCIDENT_BYTES = 4
 
-#: What the key of a map begins with that stands for a value of ours.
+#: The prefix of the key of a tagged value.
 _TAG = "$"
 _BROKER = _TAG + Broker.__name__
 
-#: Names of classes that were renamed: branches of earlier versions know them by these.
+#: The old names of renamed classes, which branches of earlier versions still expect.
 _NAMES = {"PlannedMove": "Move", "TaskOutcome": "Outcome"}
 
-#: What is read within the limits of the wire, as it may be stored like what arrives by itself.
+#: These types are read with the limits of the wire format, because they may be stored like records
+#: that arrive by gossip or sync.
 _RECORDS: Mapping[object, RowFormat[object]] = {
     row.cls: row for row in (APP, QUEUE, SCHEDULE, INSTANCE, RELEASE, POLICY, SPEC, STAMP)
 }
@@ -97,11 +97,11 @@ _Read = Callable[[object], object]
 
 
 def encode(value: object) -> bytes:
-    """Return a value of one of the types that ``decode`` takes as bytes.
+    """Serialize a value of a type that ``decode`` supports.
 
     Raises:
-        TooLarge: It is larger than what another branch would take.
-        TypeError: There is something in it that cannot be sent.
+        TooLarge: The value is larger than another branch would accept.
+        TypeError: The value contains a type that cannot be sent.
     """
     data = packed(_plain(value, 0), plain)
     if len(data) > VALUE_BYTES_MAX:
@@ -117,10 +117,10 @@ def encode(value: object) -> bytes:
 
 
 def decode(data: bytes, type_: object) -> object:
-    """Return the value of an expected type that bytes stand for, see ``_reader_of``.
+    """Deserialize a value of the given type; ``_reader_of`` lists the supported types.
 
     Raises:
-        ProtocolError: It is not of that type, or not within the limits.
+        ProtocolError: The value has another type, or exceeds a limit.
     """
     return _reader_of(type_)(_unpacked(data))
 
@@ -131,18 +131,18 @@ def decode_arguments(
     """Return the arguments of a call, encoded as a map.
 
     Raises:
-        ProtocolError: An argument is not of its type, missing or not known.
+        ProtocolError: An argument is missing, unknown or of the wrong type.
     """
     given = _untagged(_unpacked(data))
     if not given.keys() <= types.keys():
-        # To leave out what somebody asked for would be to do something else.
+        # Ignoring an argument would change the meaning of the call.
         raise ProtocolError("The call has an unknown argument.")
     if not given.keys() >= set(required):
         raise ProtocolError("An argument is missing.")
     return {name: _reader_of(types[name])(value) for name, value in given.items()}
 
 
-# --- how values become plain ---------------------------------------------------------------------
+# --- encoding ------------------------------------------------------------------------------------
 
 
 def _plain(value: object, depth: int) -> object:
@@ -179,7 +179,7 @@ def _escaped(key: object) -> str:
     return _TAG + key if key.startswith(_TAG) else str(key)
 
 
-# --- how plain values are read -------------------------------------------------------------------
+# --- decoding ------------------------------------------------------------------------------------
 
 
 def _unpacked(data: bytes) -> object:
@@ -188,16 +188,16 @@ def _unpacked(data: bytes) -> object:
     try:
         return msgpack.unpackb(data)
     except (ValueError, TypeError, msgpack.UnpackException):
-        # The cause would tell of the content.
+        # Drop the cause, because it could reveal the content.
         raise ProtocolError("The bytes are not MessagePack, or contain invalid text.") from None
 
 
 @lru_cache(maxsize=1_024)
 def _reader_of(type_: Any) -> _Read:
-    """Return what reads the values of a type.
+    """Return the function that decodes values of a type.
 
-    It may be a plain type, an enumeration, a dataclass, or a list, tuple, map or union of those;
-    ``object`` is what is like JSON.
+    The type may be a plain type, an enumeration, a dataclass, or a list, tuple, map or union of
+    those. ``object`` means JSON-like data.
 
     Raises:
         TypeError: Values of that type cannot be sent.
@@ -215,7 +215,7 @@ def _reader_of(type_: Any) -> _Read:
 
 
 def _untagged(value: object) -> dict[str, object]:
-    """Read a map that stands for itself, and return it with its keys as they were."""
+    """Return an ordinary (untagged) map with its keys unescaped."""
     if type(value) is not dict or any(type(key) is not str for key in value):
         raise ProtocolError("must be a map of texts")
     if any(key.startswith(_TAG) and not key.startswith(_TAG + _TAG) for key in value):
@@ -312,7 +312,7 @@ def _record(row: RowFormat[object]) -> _Read:
     return _tagged(row.cls, lambda value: converted(value, row.type))
 
 
-#: What makes the reader of a type, of the types in its brackets.
+#: For each type, a factory that takes the type's arguments and returns its reader.
 _READERS: Mapping[object, Callable[..., _Read]] = {
     object: lambda: _anything,
     Any: lambda: _anything,
@@ -379,8 +379,8 @@ _CLASSES: Mapping[str, type[CymeError]] = {
 _error = pair(listed(text(SHORT_CHARS_MAX), CLASSES_MAX), text(WORDS_CHARS_MAX))
 _fault = RowFormat(Fault, parameter=text(FAULT_CHARS_MAX), detail=text(FAULT_CHARS_MAX))
 
-#: What an error says beside its message, by the class that says it.
 _remedies = listed(RowFormat(Remedy).type, FAULTS_MAX)
+#: The fields that an error carries besides its message, by the class that defines them.
 _FIELDS: Mapping[type[CymeError], Mapping[str, Any]] = {
     InvalidRequest: {"faults": listed(_fault.type, FAULTS_MAX)},
     NotFound: {"kind": text(WORDS_CHARS_MAX), "name": text(WORDS_CHARS_MAX)},
@@ -392,8 +392,8 @@ _FIELDS: Mapping[type[CymeError], Mapping[str, Any]] = {
 def encode_error(error: Exception) -> bytes:
     """Return an error as bytes: its class, its message and its fields.
 
-    An error that nobody foresaw is logged here with its traceback, under an id that is all that
-    the other branch is told of it.
+    An unexpected error is logged here with its traceback and an id. The other branch receives only
+    that id.
     """
     if not isinstance(error, CymeError):
         incident = secrets.token_hex(_INCIDENT_BYTES)
@@ -409,12 +409,12 @@ def encode_error(error: Exception) -> bytes:
 
 
 def decode_error(data: bytes) -> CymeError:
-    """Return the error that bytes stand for; it is the caller's to raise.
+    """Deserialize an error, for the caller to raise.
 
-    Where its class is not known here it is of the nearest one above that is.
+    An error of an unknown class becomes an instance of its nearest known base class.
 
     Raises:
-        ProtocolError: The bytes are no error.
+        ProtocolError: The bytes do not encode an error.
     """
     match _unpacked(data):
         case [names, detail, fields, *_]:
@@ -422,7 +422,7 @@ def decode_error(data: bytes) -> CymeError:
         case _:
             raise ProtocolError("must be an error")
     cls = next((_CLASSES[name] for name in names if name in _CLASSES), CymeError)
-    # The constructors make the message of their arguments; it is made already.
+    # Skip the constructor: it would build the message, which is already complete.
     error = cls.__new__(cls)
     CymeError.__init__(error, detail)
     for name, type_ in _fields_of(cls).items():

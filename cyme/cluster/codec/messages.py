@@ -1,9 +1,9 @@
-"""What branches tell each other: the order on the wire, and what may be there.
+"""The wire format of messages between branches: the order of the fields, and their limits.
 
-A value is the list of its fields, in the order of its class. That order is for ever: later versions
-append fields, and know what to make of it when an older branch leaves them out. Whatever a branch
-may store or say by itself must be within the limits that stand here, else its neighbours would
-refuse it: they are wider than those of ``models.parameters`` and ``models.declarations``.
+A value is the list of its fields, in the order of its class. That order never changes: later
+versions append fields, and must cope when an older branch omits them. Everything that a branch may
+store or send must fit the limits here, or other branches would refuse it. So these limits are wider
+than those of ``models.parameters`` and ``models.declarations``.
 """
 
 from __future__ import annotations
@@ -96,23 +96,24 @@ from cyme.models.sync_items import (
 )
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
-#: Characters of what is told in words, of a label's key or value, and of a URL or a path.
+#: The maximum length of a message for people, a label's key or value, a URL or a path.
 WORDS_CHARS_MAX = 8_192
 
-#: Characters of what is short by nature: a level, a version, a nonce, the name of a call.
+#: The maximum length of a short string: a log level, a version, a nonce or the name of a call.
 SHORT_CHARS_MAX = 128
 
-#: Characters of the endpoint of a socket.
+#: The maximum length of a socket's endpoint.
 ENDPOINT_CHARS_MAX = 300
 
-#: Pairs of an environment, and of labels; queues of one instance; earlier runs of one schedule.
+#: The most pairs in an environment or in labels, queues of an instance, and earlier runs of a
+#: schedule.
 PAIRS_MAX = 1_000
 QUEUES_MAX = 1_000
 EARLIER_MAX = 100
 
 
 def _name(but: str = "") -> Any:
-    """Return the type of names, as ``cyme.models.names`` has them; ``but`` are others."""
+    """Return the type of names as in ``cyme.models.names``; ``but`` is a negative lookahead."""
     return text(NAME_CHARS_MAX, _pattern(but))
 
 
@@ -142,7 +143,7 @@ _OWN_TYPES: Mapping[object, Any] = {
     AppName: _name(_none_of(RESERVED_APP_NAMES)),
     BranchId: _branch,
     InstanceName: _name(),
-    QueueName: _field,  # applications name theirs as they like
+    QueueName: _field,  # applications may use any queue name
     ScheduleName: _name(_none_of(RESERVED_SCHEDULE_NAMES)),
     Broker: _field,
     BranchState: BranchState,
@@ -166,7 +167,7 @@ class _SpecRow(RowFormat[WorkerSpec]):
 STAMP = RowFormat(
     Stamp, time_ms=whole(MOMENT_S_MAX * 1000), origin=text(NAME_CHARS_MAX, r"\A[A-Za-z0-9._-]*\Z")
 )
-#: The first release sent so many fields of a spec. Branches may leave out those after them.
+#: The first release sent this many fields of a spec. A branch may omit the later ones.
 _FIRST_SPEC_FIELDS = 13
 _KINDS = {Kind.ENV: _pairs, Kind.LABELS: _pairs, Kind.DURATION: _duration}
 SPEC = _SpecRow(
@@ -217,7 +218,7 @@ PROFILE = RowFormat(
 )
 STATEMENT = RowFormat(Statement)
 
-#: Items are told apart by a letter, wherever they stand.
+#: A letter identifies the kind of an item in every message.
 LETTERS: Mapping[str, RowFormat[Item]] = {
     "a": APP,
     "q": QUEUE,
@@ -267,7 +268,7 @@ def _sender(read: Any) -> Sender:
     return Sender(read.branch, read.boot, read.incarnation)
 
 
-#: Who sends a message stands first in it, after the versions of the protocol that it speaks.
+#: Every message begins with the sender's range of protocol versions, and then its identity.
 TYPES[Sender] = shape(
     "Sender",
     [
@@ -284,8 +285,8 @@ SENDER_ALONE = shape("Message", [("sender", TYPES[Sender])], lambda read: made_o
 
 GOSSIP_ITEM = RowFormat(GossipItem, item=ITEM)
 
-# Older branches drop a message with an item that they do not know. So such items stand in fields
-# behind the others, which these branches do not read.
+# Older branches drop a message that contains an item they cannot read. So such items go into
+# trailing fields, which those branches ignore.
 
 
 class _GossipRow(RowFormat[Gossip]):
@@ -335,7 +336,7 @@ def _plain_items(message: Items) -> object:
 
 
 def _is_oddly_named(item: Item) -> bool:
-    """Tell whether an item names a queue that Cyme would not declare under that name."""
+    """Return whether an item names a queue whose name Cyme would refuse to declare."""
     match item:
         case Instance():
             names = item.queues
@@ -349,13 +350,13 @@ def _is_oddly_named(item: Item) -> bool:
 
 
 def _without_end(*fields: Sequence[object]) -> Sequence[object]:
-    """Return fields without those at the end that are empty."""
+    """Return the fields without the trailing empty ones."""
     while fields and not fields[-1]:
         fields = fields[:-1]
     return fields
 
 
-#: The row of every message, by the byte that tells its kind.
+#: The format of each message, by the byte that identifies its kind.
 MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"b": RowFormat(
         Heartbeat, appended=3, digest=_bits, newer_digest=_bits | None, release_digest=_bits | None
@@ -393,14 +394,14 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
 }
 
 
-# --- how values of ours become plain ones --------------------------------------------------------
+# --- encoding ------------------------------------------------------------------------------------
 
 
 def plain(value: object) -> object:
-    """Return a value that has a place in messages as plain values, of which some may be ours.
+    """Convert one level of a message's value to plain types; nested values stay as they are.
 
     Raises:
-        TypeError: It has none.
+        TypeError: Messages cannot contain a value of this type.
     """
     writer = _WRITERS.get(type(value))
     if writer is None:

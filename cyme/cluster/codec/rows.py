@@ -1,8 +1,8 @@
-"""Values on the wire as rows: the lists of their fields, each within its limits.
+"""Encodes values as rows: lists of fields, each with its limits.
 
-msgspec checks types, lengths and ranges as it reads, before it makes anything: four bytes may say
-that four billion elements follow. An error names the place of a fault and not its content, because
-records carry passwords.
+msgspec checks types, lengths and ranges while it reads, before it builds a value. That matters
+because four bytes can announce four billion elements. An error gives the position of a fault but
+not the content, because records contain passwords.
 """
 
 from __future__ import annotations
@@ -19,16 +19,16 @@ from cyme.errors import ProtocolError
 
 T_co = TypeVar("T_co", covariant=True)
 
-#: The greatest whole number that every language reads as it is.
+#: The largest integer that every language reads exactly.
 WHOLE_MAX = 2**53 - 1
 
 #: The end of the year 9999: the last moment that has a date, in seconds since 1970 UTC.
 MOMENT_S_MAX = 253_402_300_799
 
-#: Seconds of a call's budget, of a period and of an age.
+#: The maximum of a call's budget, a period or an age, in seconds.
 DURATION_S_MAX = 1e9
 
-#: Characters of one field of a record, and of the value of one variable.
+#: The maximum length of a record's field, or of a variable's value.
 FIELD_CHARS_MAX = 65_536
 
 
@@ -52,7 +52,7 @@ def pair(one: Any, other: Any) -> Any:
     return tuple[one, other]
 
 
-#: The wire type of a field, by its own type. Where that may be None, so may the field.
+#: The wire type for each Python type. An optional field is also optional on the wire.
 TYPES: dict[object, Any] = {
     bool: bool,
     int: whole(WHOLE_MAX),
@@ -61,15 +61,16 @@ TYPES: dict[object, Any] = {
     bytes: bytes,
 }
 
-#: What makes values of ours of those that msgspec makes, by their class.
+#: For each msgspec struct, the function that converts it to Cyme's own value.
 _MAKERS: dict[type, Callable[[Any], object]] = {}
 
 
 class RowFormat(Generic[T_co]):
-    """The shape of a class on the wire: the list of its fields, each of its type or a special one.
+    """The wire format of a class: the list of its fields.
 
-    What follows the known fields is not read: later versions append. Older branches leave out the
-    last ``appended`` fields, which have their defaults then.
+    ``special`` overrides the wire types of single fields. Extra fields at the end are ignored,
+    because later versions append fields. Older branches omit the last ``appended`` fields, which
+    then take their defaults.
     """
 
     def __init__(self, cls: type[T_co], *, appended: int = 0, **special: Any) -> None:
@@ -89,7 +90,7 @@ class RowFormat(Generic[T_co]):
 
 
 def shape(name: str, fields: list[Any], maker: Callable[[Any], object]) -> Any:
-    """Return the type of lists of some fields, and have values of ours made of them."""
+    """Return a struct type that is encoded as a list, and register ``maker`` to convert it."""
     struct = msgspec.defstruct(name, fields, array_like=True)
     _MAKERS[struct] = maker
     return struct
@@ -114,20 +115,20 @@ def _read(read: Callable[[], object]) -> Any:
     try:
         return made_of(read())
     except (msgspec.DecodeError, RecursionError) as exc:
-        # The cause may tell of the content.
+        # Drop the cause, because it could reveal the content.
         where = str(exc).partition(" - at ")[2] or "its beginning"
         raise ProtocolError(f"The message is invalid at {where}.") from None
 
 
 def decoded(data: bytes, type_: Any) -> Any:
-    """Return the value of a type of the wire that bytes stand for.
+    """Decode bytes as a value of a wire type.
 
     Raises:
-        ProtocolError: They do not, or exceed a limit.
+        ProtocolError: The bytes are invalid, or exceed a limit.
     """
     return _read(lambda: msgspec.msgpack.decode(data, type=type_))
 
 
 def converted(plain: object, type_: Any) -> Any:
-    """Return the same of a value that was made of plain types already."""
+    """Like ``decoded``, for data that is already unpacked into plain types."""
     return _read(lambda: msgspec.convert(plain, type_, builtin_types=(bytes,)))

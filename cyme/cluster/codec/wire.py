@@ -5,12 +5,12 @@
     frame 0    CY1, the tag of the cluster (8 bytes), the kind of the message (1 byte)
     frame 1    MessagePack: the fields of the message, the sender first
 
-A subscriber subscribes to the first eleven bytes. The sender tells which versions of the
-protocol it speaks; branches whose versions do not overlap do not understand each other. Later
-versions append fields and frames, which are not read here.
+A subscriber subscribes to the first eleven bytes. The sender states which protocol versions it
+supports, and branches whose versions do not overlap cannot communicate. Later versions may append
+fields and frames, which this version ignores.
 
-Any fault is a ``ProtocolError`` and nothing else. Whether what was said can be true (a leap of an
-epoch or a clock) is for the node to judge, which knows what was said before.
+Every fault in a message raises ``ProtocolError``. The node judges whether the content is plausible
+(an epoch or a clock must not leap), because it knows the earlier values.
 """
 
 from __future__ import annotations
@@ -27,29 +27,29 @@ from cyme.cluster.protocol.messages import Directed, Message, Published
 from cyme.errors import ProtocolError, TooLarge
 from cyme.models.sync_items import Item
 
-#: Bytes of all frames of a message at most; what the sockets are told as MAXMSGSIZE.
+#: The maximum size of all frames of a message together. The sockets' MAXMSGSIZE allows as much.
 MESSAGE_BYTES_MAX = 1024 * 1024
 
-#: Frames that are read, and frames that there may be.
+#: The number of frames that are read, and the most that a message may have.
 FRAMES = 2
 FRAMES_MAX = 8
 
 MAGIC = b"CY1"
 TAG_BYTES = 8
 
-#: What branches take of a structure, whatever its version: arrays and maps within each other,
-#: elements of one array or pairs of one map, and elements of all together.
+#: The limits of a structure in every version: the nesting depth of arrays and maps, the members of
+#: one array or map, and the total number of elements.
 DEPTH_MAX = 32
 MEMBERS_MAX = 10_000
 ELEMENTS_MAX = 100_000
 
-#: An element counts as so many bytes at least, so that who fills a message by the sizes of its
-#: items does not exceed ``ELEMENTS_MAX`` either.
+#: An element counts as at least this many bytes, so that a message that is filled by the sizes of
+#: its items also stays within ``ELEMENTS_MAX``.
 ELEMENT_BYTES = 4
 
 
 def cluster_tag(name: str) -> bytes:
-    """Return 8 bytes that are a cluster's own among those of a network."""
+    """Return 8 bytes that distinguish a cluster from others on the same network."""
     return blake2b(name.encode(), digest_size=TAG_BYTES, person=b"cyme-cluster").digest()
 
 
@@ -57,7 +57,7 @@ def pack(message: Message, *, cluster: bytes) -> list[bytes]:
     """Return a message as frames.
 
     Raises:
-        TooLarge: It has more than ``MESSAGE_BYTES_MAX`` bytes, and nobody would take it.
+        TooLarge: The message exceeds ``MESSAGE_BYTES_MAX``, so no branch would accept it.
     """
     frames = [MAGIC + cluster + _KINDS[type(message)], packed(message, plain)]
     size = sum(map(len, frames))
@@ -70,11 +70,11 @@ def pack(message: Message, *, cluster: bytes) -> list[bytes]:
 
 
 def unpack(frames: Sequence[bytes], *, cluster: bytes, published: bool) -> Message:
-    """Return the message that frames stand for, one that was ``published`` or not.
+    """Decode frames as a message; ``published`` is true if they arrived by subscription.
 
     Raises:
-        ProtocolError: It is not a message of this cluster and version, said in this way, with
-            every field within its limits.
+        ProtocolError: The message is from another cluster or version, is not allowed on this
+            channel, or has a field outside its limits.
     """
     if not FRAMES <= len(frames) <= FRAMES_MAX:
         raise ProtocolError(f"There are {len(frames)} frames, not {FRAMES} to {FRAMES_MAX}.")
@@ -108,22 +108,22 @@ _DIRECTED = {kind: row for kind, row in MESSAGES.items() if row.cls in get_args(
 
 
 def packed(value: object, default: Callable[[object], object] | None = None) -> bytes:
-    """Return a value as bytes; ``default`` makes what MessagePack does not know into what it knows.
+    """Serialize a value; ``default`` converts the types that MessagePack does not support.
 
     Raises:
-        TypeError: There is something in it that cannot be packed.
+        TypeError: The value contains a type that cannot be packed.
     """
-    # A text from the world outside may hold half a character (an undecodable byte of a path);
-    # the reader refuses it, and a question mark is better than a message that is lost.
+    # External text may contain a lone surrogate (an undecodable byte of a path). The receiver would
+    # refuse it, and a question mark is better than a lost message.
     data: bytes = msgpack.packb(value, default=default, unicode_errors="replace", buf_size=4096)
     return data
 
 
 def count_elements(value: object, depth: int = 0) -> int:
-    """Return how many elements a value of plain types has, itself and those within it.
+    """Return the number of elements in a plain value, including itself and all nested ones.
 
     Raises:
-        TooLarge: No branch would take it.
+        TooLarge: A list or map has too many members, or is nested too deeply.
     """
     if not isinstance(value, _CONTAINERS):
         return 1

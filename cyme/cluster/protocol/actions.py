@@ -16,7 +16,7 @@ from cyme.cluster.protocol.messages import Directed, Published
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Instance, Record
 
-#: Names the connection that a message came by, for an answer; means nothing to the node.
+#: Identifies the connection of a received message, for a reply. It is opaque to the node.
 Link = bytes
 
 
@@ -33,7 +33,7 @@ class Send:
 
 @dataclass(frozen=True, slots=True)
 class SendBack:
-    """Send a message back by the connection that one came by."""
+    """Send a message back over the connection of a received message."""
 
     link: Link
     message: Directed
@@ -48,7 +48,7 @@ class Listen:
 
 @dataclass(frozen=True, slots=True)
 class MergeRecords:
-    """Make records of others durable and apply them; ``Node.on_applied`` follows."""
+    """Store and apply records of other branches; ``Node.on_applied`` follows."""
 
     records: tuple[Record, ...]
 
@@ -57,7 +57,7 @@ class MergeRecords:
 class Write:
     """Make a change of ownership durable and apply it; ``Node.on_applied`` follows.
 
-    If it cannot be written ``Node.on_not_written`` follows.
+    If the write fails, ``Node.on_not_written`` follows instead.
     """
 
     instance: Instance
@@ -67,8 +67,8 @@ class Write:
 class Examine:
     """Find out whether this branch may run an instance; ``Node.on_examined`` follows.
 
-    The broker is asked whether the owner's worker answers, and this machine whether it has what
-    the worker needs.
+    The driver checks that this machine can run the worker, and asks through the broker whether the
+    owner's worker is alive.
     """
 
     instance: Instance
@@ -78,7 +78,7 @@ class Examine:
 class Prepare:
     """Run the worker of an instance that another branch owns; ``Node.on_standby`` follows.
 
-    A worker that runs already is taken over.
+    A worker that is already running is reused.
     """
 
     instance: Instance
@@ -86,7 +86,7 @@ class Prepare:
 
 @dataclass(frozen=True, slots=True)
 class Abandon:
-    """Stop a worker that was prepared; the instance is not going to be ours, and ``why`` not."""
+    """Stop a prepared worker, because the instance will not move here; ``why`` is the reason."""
 
     instance: Instance
     why: str = field(default="the move is no longer requested", compare=False)
@@ -94,12 +94,12 @@ class Abandon:
 
 @dataclass(frozen=True, slots=True)
 class Settle:
-    """A call of this branch came to an end: its answer, or why there is none.
+    """A call of this branch has ended, with or without an answer.
 
     Attributes:
-        value: What it returned, unless ``ok`` the error that it raised; None without an answer.
-        why: Why nobody did, for the caller.
-        in_doubt: Whether it may have been performed although nobody answered.
+        value: The encoded result if ``ok``, else the encoded error. None if there was no answer.
+        why: Why there was no answer, for the caller.
+        in_doubt: Whether the call may have been performed although there was no answer.
     """
 
     call: str
@@ -111,9 +111,9 @@ class Settle:
 
 @dataclass(frozen=True, slots=True)
 class Perform:
-    """Another branch calls; ``Node.on_performed`` follows with what it came to.
+    """Perform a call of another branch; ``Node.on_performed`` follows with the result.
 
-    Nobody waits for that any more after the deadline (monotonic seconds).
+    The caller stops waiting at ``deadline`` (monotonic seconds).
     """
 
     call: str
@@ -135,14 +135,14 @@ class ReportEvent:
 
 @dataclass(frozen=True, slots=True)
 class Halt:
-    """End the branch: another one of its id has its place. The reason names both addresses."""
+    """End the branch, because another branch has its id. The reason names both addresses."""
 
     reason: str
 
 
 @dataclass(frozen=True, slots=True)
 class Remember:
-    """The known branches changed: keep them for the next start, each by its address."""
+    """The known branches changed: save their ids, by address, for the next start."""
 
     branches: Mapping[str, str]
 

@@ -27,24 +27,24 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
 
-#: Nobody waits longer for a call, in seconds.
+#: The maximum timeout of a call, in seconds.
 CALL_S_MAX = 600.0
 
-#: A call that is not answered is sent again after so long, then after twice as long, and so on.
+#: An unanswered call is resent after this many seconds. The pause then doubles each time.
 RESEND_S_FIRST = 1.0
 
-#: Calls of this branch that are under way.
+#: The most outgoing calls in progress.
 ASKED_MAX = 1_000
 
-#: Calls of others that are being performed.
+#: The most incoming calls in progress.
 PERFORMING_MAX = 1_000
 
-#: Answers are kept for so long, in seconds, so many of them, of so many bytes together.
+#: The limits of stored answers: their age in seconds, their number and their total size.
 KEPT_S = 600.0
 ANSWERS_MAX = 10_000
 ANSWERS_BYTES_MAX = 32 * 1024 * 1024
 
-#: Calls whose answers had to go early, and that are still known to have been performed.
+#: The most calls that are remembered as performed after their answers were evicted.
 SPENT_MAX = 100_000
 
 
@@ -62,7 +62,7 @@ class _Asked:
 
 @dataclass(slots=True)
 class _Performing:
-    """A call of another branch; ``link`` is the connection that it was asked by last."""
+    """A call of another branch; ``link`` is the connection of its latest request."""
 
     origin: BranchId
     link: Link
@@ -76,7 +76,7 @@ class _Answer:
     until: float
 
 
-#: Who makes a call, and its id.
+#: The calling branch, and the call's id.
 _Name = tuple[BranchId, str]
 
 
@@ -86,7 +86,7 @@ class CallTable:
     def __init__(self, me: LocalBranch) -> None:
         self._me = me
         self._asked: dict[str, _Asked] = {}
-        # Performers know a call by its id alone, so no two of one id are performed side by side.
+        # The driver identifies a call only by its id, so calls with one id never run concurrently.
         self._performing: OrderedDict[str, _Performing] = OrderedDict()
         self._done = _Done()
 
@@ -102,10 +102,10 @@ class CallTable:
         arguments: bytes,
         timeout_s: float,
     ) -> list[Action]:
-        """Ask a branch, in the life that it is in, to perform a call.
+        """Ask the current life of a branch to perform a call.
 
-        Exactly one ``Settle`` follows, within ``CALL_S_MAX`` at most. ``call`` names it: 32
-        hexadecimal digits, never used before.
+        Exactly one ``Settle`` follows, within ``CALL_S_MAX``. ``call`` is a unique id of 32
+        hexadecimal digits.
         """
         assert call not in self._asked, "a call is made once"
         if timeout_s <= 0.0:
@@ -141,7 +141,7 @@ class CallTable:
         ]
 
     def on_life(self, now: float, branch: BranchId, boot: int) -> list[Action]:
-        """Take in which life a branch is in: calls that mean another are not answered any more."""
+        """Handle a branch's new life: settle the calls to its other lives as unanswered."""
         return [
             self._in_doubt(asked, f"branch {branch!r} was restarted, {_age(now, asked)}")
             for asked in self._asked_of(branch)
@@ -151,10 +151,10 @@ class CallTable:
     # --- calls of others ------------------------------------------------------------------------
 
     def on_call(self, now: float, link: Link, message: Call) -> list[Action]:
-        """Take in a call of another branch, for the first time or again.
+        """Handle a call of another branch, which may be a retry.
 
-        One that means another branch, or another life of this one, is dropped: its caller learns
-        otherwise that the life that it asked is over.
+        A call to another branch, or to another life of this one, is dropped. The caller learns from
+        the membership that the life it called has ended.
         """
         if message.target != self._me.id or message.target_boot not in {0, self._me.boot}:
             return []
@@ -188,14 +188,14 @@ class CallTable:
         if performing is None:
             return []
         answer = _Answer(ok, value, now + KEPT_S)
-        if not reads:  # what was read may be much, and may be read again
+        if not reads:  # the result of a read may be large, and a read is safe to repeat
             self._done.keep((performing.origin, call), answer)
         return [self._reply(performing.link, call, answer)]
 
     # --- time -----------------------------------------------------------------------------------
 
     def on_tick(self, now: float) -> list[Action]:
-        """End the calls whose time is over, send again what is not answered, and forget."""
+        """Forget expired state, settle the calls that timed out, and resend unanswered ones."""
         while self._performing and next(iter(self._performing.values())).until <= now:
             self._performing.popitem(last=False)
         self._done.forget(now)
@@ -228,9 +228,9 @@ class CallTable:
 
 
 class _Done:
-    """Calls that were performed: what they came to while there is room for it, else that they were.
+    """The performed calls, with their answers while there is room for them.
 
-    A call is named by who makes it and its id, as ids are not all drawn by the same branch.
+    The key includes the calling branch, because each branch generates its own ids.
     """
 
     def __init__(self) -> None:

@@ -1,4 +1,4 @@
-"""What a branch knows: of itself, of the other branches, and of the instances by owner and home."""
+"""A branch's view of the cluster: itself, other branches, and the instances by owner and home."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ Configuration = tuple[Stamp, Stamp | None]
 
 
 class ClusterState:
-    """What this branch knows; all times are monotonic seconds.
+    """This branch's view of the cluster; all times are monotonic seconds.
 
     Attributes:
         local: This branch.
-        members: The others.
-        table: All that branches know in common.
-        fence: Whether this branch may act on what it owned.
+        members: The other branches.
+        table: The items that all branches share.
+        fence: Whether this branch may act on its instances.
     """
 
     def __init__(
@@ -48,7 +48,7 @@ class ClusterState:
 
     @property
     def fenced(self) -> bool:
-        """Whether this branch may not act on what it owned, as it may have lost it."""
+        """Whether this branch must not act on its instances, because it may have lost them."""
         return self.fence.up
 
     @property
@@ -56,7 +56,7 @@ class ClusterState:
         return self.fence.lowered_at
 
     def statements(self) -> Sequence[Statement]:
-        """Return the latest about every branch that was not deleted, sorted by id."""
+        """Return the latest statement about each branch that was not deleted, sorted by id."""
         known = [self.local.statement, *(member.statement for member in self.members)]
         return sorted(
             (statement for statement in known if not statement.deletes),
@@ -64,14 +64,14 @@ class ClusterState:
         )
 
     def statement_of(self, branch: str) -> Statement | None:
-        """Return the latest about a branch, None if it is not known or was deleted."""
+        """Return the latest statement about a branch; None if it is unknown or deleted."""
         if branch == self.local.id:
             return self.local.statement
         member = self.members.get(branch)
         return None if member is None or member.statement.deletes else member.statement
 
     def state(self, branch: str) -> BranchState | None:
-        """Return what a branch is held to be, None if it is not known or was deleted."""
+        """Return the state of a branch as known here; None if it is unknown or deleted."""
         if branch == self.local.id:
             return self.local.state
         statement = self.statement_of(branch)
@@ -105,7 +105,7 @@ class ClusterState:
                 self._away.setdefault(record.home, set()).add(record.name)
 
     def forget(self, record: Record) -> None:
-        """Forget a tombstone, unless something else took its place."""
+        """Forget a tombstone, unless another record has replaced it."""
         if self.table.get(key_of(record)) == record:
             self.table.drop(key_of(record))
             if isinstance(record, Instance):
@@ -121,7 +121,7 @@ class ClusterState:
         return sorted(self._owned)
 
     def owners_gone(self) -> Sequence[BranchId]:
-        """Return those of them that do not take part, sorted."""
+        """Return the branches that own instances and are not present, sorted."""
         gone = [
             owner
             for owner in self._owned
@@ -152,7 +152,7 @@ class ClusterState:
         return app if isinstance(app, App) and not app.deleted else None
 
     def configuration(self, instance: Instance) -> Configuration:
-        """Return a value that changes when somebody changes the instance or its app."""
+        """Return a value that changes whenever the instance or its app is changed."""
         app = self.app(instance.app)
         return instance.stamp, None if app is None else app.stamp
 

@@ -38,28 +38,28 @@ from cyme.models.sync_items import (
     key_of,
 )
 
-#: A branch that sent so many items at once may have more to send.
+#: A branch that sent this many items at once may have more to send.
 MANY_ITEMS = ITEMS_MAX // 2
 
-#: Items of gossip that are remembered so that they are passed on once.
+#: The most gossip items that are remembered, so that each is passed on only once.
 SEEN_MAX = 50_000
 
-#: Records of others that are being written at a time; more are found again by sync.
+#: The most records of other branches that may be pending. Sync recovers the dropped ones.
 MERGES_MAX = 20_000
 
-#: A record that was to be written and was not heard of any more is given up, in seconds.
+#: A pending merge with no reported result is forgotten after this many seconds.
 MERGE_S = 30.0
 
-#: Updates that wait for the record, or the epoch, that they are of.
+#: The most status updates that may wait for the record or the epoch they refer to.
 EARLY_UPDATES_MAX = 1_000
 
 
 class ItemExchange:
-    """Takes in items, each where it belongs; what is to be said goes to ``actions``.
+    """Dispatches received items, and appends the resulting messages to ``actions``.
 
     Attributes:
-        merges: Records of others on their way to the disk.
-        statuses: How instances are.
+        merges: The records of other branches that are being written.
+        statuses: The status updates of instances.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class ItemExchange:
         return True
 
     def _compare(self, heartbeat: Heartbeat) -> None:
-        """Sync soon with a branch that knows something else, once for each difference."""
+        """Schedule a sync with a branch whose digests differ, once for each difference."""
         member = self._cluster.members.get(heartbeat.sender.branch)
         if member is None:
             return
@@ -133,14 +133,14 @@ class ItemExchange:
                 items, answers = self._sync.on_items(link, message)
                 self._actions += answers
                 for item in items:
-                    # Not gossiped: others sync too. Told again by everybody who learns it, what a
-                    # newcomer lacks would come to the cube of the members.
+                    # Do not gossip synced items, because the other branches sync too. If every
+                    # branch did, the traffic for a newcomer would be cubic in the members.
                     self._take(now, item)
                 if len(items) >= MANY_ITEMS:
                     self._syncs.soon(message.sender.branch)
 
     def _take(self, now: float, item: Item) -> bool:
-        """Take in an item; return whether it can be true, so that others are to hear of it."""
+        """Handle an item; return whether it is plausible, and so may be passed on."""
         if isinstance(item, Statement):
             return self._peers.take(now, item, gossiped=True)
         if not is_plausible(self._cluster.table.get(key_of(item)), item):
@@ -153,11 +153,11 @@ class ItemExchange:
 
 
 class PendingMerges:
-    """Records of others that are being written; what one of them says already is not written."""
+    """The records of other branches that are being written. Redundant records are skipped."""
 
     def __init__(self, table: ItemTable) -> None:
         self._table = table
-        self._expected: dict[Key, tuple[float, Item]] = {}  # since when, and what is to be there
+        self._expected: dict[Key, tuple[float, Item]] = {}  # start time and expected item
         self._new: list[Record] = []
 
     def __len__(self) -> int:
@@ -172,7 +172,7 @@ class PendingMerges:
             self._new.append(record)
 
     def begin(self) -> list[MergeRecords]:
-        """Return the records that were added since, in bounded batches."""
+        """Return the records that were added since the last call, in bounded batches."""
         new, self._new = self._new, []
         return [
             MergeRecords(tuple(new[first : first + ITEMS_MAX]))
@@ -180,7 +180,7 @@ class PendingMerges:
         ]
 
     def applied(self, item: Item) -> None:
-        """Take note of what is known now of a key; what is to be written may be more."""
+        """Note that an item is stored; its key stays pending if a newer version is expected."""
         _, expected = self._expected.get(key_of(item), (0.0, item))
         if joined(item, expected) is item:
             self.drop(key_of(item))
@@ -198,7 +198,7 @@ class PendingMerges:
 
 
 class StatusUpdates:
-    """Keeps the status of the instances that run here, and tells it where this branch owns them."""
+    """Keeps the status of local instances, and gossips it for those that this branch owns."""
 
     def __init__(self, cluster: ClusterState, outbox: GossipOutbox) -> None:
         self._cluster = cluster
@@ -210,7 +210,7 @@ class StatusUpdates:
     def on_status(self, name: str, status: InstanceStatus) -> None:
         record = self._cluster.instance(name)
         if record is not None and record.deleted:
-            return  # its worker is seen to end, of which nobody needs to know
+            return  # other branches need not know that its worker ends
         self._statuses[name] = status
         if record is not None:
             self._tell(record)
@@ -235,13 +235,13 @@ class StatusUpdates:
                 self._cluster.table.put(update)
 
     def forget(self, name: str) -> None:
-        """Forget how an instance was whose worker stops; that says nothing of the next one."""
+        """Forget the status of a stopping worker, because it does not apply to the next one."""
         self._statuses.pop(name, None)
 
     def _keep_early(self, update: StatusUpdate) -> None:
-        """Keep an update aside until the record comes that it is of.
+        """Set an update aside until its record arrives.
 
-        It is no part of what is known, so nobody fills the tables with what is about nothing.
+        It stays out of the item table, so updates for unknown instances cannot fill the table.
         """
         latest = joined(self._early.pop(update.instance, None), update)
         assert isinstance(latest, StatusUpdate)

@@ -1,4 +1,4 @@
-"""Decides when silence is a failure: Lifeguard's rules tell slow branches from dead ones.
+"""Decides when silence is a failure, using Lifeguard's rules to tell slow from dead branches.
 
 (Dadgar, Phillips and Currey, "Lifeguard: Local health awareness for more accurate failure
 detection", 2018.) A branch expects a heartbeat every second from each branch that it listens to.
@@ -24,7 +24,7 @@ from cyme.models.records import BranchId
 SILENCE_S = 3.0
 PROBE_S = 2.0
 
-#: If more than this fraction of those listened to are silent, this branch doubts its own health.
+#: If more than this fraction of the watched branches is silent, this branch doubts its own health.
 DOUBT_FRACTION = 0.6
 _DOUBT = 2
 
@@ -36,7 +36,7 @@ SCORE_MAX = 8
 SUSPICION_S_MAX = 12.0
 SUSPICION_S_MIN = 4.0
 
-#: So many independent confirmations shorten a suspicion to the minimum.
+#: This many independent confirmations shorten a suspicion to the minimum.
 CONFIRMATIONS_WANTED = 3
 
 
@@ -58,14 +58,14 @@ class LocalHealth:
 
 
 class Suspicion:
-    """How long one branch is suspected before it has failed.
+    """The time for which a branch is suspected before it is declared failed.
 
-    Long while one branch alone suspects it, who may be the slow one; the shorter the more others
-    have come to the same by themselves.
+    The time is long while only one branch suspects it, because that branch may be the slow one.
+    Each independent confirmation shortens it.
     """
 
     def __init__(self, now: float, by: BranchId, others: int) -> None:
-        """Begin; ``others`` is how many more branches could suspect it too."""
+        """``others`` is the number of further branches that could confirm the suspicion."""
         self._began = now
         self._wanted = min(CONFIRMATIONS_WANTED, max(0, others))
         self._by = {by}
@@ -79,7 +79,7 @@ class Suspicion:
         return self._began + SUSPICION_S_MAX - shorter * (SUSPICION_S_MAX - SUSPICION_S_MIN)
 
     def confirm(self, by: BranchId) -> bool:
-        """Take note that another branch suspects it too; tell whether that is worth passing on."""
+        """Record that another branch suspects it too; return whether to pass that on."""
         if by in self._by or len(self._by) > CONFIRMATIONS_WANTED:
             return False
         self._by.add(by)
@@ -126,7 +126,7 @@ class FailureDetector:
         self._recover(now, len(silent))
         if self._begins_to_doubt(len(silent)):
             for watch in self._watches.values():
-                watch.probe_ends = None  # they are asked anew, when they have had more time
+                watch.probe_ends = None  # probe again after the longer timeout
             return [], []
         timeout_s = SILENCE_S * self._health.factor
         probed, suspected = [], []

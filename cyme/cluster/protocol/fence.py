@@ -11,25 +11,25 @@ from __future__ import annotations
 
 from cyme.models.records import BranchId
 
-#: A branch that stood still for so long may have lost what it owned, in seconds; less than it
-#: takes to be declared failed.
+#: After a stall of this many seconds, a branch may have lost its instances. This is less than the
+#: time it takes to be declared failed.
 STALL_S = 6.0
 
-#: A comparison that is not complete after so long is begun anew, in seconds.
+#: A comparison that is incomplete after this many seconds starts again.
 ROUND_S = 2.0
 
-#: Where nobody is heard for so long there is nobody to lose anything to, in seconds.
+#: If no other branch is present or heard for this many seconds, none can have taken over.
 ALONE_S = 6.0
 
-#: In the end availability goes before certainty, in seconds.
+#: The fence comes down after this many seconds in any case, to favour availability.
 TIMEOUT_S = 30.0
 
 
 class Fence:
-    """Whether a branch may act: not while it is up.
+    """Blocks a branch from acting on its instances while it is up.
 
     Attributes:
-        lowered_at: Since when it is down (monotonic seconds), None while it is up.
+        lowered_at: When the fence came down (monotonic seconds); None while it is up.
     """
 
     def __init__(self, *, up: bool) -> None:
@@ -66,7 +66,7 @@ class Fence:
         self._round_ends = now + ROUND_S
 
     def goes_on(self, peer: BranchId) -> bool:
-        """Tell whether a question to this branch belongs to the comparison."""
+        """Return whether a comparison with this peer is in progress."""
         return self.up and self._peer == peer and not self._compared
 
     def pinged(self, number: int) -> None:
@@ -77,11 +77,12 @@ class Fence:
             self._compared = True
 
     def comes_down(self, now: float, *, merging: bool, others: bool) -> bool:
-        """Tell, once, that the fence comes down.
+        """Lower the fence if that is due; return whether this call lowered it.
 
         Args:
-            merging: Records of others are being written.
-            others: Some are held to be there; after a sleep the network may take its time.
+            merging: Whether records of other branches are being written.
+            others: Whether other branches count as present. After a sleep, the network may need
+                time before they are heard.
         """
         if not self.up:
             return False

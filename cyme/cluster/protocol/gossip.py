@@ -16,28 +16,28 @@ from cyme.models.sync_items import Item, Key, key_of
 
 FLUSH_S = 0.1
 
-#: Messages with what this branch says itself may go out at once, counted once for each receiver: so
-#: many, and so many more each second. In a large cluster they wait for company, and so does what is
-#: passed on, as everyone passes on what everyone says.
+#: The burst and the rate per second of messages that carry this branch's own items without delay. A
+#: message counts once for each receiver, so a large cluster batches them. Items of other branches
+#: are always batched, because every branch passes on every item.
 AT_ONCE_MAX = 40
 AT_ONCE_PER_S = 80.0
 
-#: Estimated bytes of one message at most.
+#: The maximum estimated size of a message.
 MESSAGE_BYTES_MAX = 64 * 1024
 
-#: Items of this branch, and of others, that wait to go out. What is too much is left to sync.
+#: The most waiting items, for own and passed-on items each. Sync recovers the dropped ones.
 WAITING_MAX = 10_000
 
-#: The same by estimated bytes of gossip of others, which others may make large.
+#: The maximum estimated size of the waiting items of other branches, which may be large.
 WAITING_BYTES_MAX = 4 * 1024 * 1024
 
 
 class GossipOutbox:
-    """What this branch tells; ``size_of`` estimates the bytes that an item takes in a message.
+    """The gossip that waits to be published; ``size_of`` estimates an item's bytes in a message.
 
     Attributes:
         head: The number of the latest message.
-        receivers: To how many others a message goes.
+        receivers: The number of branches that a message goes to.
     """
 
     def __init__(self, me: LocalBranch, size_of: Callable[[Item], int]) -> None:
@@ -48,18 +48,18 @@ class GossipOutbox:
         self._passed_on: deque[tuple[GossipItem, int]] = deque()
         self._passed_on_bytes = 0
         self._flushed_at = 0.0
-        self._at_once = float(AT_ONCE_MAX)  # how many may go out at once, as of the last message
+        self._at_once = float(AT_ONCE_MAX)  # tokens for immediate messages, as of the last flush
         self.head = 0
         self.receivers = 1
 
     def tell(self, item: Item) -> None:
-        """Tell an item of this branch; it replaces an older one of its key that still waits."""
+        """Queue an item of this branch; it replaces a waiting item with the same key."""
         key = key_of(item)
         if key in self._own or len(self._own) < WAITING_MAX:
             self._own[key] = item
 
     def pass_on(self, gossip_item: GossipItem) -> None:
-        """Pass an item of gossip of another branch on; where too many wait, the oldest is not."""
+        """Queue an item of another branch; if too many are waiting, drop the oldest."""
         size = self._size_of(gossip_item.item)
         self._passed_on.append((gossip_item, size))
         self._passed_on_bytes += size
@@ -79,16 +79,16 @@ class GossipOutbox:
         return min(AT_ONCE_MAX, self._at_once + (now - self._flushed_at) * AT_ONCE_PER_S)
 
     def flush(self, now: float) -> Gossip:
-        """Return the next message; what does not fit in it waits for the one after."""
+        """Return the next message; items that do not fit stay queued."""
         self._at_once = max(0.0, self._may_go_at_once(now) - self.receivers)
         self._flushed_at = now
         self.head += 1
         return Gossip(sender=self._me.sender, number=self.head, gossip_items=tuple(self._take()))
 
     def _take(self) -> list[GossipItem]:
-        """Take what fits into a message, in turn of others and of one's own.
+        """Take the items that fit into a message, alternating between passed-on and own items.
 
-        So a flood of others holds up nothing that this branch tells.
+        A flood from other branches therefore cannot block this branch's own items.
         """
         taken: list[GossipItem] = []
         size = 0

@@ -26,25 +26,25 @@ from cyme.cluster.protocol.messages import Hello, Message, Ping, PingRequest, Po
 from cyme.cluster.protocol.pings import Pings
 from cyme.models.member import PRESENT, Statement
 
-#: Who was there for so long is company, in seconds: longer than rivals take to settle who stays, as
-#: each of them meets the other's company first.
+#: A member that was present for this many seconds counts as a peer ("company"). That is longer than
+#: rivals need to settle which one stays, because each first meets the other's peers.
 COMPANY_S = 10.0
 
-#: Whoever may have this branch's id has so long to answer, in seconds.
+#: A possible rival has this many seconds to answer.
 CHECK_S = 1.5
 
-#: What others tell of a rival may be older than what it said here within so long, in seconds.
+#: For this many seconds after direct contact with a rival, others' reports of it may be stale.
 MET_S = 2 * CHECK_S
 
-#: Others that are asked whether a rival is alive.
+#: The most branches that are asked whether a rival is alive.
 WITNESSES_MAX = 3
 
 
 class Identity:
-    """Speaks for this branch where it is spoken of.
+    """Handles the statements about this branch's id.
 
     Attributes:
-        checked: Whether it made sure that no other branch of its id is alive.
+        checked: Whether this branch has verified that no other branch with its id is alive.
     """
 
     def __init__(
@@ -68,8 +68,8 @@ class Identity:
         self._deleted_by: Statement | None = None
         self._rival: Statement | None = None  # the last one that was asked
         self._check_ends: float | None = None
-        self._seen: Statement | None = None  # the rival, as others have an answer of it
-        self._met_at = float("-inf")  # when it was heard by this branch itself
+        self._seen: Statement | None = None  # the rival, if others report that it answers
+        self._met_at = float("-inf")  # the last direct contact with the rival
 
     def announce(self) -> None:
         self._cluster.table.put(self._me.statement)
@@ -80,19 +80,19 @@ class Identity:
         self.announce()
 
     def take(self, now: float, statement: Statement, link: Link | None) -> bool:
-        """Take in what is said of this branch; return whether it can be true, as others see it."""
+        """Handle a statement about this branch; return whether it is plausible."""
         mine = self._me.statement
         if not is_plausible(mine, statement):
             return False
         if statement.deletes:
             self._report_deleted(statement)
         if statement.life != mine.life:
-            # Another life of this id may be alive, or counts more than this one.
+            # Another life of this id may be alive, or outrank this one.
             starting = not self._joining.joined
             if statement.order > mine.order or (starting and statement.state in PRESENT):
                 self.challenge(now, statement, link)
         elif statement.order > mine.order:
-            # Nobody else may raise the incarnation. Who did so is outdone, for others believe it.
+            # Other branches believe this statement, so refute it with a higher incarnation.
             self._me.incarnation = statement.incarnation
             self._health.worse()
             self.announce_change()
@@ -101,11 +101,11 @@ class Identity:
         return True
 
     def challenge(self, now: float, rival: Statement, link: Link | None) -> None:
-        """Find out whether a rival is alive; ``link`` leads to who told of it."""
+        """Find out whether a rival is alive; ``link`` leads to the branch that reported it."""
         last = self._rival
         if self.checking or (last is not None and last.life == rival.life):
             return
-        # One that says that it counts more again has heard that it was outlived, so it is alive.
+        # A rival that announces another life has heard that it was superseded, so it is alive.
         is_same = last is not None and last.profile.nonce == rival.profile.nonce
         is_alive = is_same and self._joining.joined and rival.by == rival.branch
         self._rival, self._seen = rival, rival if is_alive else None
@@ -124,7 +124,7 @@ class Identity:
         return PingRequest(sender=self._me.sender, number=number, about=rival)
 
     def on_seen(self, rival: Statement) -> None:
-        """Take in that others have an answer of a branch of this id."""
+        """Handle a report that a branch with this id answered a ping."""
         if self._is_me(rival):
             return
         if not self._joining.joined:
@@ -136,12 +136,12 @@ class Identity:
         return self._check_ends is not None
 
     def on_tick(self, now: float) -> None:
-        """Outlive a rival that has not answered in its time."""
+        """End a check that has timed out: give way to the rival, or supersede it."""
         if self._check_ends is None or now < self._check_ends:
             return
         self._check_ends, self.checked = None, True
         self._joining.greet_again(now)
-        # One that was met has decided by then what is decided here, and may have given way.
+        # After direct contact, the rival has reached the same decision and may have given way.
         seen = self._seen if now > self._met_at + MET_S else None
         if seen is not None and seen.life > self._me.statement.life:
             self._give_way(seen)
@@ -150,7 +150,7 @@ class Identity:
             self.announce()
 
     def on_message(self, now: float, link: Link, message: Message) -> None:
-        """Take in a message of another life of this branch's id."""
+        """Handle a message from another life of this branch's id."""
         joined = self._joining.joined
         match message:
             case Hello() if joined and message.profile.nonce != self._me.profile.nonce:
@@ -172,19 +172,19 @@ class Identity:
         return said.branch != self._me.id or said.profile.nonce == self._me.profile.nonce
 
     def _company(self, now: float) -> list[Statement]:
-        """Return one of those who have been with this branch for a while, if there are any."""
+        """Return the statement of one member that has been present for a while, if there is one."""
         present = self._cluster.members.present()
         return [each.statement for each in present if now >= each.since + COMPANY_S][:1]
 
     def _assert(self, now: float, link: Link) -> None:
-        """Tell a rival that this branch is alive, and whether it has company."""
+        """Notify a rival that this branch is alive, and whether it has peers."""
         statements = (self._me.statement, *self._company(now))
         self._actions.append(
             SendBack(link, Welcome(sender=self._me.sender, admitted=False, statements=statements))
         )
 
     def _on_asserted(self, now: float, link: Link, welcome: Welcome) -> None:
-        """Give way to a living branch of the same id, or let it know that it has to."""
+        """Give way to a living branch with the same id, or notify it that it must give way."""
         has_company = any(each.branch != self._me.id for each in welcome.statements)
         mine = bool(self._company(now)), self._me.statement.life
         for rival in welcome.statements:

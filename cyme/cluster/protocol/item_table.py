@@ -43,20 +43,20 @@ from cyme.models.sync_items import (
     tag_of,
 )
 
-#: An epoch may be so far ahead of what is known of an instance; no fault makes it grow faster.
+#: The largest accepted jump of an instance's epoch. No fault makes it grow faster.
 EPOCH_JUMP_MAX = 100_000
 
-#: The same for versions and generations of a record, boots and incarnations of a branch.
+#: The largest accepted jump of a record's version or generation, or a branch's boot or incarnation.
 COUNT_JUMP_MAX = 2**24
 
-#: Characters of the reason of a status: more than is ever told, as a later version may tell more.
+#: The longest accepted reason of a status. It leaves room for later versions to send longer ones.
 UPDATE_REASON_CHARS_MAX = 4 * REASON_CHARS_MAX
 
 
 class ItemTable:
     """The items that this branch knows, by key.
 
-    Whoever puts items in bounds their number: it is that of what the cluster knows in common.
+    The table has no size limit. Its callers bound the number of shared items.
     """
 
     def __init__(self) -> None:
@@ -88,17 +88,17 @@ class ItemTable:
         return None if entry is None else entry[0]
 
     def keys_in(self, bucket: int) -> Collection[Key]:
-        """Return the keys in a bucket: a view, not to be gone through while the table changes."""
+        """Return a view of the keys in a bucket. Do not iterate over it while the table changes."""
         return self._buckets[bucket].keys()
 
     @property
     def digest(self) -> int:
-        """Of all that is known, 64 bits; the same on all branches that know the same."""
+        """A 64-bit digest of the items, equal on all branches that have the same items."""
         return _digest_of(self.digests())
 
     @property
     def newer_digest(self) -> int:
-        """The same of the kinds of items that older branches do not know."""
+        """The digest of the kinds of items that older branches do not know."""
         return _digest_of(self.newer_digests())
 
     @property
@@ -107,7 +107,7 @@ class ItemTable:
         return _digest_of(self.release_digests())
 
     def is_known_to(self, other: Heartbeat | Digest) -> bool:
-        """Tell whether the sender of a message knows the same, as far as it can."""
+        """Return whether a message's sender has the same items, of the kinds that it knows."""
         return (
             other.digest == self.digest
             and other.newer_digest in {None, self.newer_digest}
@@ -134,17 +134,17 @@ def _entries(key: Key, item: Item, tag: int) -> list[tuple[int, int]]:
     return [(bucket_of(key), tag)]
 
 
-@lru_cache(maxsize=64)  # it is asked for far more often than it changes
+@lru_cache(maxsize=64)  # the digest is read far more often than it changes
 def _digest_of(digests: tuple[int, ...]) -> int:
     packed = struct.pack(f">{len(digests)}Q", *digests)
     return int.from_bytes(blake2b(packed, digest_size=8).digest(), "big")
 
 
 def is_plausible(known: Item | None, item: Item) -> bool:
-    """Tell whether an item can have come about, by what is known under its key."""
+    """Return whether an item is plausible, given the known item with the same key."""
     match item:
         case StatusUpdate():
-            # Its numbers count with the record of its instance alone.
+            # Its counters matter only together with the record of its instance.
             return len(item.reason) <= UPDATE_REASON_CHARS_MAX
         case Statement():
             boot, incarnation = 0, 0
@@ -160,7 +160,7 @@ def is_plausible(known: Item | None, item: Item) -> bool:
 
 
 def _jumps(known: Item | None, item: Instance) -> bool:
-    """Tell whether an instance has changed its owner more often than can be."""
+    """Return whether an instance's epoch or generation has grown implausibly."""
     before = known if isinstance(known, Instance) else None
     epoch, generation = (before.epoch, before.generation) if before is not None else (0, 0)
     return item.epoch > epoch + EPOCH_JUMP_MAX or item.generation > generation + COUNT_JUMP_MAX

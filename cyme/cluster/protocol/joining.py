@@ -15,30 +15,30 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from itertools import islice
 
-#: The start is over after so long even if nobody answered, in seconds.
+#: The start ends after this many seconds, even if no branch answered.
 JOIN_S = 3.0
 
-#: The same where there is nobody to greet but whom the beacon may find.
+#: The shorter limit for a branch that knows no addresses and relies on beacons.
 JOIN_ALONE_S = 0.7
 
-#: Greetings are repeated so often while the branch starts, and later, in seconds.
+#: The seconds between greetings during the start, and after it.
 GREET_S = 1.0
 GREET_AGAIN_S = 10.0
 
-#: Addresses of former members that are tried at most, and so many at a time: each takes a
-#: connection, of which a branch has few, and is to stand before the next one needs its place.
+#: The most addresses of former members that are tried, in total and in one round. Each needs one of
+#: a limited number of connections, which must be established before the next one evicts it.
 KNOWN_MAX = 2_000
 GREETED_MAX = 24
 
 
 class Joining:
-    """Whom to greet and when.
+    """Decides which addresses to greet, and when.
 
-    ``joins`` were named by the user.
+    ``joins`` are the addresses that the user named.
 
     Attributes:
-        known: The branches of the last life that have not turned up yet, by their endpoints; the id
-            is empty where an earlier version kept them.
+        known: The ids of the branches of the last life that have not appeared yet, by endpoint. An
+            id is empty if an earlier version saved it.
     """
 
     def __init__(self, joins: Sequence[str], known: Mapping[str, str]) -> None:
@@ -59,18 +59,18 @@ class Joining:
         return now >= self._greet_at
 
     def greetings(self, now: float, present: Sequence[str]) -> list[str]:
-        """Return whom to greet now, where these members take part."""
+        """Return the endpoints to greet now; ``present`` are those of the present members."""
         for endpoint in present:
             self.known.pop(endpoint, None)
         self._greet_at = now + (GREET_AGAIN_S if self.joined else GREET_S)
         in_turn = list(islice(self.known, GREETED_MAX))
         for endpoint in in_turn:
-            self.known[endpoint] = self.known.pop(endpoint)  # it is the last one now
+            self.known[endpoint] = self.known.pop(endpoint)  # move it to the end
         members = () if self.joined else present[:GREETED_MAX]
         return list(dict.fromkeys([*self._joins, *in_turn, *members]))
 
     def greet_again(self, now: float) -> None:
-        """Greet all anew; the start goes on until they had time to answer."""
+        """Greet all addresses again, and extend the start so that they have time to answer."""
         self._greet_at = now
         self._ends_at = max(self._ends_at, now + GREET_S)
 

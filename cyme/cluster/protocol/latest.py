@@ -1,4 +1,4 @@
-"""A bounded memory."""
+"""A mapping of bounded size."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ V = TypeVar("V")
 
 
 class Latest(OrderedDict[K, V]):
-    """What was put in last: of more than ``most`` things the oldest is forgotten."""
+    """A mapping that evicts the least recently set key when it has more than ``most`` keys."""
 
     def __init__(self, most: int) -> None:
         super().__init__()

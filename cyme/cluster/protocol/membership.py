@@ -23,13 +23,13 @@ from cyme.models.branches import BranchState
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId
 
-#: Branches that are known at a time.
+#: The most branches that can be known at a time.
 MEMBERS_MAX = 2_000
 
 #: A branch that has failed or left is forgotten after this many seconds.
 GONE_S = 72 * 3600.0
 
-#: Branches of which it is remembered that they were forgotten; the oldest go first.
+#: The most forgotten branches whose last statement is kept. The oldest are evicted first.
 FORGOTTEN_MAX = 2_000
 
 
@@ -62,12 +62,12 @@ class Member:
     """Another branch; times are monotonic seconds.
 
     Attributes:
-        statement: The one that counts.
-        since: Since when its state is what it is.
-        heard_at: When it was heard of, be it through others.
-        direct_at: When it was heard itself.
-        digests: What it knew, and this branch, at its latest heartbeat.
-        compared: Whether the two were compared.
+        statement: The winning statement about it.
+        since: When it entered its current state.
+        heard_at: When it was last heard of, directly or through other branches.
+        direct_at: When it was last heard directly.
+        digests: Its digests and this branch's, at its latest heartbeat.
+        compared: Whether a sync was scheduled for those digests.
     """
 
     statement: Statement
@@ -96,14 +96,15 @@ class Member:
 
 @dataclass(frozen=True, slots=True)
 class MembershipChange:
-    """What a statement came to.
+    """The effect of a statement.
 
     Attributes:
-        before: The statement that counted before, None if the branch was not known.
-        after: The one that counts now.
-        taken: Whether that is another one.
-        worth_telling: Whether others may not know of it: it is new, or one more branch suspects.
-        disputed: Whether first hand knows better, so that the subject should be told.
+        before: The previous winning statement; None if the branch was unknown.
+        after: The winning statement now.
+        taken: Whether the winning statement changed.
+        worth_telling: Whether to gossip the statement: it is new, or confirms a suspicion.
+        disputed: Whether direct contact contradicts the statement, so its subject should be
+            notified.
     """
 
     before: Statement | None
@@ -117,14 +118,14 @@ class Membership:
     """All branches that one branch knows, without itself.
 
     Attributes:
-        suspects: For how long each of those that are suspect is suspected.
+        suspects: The suspicion of each suspected member.
     """
 
     def __init__(self) -> None:
         self._members: dict[BranchId, Member] = {}
         self.suspects: dict[BranchId, Suspicion] = {}
         self._forgotten: Latest[BranchId, Statement] = Latest(FORGOTTEN_MAX)
-        # Asked for all the time and changed seldom, so kept until a statement is taken.
+        # Cached until a statement is accepted, because it is read often and changes rarely.
         self._present: list[Member] | None = None
 
     def __iter__(self) -> Iterator[Member]:
@@ -141,7 +142,7 @@ class Membership:
         return not self._members
 
     def present(self) -> Sequence[Member]:
-        """Return the members that take part, sorted by id."""
+        """Return the present members, sorted by id."""
         if self._present is None:
             self._present = sorted(
                 (member for member in self._members.values() if member.present),
@@ -154,7 +155,7 @@ class Membership:
         return sorted(failed, key=lambda member: member.id)
 
     def heard(self, now: float, branch: BranchId, boot: int) -> bool:
-        """Take note that a branch was heard itself; tell whether that is the life that is known."""
+        """Record direct contact with a branch; return whether ``boot`` is its known life."""
         member = self._members.get(branch)
         if member is None or member.statement.boot != boot:
             return False
@@ -213,18 +214,18 @@ class Membership:
         return statement.order <= last.order
 
     def _changed(self, now: float, member: Member) -> None:
-        """Begin or end the suspicion of a member, as its state asks."""
+        """Start or end the suspicion of a member, according to its state."""
         self._present = None
         if member.state is not BranchState.SUSPECT:
             self.suspects.pop(member.id, None)
             return
         failed = sum(not other.present for other in self._members.values())
-        # Of all, this branch among them, the suspect and who suspects it first are no others.
+        # All members and this branch, except the suspect, its first accuser and absent members.
         others = len(self._members) + 1 - 2 - failed
         self.suspects[member.id] = Suspicion(now, member.statement.by, others)
 
     def _confirms(self, known: Statement, statement: Statement) -> bool:
-        """Take in a statement that says nothing more; tell whether it is a new confirmation."""
+        """Handle a statement that does not win; return whether it newly confirms a suspicion."""
         same = (known.life, known.incarnation) == (statement.life, statement.incarnation)
         suspicion = self.suspects.get(known.branch)
         if not same or statement.state is not BranchState.SUSPECT or suspicion is None:

@@ -12,20 +12,20 @@ from cyme.models.member import Profile, Statement
 from cyme.models.records import BranchId
 from cyme.models.sync_items import Item, Key
 
-#: Gossip items in one message at most.
+#: The most gossip items in one message.
 GOSSIP_ITEMS_MAX = 200
 
-#: Items or summaries of items in one message at most.
+#: The most items, and the most summaries of items, in one message.
 ITEMS_MAX = 200
 SUMMARIES_MAX = 5_000
 
-#: Branches that one answer tells of at most.
+#: The most branches that one message reports on.
 STATEMENTS_MAX = 2_000
 
 
 @dataclass(frozen=True, slots=True)
 class Sender:
-    """Who sends a message, in which of its lives, and what that has come to."""
+    """The branch that sends a message, with its life and incarnation."""
 
     branch: BranchId
     boot: int
@@ -36,7 +36,7 @@ class Sender:
 class GossipItem:
     """An item on its way through the cluster.
 
-    ``(origin, boot, number)`` names it, so that everybody passes it on once.
+    ``(origin, boot, number)`` identifies it, so that each branch passes it on only once.
     """
 
     origin: BranchId
@@ -51,8 +51,8 @@ class Heartbeat:
 
     Attributes:
         head: The number of its latest ``Gossip`` message, 0 before the first.
-        digest: Of all that it knows, 64 bits.
-        lag_ms: By how much its hub was late lately.
+        digest: The 64-bit digest of its items.
+        lag_ms: The recent delay of its event loop.
         wall_ms: The time of its clock, milliseconds since 1970 UTC; 0 from older branches.
         newer_digest: As in ``Digest``.
         release_digest: As in ``Digest``.
@@ -69,9 +69,10 @@ class Heartbeat:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Gossip:
-    """What the sender tells itself, and what it passes on.
+    """The sender's own items, and the items that it passes on.
 
-    ``number`` counts its messages of this kind, from 1; older branches ask for what they missed.
+    ``number`` counts the sender's gossip messages from 1. Older branches use it to ask for the
+    messages that they missed.
     """
 
     sender: Sender
@@ -81,9 +82,9 @@ class Gossip:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Hello:
-    """The sender is new, or back, and wants to know who is there.
+    """The sender is new or has returned, and asks to join.
 
-    ``checked``: it made sure that no other branch of its id is alive.
+    ``checked`` is true if it has verified that no other branch with its id is alive.
     """
 
     sender: Sender
@@ -93,10 +94,10 @@ class Hello:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Welcome:
-    """The answer to ``Hello``: who is there, the sender among them.
+    """The answer to ``Hello``, with the sender's own statement.
 
-    Unless the newcomer is admitted, the statements tell of the branch of its own id that it has to
-    make sure of first.
+    If the newcomer is not admitted, the statements instead describe another branch with its id. The
+    newcomer must first check whether that branch is alive.
     """
 
     sender: Sender
@@ -106,9 +107,9 @@ class Welcome:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Ping:
-    """Asks the target whether it is there, and tells what is held of it, so that it can refute.
+    """Asks whether the target is alive. ``about`` is a statement that the target may refute.
 
-    The number comes back with the answer. Another branch at the same address does not answer.
+    The answer repeats ``number``. Another branch at the same address does not answer.
     """
 
     sender: Sender
@@ -119,7 +120,7 @@ class Ping:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pong:
-    """The target of a ping is there, as it says itself in ``about``; others may pass that on."""
+    """The answer to a ping. ``about`` is the target's own statement, which others may relay."""
 
     sender: Sender
     number: int
@@ -128,7 +129,7 @@ class Pong:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PingRequest:
-    """Asks to ping a branch that does not answer the sender."""
+    """Asks the receiver to ping a branch that does not answer the sender."""
 
     sender: Sender
     number: int
@@ -146,11 +147,11 @@ class Missed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Digest:
-    """The digest of all that the sender knows; a branch that knows otherwise answers ``Buckets``.
+    """The digest of the sender's items. A branch with another digest answers with ``Buckets``.
 
-    ``ages_s`` tells how many seconds ago branches were heard of, ``newer_digest`` is that of the
-    kinds of items that older branches do not know, None from such a branch. ``release_digest`` is
-    the same for releases and policies.
+    ``ages_s`` gives the seconds since each branch was last heard of. ``newer_digest`` covers the
+    kinds of items that older branches do not know, and is None from such a branch.
+    ``release_digest`` does the same for releases and policies.
     """
 
     sender: Sender
@@ -164,8 +165,8 @@ class Digest:
 class Buckets:
     """The digests of the sender's buckets; answered by ``Summaries`` of those that differ.
 
-    ``newer_digests`` are those of the kinds of items that older branches do not know; these send
-    none. ``release_digests`` are the same for releases and policies.
+    ``newer_digests`` cover the kinds of items that older branches do not know, and are empty from
+    such a branch. ``release_digests`` do the same for releases and policies.
     """
 
     sender: Sender
@@ -176,7 +177,7 @@ class Buckets:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Summaries:
-    """The key and the tag of every item; of the ``buckets`` that are named these are all."""
+    """The keys and tags of items. The list is complete for the buckets named in ``buckets``."""
 
     sender: Sender
     buckets: tuple[int, ...]
@@ -185,7 +186,7 @@ class Summaries:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Items:
-    """What the other lacks or has otherwise, and the keys of what the sender wants of it."""
+    """Items that the receiver lacks or has in another version, and the keys to send in return."""
 
     sender: Sender
     items: tuple[Item, ...]
@@ -194,14 +195,14 @@ class Items:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Call:
-    """Asks the target to perform something.
+    """Asks the target to perform a call.
 
     Attributes:
-        id: Names the call however often it is tried: 32 hexadecimal digits.
+        id: 32 hexadecimal digits that identify the call across retries.
         arguments: Encoded by ``cyme.cluster.codec.calls``.
         budget_s: How long the sender waits for the answer.
-        hops: How often it was passed on; nowadays never.
-        target_boot: The life of the target that is meant, 0 for any.
+        hops: How often the call was forwarded. This version always sends 0.
+        target_boot: The life of the target that the call is for; 0 for any.
     """
 
     sender: Sender
@@ -216,7 +217,7 @@ class Call:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Answer:
-    """What the call of an id returned or, unless ``ok``, the error that it raised."""
+    """The result of a call if ``ok``, else the error that it raised."""
 
     sender: Sender
     id: str

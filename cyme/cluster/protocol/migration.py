@@ -30,19 +30,19 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import PRESENT
 from cyme.models.records import DEFAULT_SPEC, App, Instance, merged
 
-#: Instances that are away from home are looked for once in this many seconds.
+#: The period of the search for instances that are away from home, in seconds.
 POLL_S = 1.0
 
 _DRAINED = "this branch is drained, or about to leave"
 
-#: Pauses have their greatest length after so many doublings at the latest.
+#: A pause doubles at most this many times.
 DOUBLINGS_MAX = 16
 
 
 class _Stage(Enum):
     QUEUED = 1  # waits for its turn
     PREPARING = 2  # the worker is being started
-    READY = 3  # the worker ran, and the record is to be written if it still does
+    READY = 3  # the worker ran; write the record if it still runs
     WRITING = 4
 
 
@@ -52,13 +52,13 @@ class _Migration:
 
     Attributes:
         record: Its latest record.
-        moves: Whether its owner asks for it; else this branch is its home and takes it back.
-        kept: Whether its worker may have run here all the time, and is not to be stopped.
-        due: Until when it rests in its stage: a pause before what comes next, or a deadline.
-        ends: When a move is not waited for any more while it is queued.
-        failures: How often its worker did not come to run.
-        writes: How often the record was written in vain.
-        epoch: What was written last.
+        moves: True for a move that the owner requested; false if its home takes it back.
+        kept: Whether its worker may have run here all along, and must not be stopped.
+        due: When the current stage's pause or deadline ends.
+        ends: When a move that is still queued is given up.
+        failures: How often its worker failed to start.
+        writes: How often writing the record failed.
+        epoch: The epoch of the last write.
     """
 
     record: Instance
@@ -78,14 +78,14 @@ class _Rest:
 
     until: float
     failures: int
-    configuration: Configuration | None = None  # a change of it may be the fix, and ends the rest
+    configuration: Configuration | None = None  # a change may be the fix, so it ends the pause
 
 
 _NO_REST = _Rest(float("-inf"), 0)
 
 
 class Migrations:
-    """Instances on their way here from living owners; ``room`` tells how many may be begun."""
+    """The instances that move here from living owners; ``room`` returns how many may start."""
 
     def __init__(
         self, policy: OwnershipPolicy, view: ClusterState, room: Callable[[], Room]
@@ -106,10 +106,10 @@ class Migrations:
         return self._migrations.keys()
 
     def keeps(self, name: str) -> bool:
-        """Tell whether the worker of an instance that another branch owns is not to be stopped.
+        """Return whether to keep the local worker of an instance that another branch owns.
 
-        It is a standby worker, or it ran here all the time and this branch takes it back. Such a
-        worker is started on ``Prepare`` alone.
+        That is a standby worker, or a worker that ran here all along and whose instance this branch
+        takes back. Only ``Prepare`` starts such a worker.
         """
         one = self._migrations.get(name)
         return one is not None and (one.kept or one.stage is not _Stage.QUEUED)
@@ -133,7 +133,7 @@ class Migrations:
         return actions
 
     def take(self, now: float, instance: Instance) -> list[Action]:
-        """Begin a move to this branch; ``Abandon`` says that it comes to nothing."""
+        """Begin a move to this branch; an ``Abandon`` action reports that it failed."""
         record = _latest(self._view.instance(instance.name), instance)
         one = self._migrations.get(record.name)
         if one is None or one.record.generation != record.generation:
@@ -153,7 +153,7 @@ class Migrations:
     def on_standby(
         self, now: float, instance: Instance, *, running: bool, why: str
     ) -> list[Action]:
-        """Take in what a ``Prepare`` came to; a worker that is not wanted any more is abandoned."""
+        """Handle the result of a ``Prepare``; abandon a worker that is no longer wanted."""
         one = self._migrations.get(instance.name)
         if one is None:
             known = self._view.instance(instance.name)
@@ -167,7 +167,7 @@ class Migrations:
         return self._write(now, one) if self._is_settled(now) else []
 
     def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[Action]:
-        """Report what was taken, give up what cannot be any more, keep what was lost unheard."""
+        """Handle a changed record: finish or give up its migration, or notice a lost instance."""
         one = self._migrations.get(after.name)
         if one is None:
             return self._lost(now, before, after)
@@ -179,7 +179,7 @@ class Migrations:
             return self._give_up(now, one, obstacle)
         one.record = latest
         if one.stage is _Stage.WRITING and latest.epoch >= one.epoch:
-            # What was written came too late and counts for nothing: it takes a higher epoch.
+            # The write lost to a concurrent change, so retry with a higher epoch.
             return self._unwritten(now, one, pause_s=0.0)
         return []
 
@@ -189,7 +189,7 @@ class Migrations:
             return []
         return self._unwritten(now, one, self._policy.retry_s)
 
-    # --- beginnings -----------------------------------------------------------------------------
+    # --- starting migrations --------------------------------------------------------------------
 
     def _look(self, now: float) -> None:
         away = self._view.away_from(self._view.me)
@@ -201,7 +201,7 @@ class Migrations:
         }
         if not away or not takes(self._view):
             return
-        # What a branch finds at its start may have a worker from before, which is adopted.
+        # An instance found during the start may still have a worker here, which is reused.
         kept = not self._is_settled(now)
         for record in away:
             rest = self._rests.get(record.name, _NO_REST)
@@ -213,7 +213,7 @@ class Migrations:
                 )
 
     def _lost(self, now: float, before: Instance | None, after: Instance) -> list[Action]:
-        """Take in that another branch owns an instance; keep the worker if this is its home."""
+        """Handle the loss of an instance to another branch; keep the worker if this is its home."""
         me = self._view.me
         if before is None or (before.owner, before.generation) != (me, after.generation):
             return []
@@ -344,7 +344,7 @@ def _latest(mine: Instance | None, theirs: Instance) -> Instance:
 
 
 def _is_enabled(record: Instance, app: App) -> bool:
-    """Tell whether a worker is to run at all; where none is there is none to prepare."""
+    """Return whether the instance is enabled; a disabled one has no worker to prepare."""
     return record.spec.over(app.spec).over(DEFAULT_SPEC).is_enabled is not False
 
 

@@ -38,27 +38,28 @@ from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceStatus
 from cyme.models.sync_items import Item, joined, key_of
 
-#: Seconds between two ticks: an idle branch pays for being woken more than for what it does then.
+#: Seconds between two ticks. Waking up costs an idle branch more than the work of a tick.
 TICK_S = 0.25
 
 #: The pause between two heartbeats, at random, in seconds.
 HEARTBEAT_S = (0.9, 1.1)
 
-#: So much of a lateness is left after each ``TICK_S`` without another one.
+#: The factor by which the recorded lag decays in each ``TICK_S``.
 LAG_KEPT = 0.75
 
-#: Late by more than this the hub could hear nobody, so everybody is forgiven, in seconds.
+#: If a tick is later than this, in seconds, the hub could not receive. The silence of other
+#: branches then does not count against them.
 LAG_S_MAX = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NodeSettings:
-    """What a node is told at its start.
+    """The settings that a node starts with.
 
     Attributes:
-        boot: Which life of the branch this is, from 1; never used before.
-        seed: Whatever it leaves to chance is a function of this.
-        joins: Endpoints that the user named; tried for ever until one answers.
+        boot: The number of this life of the branch, from 1. It is never reused.
+        seed: The seed of all the node's random choices.
+        joins: The endpoints that the user named. They are greeted indefinitely.
         known: The branches that were known at the end of the last life, by their endpoints.
         size_of: Estimates the bytes that an item takes in a message.
     """
@@ -76,20 +77,20 @@ class NodeSettings:
 class Node:
     """One branch of the cluster.
 
-    Every input takes the time in monotonic seconds, which never falls, and returns the actions
-    to be performed in order.
+    Every input takes the time in monotonic seconds, which must never decrease. It returns the
+    actions to perform, in order.
 
     Attributes:
-        cluster: What it knows.
+        cluster: The node's view of the cluster.
         ownership: Which instances come here, and which workers are kept for them.
-        lag_s: By how much the ticks were late lately; a lateness fades within seconds.
+        lag_s: The recent delay of the ticks. It decays within seconds.
     """
 
     def __init__(self, settings: NodeSettings, records: Iterable[Record]) -> None:
         me = LocalBranch(settings.branch, settings.boot, settings.profile)
         self._me = me
         self._actions: list[Action] = []
-        self._random = Random(settings.seed)  # noqa: S311 - no secret hangs on it
+        self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
         self.cluster = ClusterState(me, records, fenced=bool(settings.known))
         self._joining = Joining(settings.joins, settings.known)
         self._pings = Pings(me)
@@ -121,7 +122,7 @@ class Node:
 
     @property
     def joined(self) -> bool:
-        """Whether the start is over: greeted and checked, or nobody answered in time."""
+        """Whether the start is over: the branch was admitted, or no branch answered in time."""
         return self._joining.joined
 
     # --- time -----------------------------------------------------------------------------------
@@ -134,7 +135,7 @@ class Node:
         return self._done(now)
 
     def on_tick(self, now: float) -> list[Action]:
-        """Do what is due; after a stall, when what arrived meanwhile was taken in."""
+        """Do the work that is due. After a stall, pass in the waiting messages first."""
         self._check_lateness(now)
         self._peers.on_tick(now)
         self._exchange.merges.expire(now)
@@ -153,7 +154,7 @@ class Node:
         return self._done(now)
 
     def on_slept(self, now: float, slept_s: float) -> list[Action]:
-        """Take in that the machine slept, which its monotonic time leaves out."""
+        """Handle a sleep of the machine, which the monotonic clock does not count."""
         self._raise_fence(
             now, f"this machine slept for {slept_s:.0f} s, or its clock was set ahead"
         )
@@ -185,14 +186,14 @@ class Node:
         self._actions.append(ReportEvent("branch.stalled", reason))
 
     def _check_stall(self, now: float) -> None:
-        """Put the fence up before anything is decided: what was under way ends before the tick."""
+        """Raise the fence after a stall, because pending work may end before the next tick."""
         if self._ticked_at is not None and now - self._ticked_at - TICK_S >= STALL_S:
             self._check_lateness(now)
 
     # --- messages -------------------------------------------------------------------------------
 
     def on_message(self, now: float, link: Link | None, message: Message) -> list[Action]:
-        """Take in a message; ``link`` leads back to its sender, None if it was published."""
+        """Handle a message; ``link`` leads back to its sender, and is None if it was published."""
         if message.sender.branch != self._me.id:
             self.cluster.fence.heard()
             self._peers.heard(now, link, message)
@@ -223,7 +224,7 @@ class Node:
     # --- records --------------------------------------------------------------------------------
 
     def on_applied(self, now: float, records: Sequence[Record], *, here: bool) -> list[Action]:
-        """Take in that records are durable and applied; ``here``: written by this branch."""
+        """Handle records that were stored and applied; ``here`` means this branch wrote them."""
         for record in records:
             before = self.cluster.table.get(key_of(record))
             after = joined(before, record)
@@ -249,7 +250,7 @@ class Node:
             self._exchange.merges.drop(key_of(record))
 
     def on_forgotten(self, records: Iterable[Record]) -> None:
-        """Take in that tombstones were forgotten after their time."""
+        """Handle the removal of expired tombstones."""
         for record in records:
             self.cluster.forget(record)
 
@@ -278,7 +279,7 @@ class Node:
         return self._done(now)
 
     def take(self, now: float, instance: Instance) -> list[Action]:
-        """Begin to take an instance over from its living owner, which asks for it."""
+        """Begin to move an instance here, at the request of its living owner."""
         self._check_stall(now)
         self._actions += self.ownership.take(now, instance)
         return self._done(now)
@@ -318,22 +319,25 @@ class Node:
         self._actions += self._calls.on_performed(now, call, ok=ok, value=value, reads=reads)
         return self._done(now)
 
-    # --- this branch, and the end of others -----------------------------------------------------
+    # --- this branch's state, and the deletion of others ----------------------------------------
 
     def change_profile(self, now: float, profile: Profile) -> list[Action]:
-        """Say something else of this branch; its endpoints and nonce stay."""
+        """Announce a new profile of this branch. The endpoints and the nonce must not change."""
         self._me.profile = profile
         self._peers.identity.announce_change()
         return self._done(now)
 
     def leave(self, now: float) -> list[Action]:
-        """Say that this branch is about to stop; its workers stay, and it is expected back."""
+        """Announce that this branch is about to stop. Its workers stay, and it is expected back."""
         self._me.state = BranchState.LEAVING
         self._peers.identity.announce_change()
         return self._done(now)
 
     def left(self, now: float) -> list[Action]:
-        """Say that this branch has stopped, with all that waits, thrice: nobody can ask again."""
+        """Announce that this branch has stopped, and flush all gossip.
+
+        The messages are sent three times, because no branch can sync with this one afterwards.
+        """
         self._me.state = BranchState.LEFT
         self._peers.identity.announce_change()
         last: list[Action] = []
@@ -343,7 +347,7 @@ class Node:
         return self._done(now)
 
     def delete_branch(self, now: float, branch: str) -> list[Action]:
-        """Say that another branch is gone for good; nothing happens to one that is there."""
+        """Declare that an absent branch is permanently gone; a present branch is not affected."""
         self._peers.delete(now, branch)
         return self._done(now)
 

@@ -20,8 +20,9 @@ from cyme.cluster.protocol.ownership_policy import (
 from cyme.cluster.protocol.takeover import Takeovers
 from cyme.models.records import Instance
 
-#: Instances whose home was deleted are looked for once in this many seconds, which is longer than a
-#: write takes, and so many are written at a time; the driver has room for 64 writes.
+#: The period of the search for instances whose home was deleted, in seconds, and the most that are
+#: written at a time. The period is longer than a write takes, and the driver has room for 64
+#: writes.
 REHOME_PERIOD_S = 10.0
 REHOMED_MAX = 50
 
@@ -41,16 +42,16 @@ class Ownership:
         self.on_standby = self._migrations.on_standby
 
     def on_tick(self, now: float) -> list[Action]:
-        """Look for instances to examine, and give up what took too long.
+        """Look for instances to take, and give up the attempts that timed out.
 
-        It is to be called while this branch is fenced, too: what it finds away from home then
-        is kept from being stopped when the fence comes down.
+        Call this while the branch is fenced, too. It then finds the instances that are away from
+        home, so that their workers are kept when the fence comes down.
         """
         actions = self._migrations.on_tick(now) + self._rehome(now)
         return actions + self._takeovers.on_tick(now, self._migrations.names)
 
     def on_applied(self, now: float, before: Instance | None, after: Instance) -> list[Action]:
-        """Take in that a record changed, by this branch or by another; the view has it already."""
+        """Handle a record that any branch changed. The view must already contain it."""
         actions = self._takeovers.on_applied(after)
         return actions + self._migrations.on_applied(now, before, after)
 
@@ -59,18 +60,18 @@ class Ownership:
         return actions + self._migrations.on_not_written(now, instance)
 
     def take(self, now: float, instance: Instance) -> list[Action]:
-        """Begin to take an instance over from a living owner that asks for it (a move).
+        """Begin to move an instance here, at the request of its living owner.
 
-        It ends with ``instance`` owned here, or with ``Abandon``.
+        The move ends with ``instance`` owned here, or with ``Abandon``.
         """
         self._takeovers.drop(instance.name)
         return self._migrations.take(now, instance)
 
     def _rehome(self, now: float) -> list[Action]:
-        """Make this branch the home of what it runs for branches that were deleted.
+        """Make this branch the home of the instances that it owns and whose home was deleted.
 
-        A deleted branch is not expected, and what it was the home of is to stay where it runs,
-        should it return all the same. Only who runs an instance becomes its home.
+        Those instances must stay where they run, even if the deleted branch returns. Only the owner
+        of an instance becomes its home.
         """
         if now < self._next_rehoming or not settled(now, self._view, self._policy):
             return []

@@ -19,16 +19,16 @@ from cyme.models.branches import BranchState
 from cyme.models.member import Statement
 from cyme.models.records import App, BranchId, Instance
 
-#: States in which a branch takes instances; one that is leaving is there, but not for long.
+#: The states in which a branch takes instances. A leaving branch is present, but not for long.
 TAKING = frozenset({BranchState.ALIVE, BranchState.SUSPECT})
 
 Labels = tuple[tuple[str, str], ...]
 
 
 class Verdict(StrEnum):
-    FREE = "free"  # nobody runs it, and this branch can
+    FREE = "free"  # no worker runs it, and this branch can
     ALIVE = "alive"  # its owner's worker answers: it is left alone
-    BROKER_AWAY = "broker-away"  # the witness cannot be asked: ask again later
+    BROKER_AWAY = "broker-away"  # the broker cannot be asked: try again later
     UNFIT = "unfit"  # this machine lacks something: another branch may have it
 
 
@@ -37,24 +37,26 @@ class OwnershipPolicy:
     """Timeouts and limits of takeovers and moves; all times in seconds.
 
     Attributes:
-        takeover_s: Grace from the later of the owner's failure and the record's arrival; None
-            turns takeovers off.
-        majority_factor: Grace is so many times longer while more than half are failed.
-        rank_s: Each candidate waits so much longer than the one before it.
-        leave_s: Grace for the instances of a branch that left as it was asked to.
-        retry_s: Until an examination that came to nothing is repeated, or a write; pauses between
-            attempts to take back begin with it, and double up to ``retry_s_max``.
-        alive_s: Until a worker that answered although its branch is gone is asked again.
-        unfit_s: Until a branch that cannot run an instance looks again. It is short, because no
-            record changes when somebody repairs the code or creates the directory.
-        forget_s: A home that nobody has known for so long is not expected back.
-        settle_s: A branch has been with the others for so long before it takes anything.
-        prepare_s: Within this a standby worker must run; a move waits no longer for its turn.
-        examine_s: Within this an examination must be answered.
-        write_s: Within this a write must be answered.
-        tries_max: How often a write is tried, and how often a worker that ran here all the time may
-            fail to answer before it gives way.
-        standby_max: So many instances are examined or prepared at the same time.
+        takeover_s: The grace period, from the later of the owner's failure and the record's
+            arrival. None disables takeovers.
+        majority_factor: Multiplies the grace period while more than half of the branches are
+            failed.
+        rank_s: Each candidate waits this much longer than the one before it.
+        leave_s: The grace period for the instances of a branch that stopped on request.
+        retry_s: The pause after an inconclusive check or a failed write. The pauses between
+            attempts to take an instance back start with it, and double up to ``retry_s_max``.
+        alive_s: The pause before a living worker of an absent branch is checked again.
+        unfit_s: The pause before a branch that cannot run an instance checks again. It is short,
+            because no record changes when a user repairs the code or creates the directory.
+        forget_s: A home that has been unknown for this long is not expected back.
+        settle_s: How long a branch must have been unfenced before it takes an instance.
+        prepare_s: The timeout for the start of a standby worker, and for a move's wait in the
+            queue.
+        examine_s: The timeout of a liveness check.
+        write_s: The timeout of a write.
+        tries_max: How often a write is tried, and how often a worker that ran here all along may
+            fail to answer before this branch gives it up.
+        standby_max: The most instances that are examined or prepared at the same time.
     """
 
     takeover_s: float | None = 30.0
@@ -75,7 +77,7 @@ class OwnershipPolicy:
 
 
 def settled(now: float, view: ClusterState, policy: OwnershipPolicy) -> bool:
-    """Tell whether this branch has been with the others for long enough to take anything."""
+    """Return whether this branch has been unfenced for long enough to take instances."""
     joined_at = view.joined_at
     return not view.fenced and joined_at is not None and now >= joined_at + policy.settle_s
 
@@ -112,9 +114,9 @@ class TakeoverOrder:
         self._candidates = {}
 
     def grace_s(self, state: BranchState | None) -> float | None:
-        """Return for how many seconds the instances of a branch in that state are left to it.
+        """Return the grace period for the instances of a branch in this state, in seconds.
 
-        None if they are not to be taken over.
+        Return None if they must not be taken over.
         """
         match state:
             case _ if self._policy.takeover_s is None:
@@ -128,7 +130,7 @@ class TakeoverOrder:
         return None
 
     def rank(self, branch: BranchId, instance: Instance, app: App) -> int | None:
-        """Return how many candidates come before a branch, None if it is none."""
+        """Return how many candidates come before a branch; None if it is not a candidate."""
         labels = _labels(instance, app)
         if labels not in self._candidates:
             able = (id_ for id_, theirs in self._able if theirs.issuperset(labels))
@@ -138,11 +140,10 @@ class TakeoverOrder:
 
 
 def _most_failed(view: ClusterState, statements: Sequence[Statement]) -> bool:
-    """Tell whether more than half of the members are failed.
+    """Return whether more than half of the members are failed.
 
-    A branch that owns instances and is known to nobody counts among them: after a power cut the
-    first branch that is up would hold the cluster to be itself otherwise. One that was deleted is
-    expected by nobody.
+    An unknown branch that owns instances counts as failed. Otherwise, after a power cut, the first
+    branch to start would consider itself the whole cluster. Deleted branches do not count.
     """
     states = [said.state for said in statements if said.state is not BranchState.LEFT]
     missed = set(view.owners()).difference(view.deleted())
@@ -155,7 +156,7 @@ def _labels(instance: Instance, app: App) -> Labels:
     return (app.spec.labels if own is None else own) or ()
 
 
-@lru_cache(maxsize=10_000)  # every orphan is looked at once a second
+@lru_cache(maxsize=10_000)  # every orphan is ranked once a second
 def _rank(name: str, branch: BranchId, candidates: tuple[BranchId, ...]) -> int:
     mine = _score(name, branch)
     return sum(_score(name, other) > mine for other in candidates)

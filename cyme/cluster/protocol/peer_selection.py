@@ -52,7 +52,7 @@ class Rings:
         return {successor for successor in self._successors if successor is not None}
 
     def _distance(self, ring: int, branch: BranchId) -> tuple[int, BranchId]:
-        """Return how far a branch comes behind this one; its id settles what the hash leaves."""
+        """Return the distance from this branch to another on a ring; the id breaks ties."""
         return (_positions(branch)[ring] - self._mine[ring]) % _CIRCLE, branch
 
 

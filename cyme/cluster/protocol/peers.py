@@ -31,21 +31,21 @@ from cyme.models.branches import BranchState
 from cyme.models.member import PRESENT, Statement
 from cyme.models.records import BranchId
 
-#: Of those that have failed one is asked whether it is back after so long, at random, in seconds.
+#: The range of the random pause between pings to one of the failed branches, in seconds.
 TRY_FAILED_S = (2.4, 3.6)
 
-#: Others that are asked to ping a branch that is silent.
+#: The number of other branches that are asked to ping a silent branch.
 HELPERS = 3
 
-#: Branches that are gone for good are looked for once in this many seconds.
+#: The period of the search for absent branches that can be forgotten, in seconds.
 FORGET_PERIOD_S = 60.0
 
 
 class Peers:
-    """The other branches; what happens to them goes to ``actions``.
+    """Tracks the other branches, and appends the resulting actions to ``actions``.
 
     Attributes:
-        identity: Speaks for this branch.
+        identity: Handles the statements about this branch.
     """
 
     def __init__(
@@ -119,7 +119,7 @@ class Peers:
             suspicion.delay(late_s)
 
     def follow_changes(self, now: float) -> None:
-        """Listen to those chosen now, and remember the addresses, if members have changed."""
+        """If the members have changed, update the subscriptions and the saved addresses."""
         if not self._changed:
             return
         self._changed = False
@@ -131,7 +131,7 @@ class Peers:
         if listening != self._listening:
             self._listening = listening
             self._actions.append(Listen(listening))
-        # Where a branch has no id nobody can tell whether it has turned up elsewhere.
+        # Skip entries without an id, because such a branch cannot be recognized at a new address.
         remembered = {endpoint: id_ for endpoint, id_ in self._joining.known.items() if id_}
         for member in self._members:
             if member.state is not BranchState.LEFT:
@@ -169,10 +169,10 @@ class Peers:
     def take(
         self, now: float, statement: Statement, link: Link | None = None, *, gossiped: bool = False
     ) -> bool:
-        """Take in a statement, and gossip it where it did not come as gossip.
+        """Handle a statement, and gossip it unless it arrived as gossip.
 
         Returns:
-            Whether it can be true, so that others are to hear of it.
+            Whether the statement is plausible, and so may be passed on.
         """
         if statement.branch == self._me.id:
             return self.identity.take(now, statement, link)
@@ -183,11 +183,11 @@ class Peers:
         return True
 
     def delete(self, now: float, branch: str) -> None:
-        """Say that a branch is gone for good; nothing happens to one that is there."""
+        """Declare that an absent branch is permanently gone; a present branch is not affected."""
         member = self._members.get(branch)
         if member is None or member.present or member.statement.deletes:
             return
-        # Branches that know no deletion read it as that the branch stopped as it was asked to.
+        # Versions that do not know deletions read this statement as a stop on request.
         incarnation = member.statement.incarnation + 1
         left = replace(member.statement, state=BranchState.LEFT, incarnation=incarnation)
         self._take(now, replace(left, by=self._me.id))
@@ -231,7 +231,7 @@ class Peers:
     # --- messages -------------------------------------------------------------------------------
 
     def heard(self, now: float, link: Link | None, message: Message) -> None:
-        """Take note that the sender of a message is there, and ask who it is if need be."""
+        """Record that a message's sender is alive, and ping it if it is unknown or absent."""
         branch, boot = message.sender.branch, message.sender.boot
         if self._members.heard(now, branch, boot):
             self._detector.heard(now, branch)
@@ -266,10 +266,10 @@ class Peers:
                 self._on_welcome(now, link, message)
 
     def _on_ping_request(self, now: float, link: Link, request: PingRequest) -> None:
-        """Ping a branch for the sender, who gets the answer under its own number."""
+        """Ping a branch on behalf of the sender, which gets the answer under its own number."""
         about = request.about
         member = self._members.get(about.branch)
-        if member is not None:  # nobody sends this branch to addresses that it does not know
+        if member is not None:  # a request must not make this branch contact unknown addresses
             ping = self._pings.ping(now, member.id, about, link=link, number=request.number)
             self._actions.append(Send(member.calls_at, ping))
 
@@ -313,7 +313,7 @@ class Peers:
         )
         member = self._members.get(newcomer.branch)
         known: tuple[Statement, ...] = () if member is None else (member.statement,)
-        # A branch that is not sure to be the only one of its id is told of the other.
+        # If another branch may have the newcomer's id, report that branch to the newcomer.
         contested = any(
             each.life != newcomer.life
             and (each.boot >= newcomer.boot or (each.state in PRESENT and not hello.checked))
@@ -322,8 +322,8 @@ class Peers:
         if not contested:
             self.take(now, newcomer)
             if not self._joining.joined:
-                self._joining.greet_again(now)  # its answer lets this branch in
-            # One that was deleted is told so: it comes back to what others run by now.
+                self._joining.greet_again(now)  # its answer admits this branch
+            # Notify a deleted branch of its deletion, because others run its instances now.
             known = (self._me.statement, *(each for each in known if each.deletes))
         welcome = Welcome(sender=self._me.sender, admitted=not contested, statements=known)
         self._actions.append(SendBack(link, welcome))

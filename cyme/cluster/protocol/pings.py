@@ -14,7 +14,7 @@ from cyme.models.records import BranchId
 PING_S = 5.0
 PINGS_MAX = 2_000
 
-#: A branch is told what is held of it once in this many seconds.
+#: The least time between two pings that confront a branch with a statement about it, in seconds.
 CONFRONT_S = 1.0
 CONFRONTED_MAX = 2_000
 
@@ -24,10 +24,10 @@ class SentPing:
     """A ping that waits for its answer.
 
     Attributes:
-        target: Who is to answer.
+        target: The branch that must answer.
         sent_at: When it was sent (monotonic seconds).
-        link: Who asked this branch to send it, None if nobody did.
-        number: The number by which that one knows it.
+        link: The connection of the branch that requested the ping; None if no branch did.
+        number: The requesting branch's number for the ping.
     """
 
     target: BranchId
@@ -52,7 +52,7 @@ class Pings:
         link: Link | None = None,
         number: int = 0,
     ) -> Ping:
-        """Return a new ping; ``link`` and ``number`` are those of who asked for it."""
+        """Return a new ping; ``link`` and ``number`` identify the request for it, if any."""
         self._last += 1
         self._sent[self._last] = SentPing(target, now, link, number)
         while self._is_old(now):
@@ -63,7 +63,7 @@ class Pings:
         return Pong(sender=self._me.sender, number=number, about=self._me.statement)
 
     def take(self, number: int, target: BranchId) -> SentPing | None:
-        """Return the ping that an answer belongs to, once; None if there is none."""
+        """Remove and return the ping that an answer belongs to; None if there is none."""
         sent = self._sent.get(number)
         if sent is None or sent.target != target:
             return None

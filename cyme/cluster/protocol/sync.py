@@ -44,32 +44,32 @@ from cyme.cluster.protocol.pings import Pings
 from cyme.models.records import BranchId
 from cyme.models.sync_items import ALL_BUCKETS, BUCKETS, Item, Key, joined, key_of
 
-#: Messages that one message is answered by at most.
+#: The most messages that are sent in answer to one message.
 MESSAGES_MAX = 20
 
-#: What a message may come to, in bytes: items and the keys that are wanted, or summaries. Branches
-#: take twice as much. A larger item goes alone, up to ``ITEM_BYTES_MAX``: a release has two specs.
+#: The size limits of a message's items, wanted keys and summaries. Branches accept messages twice
+#: as large. A larger item is sent alone, up to ``ITEM_BYTES_MAX``: a release has two specs.
 ITEMS_BYTES_MAX = 384 * 1024
 ITEM_BYTES_MAX = 640 * 1024
 KEYS_BYTES_MAX = 128 * 1024
 SUMMARIES_BYTES_MAX = 384 * 1024
 
-#: What a key is besides its texts, and a tag, in bytes.
+#: The bytes that a key takes besides its strings, and the bytes of a tag.
 _KEY_BYTES = 12
 _TAG_BYTES = 12
 
-#: The step from the bucket that comes first to that of the next exchange. It shares no factor with
-#: the number of buckets, so each has its turn.
+#: The first bucket advances by this much with each exchange. It is coprime to the number of
+#: buckets, so every bucket gets a turn.
 _STRIDE = 29
 
-#: A branch syncs with another one, any, after so long, at random, in seconds.
+#: The range of the pause between syncs with a random branch, in seconds.
 SYNC_S = (8.0, 12.0)
 
-#: Those who came back are synced with soon, one after the other, in seconds.
+#: The seconds between the extra syncs, such as those with branches that returned.
 SOON_PERIOD_S = 0.5
 SOON_MAX = 1_000
 
-#: How long ago a branch was heard of is told to others up to this, in seconds.
+#: The time since a branch was last heard of is reported only up to this many seconds.
 AGE_S_MAX = 120.0
 
 Summary = tuple[Key, int]
@@ -79,21 +79,21 @@ _T = TypeVar("_T")
 class Sync:
     """One branch's part in the exchange.
 
-    ``size_of`` estimates the bytes of an item in a message; one that is larger than
-    ``ITEM_BYTES_MAX`` is never sent.
+    ``size_of`` estimates the bytes of an item in a message. An item larger than ``ITEM_BYTES_MAX``
+    is never sent.
     """
 
     def __init__(self, me: LocalBranch, table: ItemTable, size_of: Callable[[Item], int]) -> None:
         self._me = me
         self._table = table
         self._size_of = size_of
-        self._first = 0  # the bucket that was told first the last time, if it differed
+        self._first = 0  # the bucket that came first in the last exchange
 
     def begin(self, endpoint: str, ages: Iterable[tuple[BranchId, float]] = ()) -> Send:
         """Begin an exchange with the branch at an endpoint.
 
-        ``ages`` are how many seconds ago branches were heard of; the first ``STATEMENTS_MAX``
-        are told.
+        ``ages`` gives the seconds since each branch was last heard of. Only the first
+        ``STATEMENTS_MAX`` are sent.
         """
         told = tuple(islice(ages, STATEMENTS_MAX))
         table = self._table
@@ -134,7 +134,7 @@ class Sync:
             for bucket, (one, other) in enumerate(zip(mine, theirs, strict=False))
             if one != other
         ]
-        # Every one comes first in its turn, so that those that never agree hold up no others.
+        # Rotate the first bucket, so that buckets that never agree cannot starve the others.
         self._first = (self._first + _STRIDE) % ALL_BUCKETS
         differing.sort(key=lambda bucket: (bucket - self._first) % ALL_BUCKETS)
         return [
@@ -148,7 +148,7 @@ class Sync:
         ]
 
     def on_summaries(self, link: Link, message: Summaries) -> list[Action]:
-        """Send what differs or what the other lacks, and want what differs or is lacking here."""
+        """Send the items that differ or that the peer lacks, and request the peer's versions."""
         table = self._table
         theirs = dict(message.summaries)
         differing = [key for key, tag in theirs.items() if not table.has_tag(key, tag)]
@@ -157,11 +157,10 @@ class Sync:
         return self._items(link, chain(differing, lacked), wanted=differing)
 
     def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[Action]]:
-        """Take in items, and send those that the other wants.
+        """Handle received items, and send the items that the peer requested.
 
         Returns:
-            The items that say something new, to be joined with those that are known; and the
-            answer.
+            The items that contain new information, for the caller to merge, and the answer.
         """
         new = [
             item
@@ -171,10 +170,11 @@ class Sync:
         return new, self._items(link, dict.fromkeys(message.wanted), wanted=())
 
     def _told(self, buckets: Iterable[int]) -> Iterator[tuple[list[int], list[Summary]]]:
-        """Share buckets out to messages, each as a whole.
+        """Pack the summaries of whole buckets into messages.
 
-        One that is too large for a message is told in parts, and in none of them as a whole: from
-        these the other learns what it lacks, and it tells what is lacking here when it begins.
+        A bucket that is too large for one message is split, and no part lists it as complete. The
+        peer learns from the parts which items it lacks. Items that this branch lacks arrive when
+        the peer begins an exchange.
         """
         told: list[int] = []
         summaries: list[Summary] = []
@@ -209,10 +209,10 @@ class Sync:
 
 
 class SyncSchedule:
-    """When this branch syncs, and with whom.
+    """Decides when this branch syncs, and with which branch.
 
-    While it is fenced it syncs with one after the other until an exchange is complete; that is so
-    when a ping is answered that went behind the last question (see ``fence``).
+    A fenced branch tries one peer after another until an exchange completes. An exchange is
+    complete when the ping that followed its last request is answered (see ``fence``).
 
     Attributes:
         sync: This branch's part in the exchange.
@@ -232,7 +232,7 @@ class SyncSchedule:
         self._next_at = now + self._random.uniform(*SYNC_S)
 
     def soon(self, branch: BranchId) -> None:
-        """Sync with a branch in its turn: it may know what this one missed."""
+        """Queue a sync with a branch that may have items that this one missed."""
         self._soon.setdefault(branch, None)
 
     def on_tick(self, now: float) -> list[Action]:
@@ -255,7 +255,7 @@ class SyncSchedule:
         return self._begin_round(now, member) if self._fence.up else [self._begin(now, member)]
 
     def on_buckets(self, now: float, link: Link, message: Buckets) -> list[Action]:
-        """Tell what differs; while this branch is fenced another ping goes behind that."""
+        """Send the summaries of the differing buckets. A fenced branch follows them with a ping."""
         actions = self.sync.on_buckets(link, message)
         peer = message.sender.branch
         if actions and self._fence.goes_on(peer):
@@ -281,7 +281,7 @@ class SyncSchedule:
 def _parts(
     things: Iterable[_T], size_of: Callable[[_T], int], count_max: int, bytes_max: int
 ) -> Iterator[list[_T]]:
-    """Share things out to messages; one that is too large for any is left out."""
+    """Split things into parts that fit a message; skip a thing that fits no message."""
     part: list[_T] = []
     size = 0
     for thing in things:

@@ -32,21 +32,21 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Instance
 
-#: Orphans are looked for once in this many seconds, and so many are considered at one tick at most:
-#: a hash is worked out for each of them and each candidate.
+#: The period of the search for orphans, in seconds, and the most that are considered in one tick.
+#: Each orphan costs one hash for each candidate.
 POLL_S = 1.0
 ORPHANS_MAX = 100
 
 
 @dataclass(slots=True, kw_only=True)
 class _Takeover:
-    """An instance that is being examined or, where it is free, written.
+    """An instance that is being examined or, if it is free, written.
 
     Attributes:
-        record: Its latest record; of the owner and epoch that it was begun with.
+        record: Its latest record, with the same owner and epoch as when the takeover began.
         configuration: The configuration that is examined.
         rank: How many candidates came before this branch.
-        deadline: When an answer is not waited for any more (monotonic seconds).
+        deadline: When the wait for the result ends (monotonic seconds).
     """
 
     record: Instance
@@ -67,7 +67,7 @@ class _Pause:
 
 
 class Takeovers:
-    """The instances whose owner is gone, and those of them that are on their way here."""
+    """Finds the instances whose owner is gone, and takes them over."""
 
     def __init__(
         self, policy: OwnershipPolicy, view: ClusterState, room: Callable[[], Room]
@@ -94,7 +94,7 @@ class Takeovers:
         self._takeovers.pop(name, None)
 
     def on_tick(self, now: float, taken: Collection[str]) -> list[Action]:
-        """Begin to examine those whose turn has come, and that are not ``taken`` otherwise."""
+        """Begin to examine the instances that are due, except those in ``taken``."""
         if self._began is None:
             self._began = self._next_look = now
         actions = self._expire(now)
@@ -119,7 +119,7 @@ class Takeovers:
     def on_examined(
         self, now: float, instance: Instance, verdict: Verdict, why: str
     ) -> list[Action]:
-        """Take over an instance that is free; look again later at any other."""
+        """Take over an instance that is free; otherwise try again later."""
         takeover = self._takeovers.get(instance.name)
         if (
             takeover is None
@@ -129,7 +129,7 @@ class Takeovers:
             return []
         owner = takeover.record.owner
         match verdict:
-            # Each candidate asks in its turn, so that a broker is not asked by all of them.
+            # The pause grows with the rank, so that not all candidates ask the broker at once.
             case Verdict.ALIVE if owner not in self._view.deleted():
                 pause_s = self._policy.alive_s * (takeover.rank + 1)
                 reason = "its worker is still alive, so it is not taken over"
@@ -177,9 +177,9 @@ class Takeovers:
     # --- looking for orphans --------------------------------------------------------------------
 
     def _look(self) -> None:
-        """Begin to look for orphans anew; what rests and is no orphan any more is forgotten."""
+        """Restart the search for orphans, and drop the pauses of former orphans."""
         gone = self._view.owners_gone()
-        if not gone:  # as mostly; the order costs a branch the more, the more others there are
+        if not gone:  # the usual case; skip the order, whose cost grows with the cluster
             self._pauses, self._orphans = {}, iter(())
             return
         self._order.update(self._view)
@@ -196,7 +196,7 @@ class Takeovers:
         )
 
     def _turn(self, now: float, name: str) -> tuple[float, str, int] | None:
-        """Return since when it is this branch's turn to take over, and its rank, or None."""
+        """Return when this branch's turn began, the name and its rank; None if it is not due."""
         record = self._view.instance(name)
         grace_s = self._grace_s(record)
         if record is None or grace_s is None:
@@ -216,7 +216,7 @@ class Takeovers:
         return (turn, name, rank) if now >= max(turn, rests_until) else None
 
     def _grace_s(self, record: Instance | None) -> float | None:
-        """Return for how many seconds an instance is left to its owner, None if for ever."""
+        """Return an instance's grace period in seconds; None if it must not be taken over."""
         if record is None or record.deleted or record.pinned:
             return None
         if self._view.me in {record.owner, record.home}:
@@ -252,10 +252,10 @@ class Takeovers:
         return [Write(replace(record, owner=me, home=home, epoch=record.epoch + 1))]
 
     def _is_forgotten(self, now: float, home: BranchId) -> bool:
-        """Tell whether a home is not expected back, so that another takes its place.
+        """Return whether a home is not expected back, so that another branch replaces it.
 
-        A branch that nobody knows is gone for good only after days: after a power cut the first
-        branch that is up knows nobody, and shall not become the home of everything.
+        An unknown branch counts as gone only after days. After a power cut, the first branch to
+        start knows no others, and must not become the home of every instance.
         """
         assert self._began is not None
         since = max(self._view.state_since(home), self._began)
@@ -276,7 +276,7 @@ class Takeovers:
     def _put_off(
         self, now: float, takeover: _Takeover, pause_s: float, cause: str, reason: str
     ) -> list[Action]:
-        """Leave an orphan alone for a while; say why, unless that is what was said before."""
+        """Postpone a takeover, and report the reason unless it is the same as last time."""
         record = takeover.record
         self._takeovers.pop(record.name, None)
         last = self._pauses.get(record.name)

@@ -1,1 +1,1 @@
-"""The sockets of the cluster: ZeroMQ between branches that know each other, UDP to get there."""
+"""The sockets of the cluster: ZeroMQ between branches, and UDP to discover them."""

@@ -1,15 +1,15 @@
 """One ZeroMQ socket: its options, and how it is read and written without blocking the process.
 
-Laws of this file:
+Laws:
 
-* Every operation is non-blocking. ``zmq.green`` is not used: its blocking operations kill one
-  another where two greenlets meet on one socket, and nothing here blocks.
-* One greenlet reads. Whoever has a message writes it at once, or it is dropped.
-* ZeroMQ's descriptor tells of a change once, and any operation may swallow that. So the reader
-  reads until there is nothing, and after every send the socket is asked what can be done now.
-* A reader gives way at least every ``SLICE_S`` and every ``MESSAGES_MAX`` messages, since
-  receiving what is there already never switches. It does so by a timer: ``sleep(0)`` comes back
-  up to fifty times before gevent looks at timers and descriptors.
+* Every operation is non-blocking. ``zmq.green`` is not needed for that, and its blocking operations
+  break when two greenlets use one socket.
+* One greenlet reads. A sender writes its message at once, or the message is dropped.
+* ZeroMQ's descriptor is edge-triggered, and any operation may consume the edge. So the reader reads
+  until the socket is empty, and every send checks the socket's events afterwards.
+* The reader yields at least every ``SLICE_S`` and every ``MESSAGES_MAX`` messages, because
+  receiving a waiting message never switches greenlets. It yields with a timer, because ``sleep(0)``
+  returns up to fifty times before gevent checks timers and descriptors.
 """
 
 from __future__ import annotations
@@ -30,43 +30,44 @@ logger = logging.getLogger(__name__)
 Socket = zmq.Socket[bytes]
 Context = zmq.Context[Socket]
 
-#: Bytes of one frame at most. A connection that brings more is closed by ZeroMQ.
+#: The maximum size of a frame. ZeroMQ closes a connection that sends a larger one.
 FRAME_BYTES_MAX = 1024 * 1024
 
 #: Connections that wait to be accepted.
 BACKLOG = 1024
 #: Messages that wait in the pipe to one peer; those that do not fit are dropped.
 SENT_WAITING_MAX = 256
-#: Messages of one peer that wait to be read; then its connection is not read either, and what it
-#: sends waits with it. Each may have a megabyte, and a peer may send faster than is read here.
+#: The most messages of one peer that wait to be read. Beyond that, its connection is not read, so
+#: further messages wait at the peer. Each may have a megabyte, and a peer may send faster than this
+#: branch reads.
 RECEIVED_WAITING_MAX = 32
-#: The subscriber stalls with the hub, and a publisher says a handful of things a second.
+#: A subscriber stalls with the hub, and a publisher sends only a few messages a second.
 SUB_WAITING_MAX = 64
 
-#: A peer's machine that is gone says nothing, so both ends have the system look after a connection:
-#: it asks after so long without a word, so often, and gives up what is not acknowledged in time.
-#: ZeroMQ's own heartbeats do so too, but they take a connection whose messages wait to be read for
-#: a dead one, and then libzmq (4.3.5) aborts the process: its issue 3937, ``_input_stopped``.
+#: A dead machine does not close its connections, so both ends use TCP keepalive: the idle time and
+#: probe interval, the number of probes, and the timeout for unacknowledged data. ZeroMQ's own
+#: heartbeats mistake a connection with unread messages for a dead one, and libzmq 4.3.5 then aborts
+#: the process (its issue 3937, ``_input_stopped``).
 KEEPALIVE_S = 2
 KEEPALIVE_PROBES = 2
 SILENCE_S_MAX = 6.0
 HANDSHAKE_S = 5.0
-#: The system's own patience is two minutes, which would outlast most partitions.
+#: The system's connect timeout is two minutes, which would outlast most partitions.
 CONNECT_S = 3.0
 RECONNECT_S_MIN = 0.25
 RECONNECT_S_MAX = 4.0
 
-#: What CURVE adds to a frame, and room.
+#: The bytes that CURVE adds to a frame, with a margin.
 _OVERHEAD_BYTES = 64
 
-#: Frames of one message at most; what has more is thrown away frame by frame.
+#: The most frames in a message. A longer message is discarded frame by frame.
 FRAMES_MAX = 8
-#: Bytes of all frames of a message at most.
+#: The maximum size of all frames of a message together.
 MESSAGE_BYTES_MAX = 2 * 1024 * 1024
-#: What a ROUTER socket puts before a message, the name of its peer, is at most so long.
+#: The maximum length of the peer's id, which a ROUTER socket puts before a message.
 ROUTING_ID_BYTES_MAX = 255
 
-#: A reader gives way to others after so long, or so many messages or frames.
+#: A reader yields to other greenlets after this many seconds, or this many messages or frames.
 SLICE_S = 0.01
 MESSAGES_MAX = 64
 
@@ -97,9 +98,9 @@ def new_socket(context: Context, kind: int) -> Socket:
 
 
 def connect(socket: Socket, target: str) -> None:
-    """Connect a socket to a numeric endpoint; it happens by and by."""
-    # With this option set, ZeroMQ would make IPv6 sockets for IPv4 too, which fails where the
-    # machine has no IPv6. It counts for the connections made after it.
+    """Connect a socket to a numeric endpoint, asynchronously."""
+    # With this option set, ZeroMQ also uses IPv6 sockets for IPv4, which fails on a machine without
+    # IPv6. The option applies to later connections.
     socket.ipv6 = "[" in target
     socket.connect(target)
 
@@ -116,7 +117,7 @@ class Traffic:
         dropped: Messages that could not be sent: no connection, no room, too large.
         oversized: Messages thrown away because they had too many frames or bytes.
         denied: Connections that ended before the peer had shown the cluster's key.
-        beacons_refused: Beacons in the cluster's name that were not made with its secret.
+        beacons_refused: Beacons with the cluster's name that were not signed with its secret.
     """
 
     received: int = 0
@@ -129,7 +130,7 @@ class Traffic:
 
 
 def is_sendable(frames: Sequence[bytes]) -> bool:
-    """Tell whether a peer would take a message; it would close the connection otherwise."""
+    """Return whether a message is within a peer's limits; exceeding them can end a connection."""
     sizes = [len(frame) for frame in frames]
     return (
         0 < len(sizes) <= FRAMES_MAX
@@ -141,8 +142,8 @@ def is_sendable(frames: Sequence[bytes]) -> bool:
 class SocketChannel:
     """A socket and the greenlet that reads it.
 
-    ``take`` takes a message in, and neither waits nor raises. ``on_change`` is called when the
-    socket may have come to have room, too.
+    ``take`` handles a received message, and must not block or raise. ``on_change`` is called
+    whenever the socket may have become writable.
     """
 
     def __init__(
@@ -173,7 +174,7 @@ class SocketChannel:
         self._reader = gevent.spawn(self._read)
 
     def send(self, frames: Sequence[bytes]) -> bool:
-        """Write a message if that can be done now; return whether it was."""
+        """Send a message if that is possible without blocking; return whether it was sent."""
         if self.closed:
             return False
         sent = self._send(frames)
@@ -184,7 +185,7 @@ class SocketChannel:
         return sent
 
     def close(self, linger_s: float = 0.0) -> None:
-        """Close the socket; what was sent has ``linger_s`` to go, and the reader ends by itself."""
+        """Close the socket, with ``linger_s`` for pending messages. The reader ends by itself."""
         if self.closed:
             return
         self.closed = True
@@ -201,7 +202,7 @@ class SocketChannel:
         try:
             self._socket.send_multipart(frames, zmq.NOBLOCK)
         except zmq.ZMQError as exc:
-            # EAGAIN: no room, or nobody connected. EHOSTUNREACH: the peer is gone.
+            # EAGAIN: the queue is full or no peer is connected. EHOSTUNREACH: the peer is gone.
             if exc.errno not in {zmq.EAGAIN, zmq.EHOSTUNREACH}:
                 self._warn("sending on %s failed: %s", self._name, exc)
             return False
@@ -230,7 +231,7 @@ class SocketChannel:
             self._slice.give_way()
 
     def _receive(self) -> list[bytes] | None:
-        """Return a message, an empty one if it was thrown away, None if there is none."""
+        """Return the next message, an empty list if it was discarded, or None if there is none."""
         frames: list[bytes] = []
         count = size = 0
         more = True
@@ -240,7 +241,7 @@ class SocketChannel:
             except zmq.Again:
                 return None
             except zmq.ZMQError:
-                if self.closed:  # while it gave way
+                if self.closed:  # closed while the reader yielded
                     return None
                 raise
             count, size = count + 1, size + len(frame)

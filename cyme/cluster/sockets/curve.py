@@ -1,11 +1,11 @@
-"""CURVE: who has the secret of the cluster is admitted, nobody else.
+"""CURVE security: admits only peers that have the secret of the cluster.
 
-All branches of a cluster use one Curve25519 pair, derived from the secret and the cluster's name.
-A client must know the pair's public key to be understood at all, and show that it holds the
-private one. Clusters that share a secret by accident still have different pairs.
+All branches of a cluster use one Curve25519 key pair, derived from the secret and the cluster's
+name. A client must know the public key to start a handshake, and prove that it has the private key.
+Clusters that share a secret by accident still have different pairs.
 
-ZeroMQ asks whether a client's key is admitted at an address in the process (RFC 27, ZAP). Where
-nobody answers there it would let everybody in, so the sockets demand an answer.
+ZeroMQ asks an in-process handler whether a client's key is admitted (RFC 27, ZAP). Without a
+handler it would admit every client, so the sockets require the handler's answer.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _REFUSALS = (zmq.EVENT_HANDSHAKE_FAILED_PROTOCOL, zmq.EVENT_HANDSHAKE_FAILED_AUT
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """What is derived from the secret of a cluster.
+    """The keys that are derived from the secret of a cluster.
 
-    ``private`` and ``public`` are a pair in ZeroMQ's printable form; beacons are authenticated with
-    ``beacon``, 32 bytes.
+    ``private`` and ``public`` are a pair in ZeroMQ's Z85 encoding. ``beacon`` has 32 bytes, and
+    authenticates beacons.
     """
 
     private: bytes = field(repr=False)
@@ -59,14 +59,14 @@ class Keys:
         socket.curve_secretkey = self.private
 
     def secure_server(self, socket: Socket) -> None:
-        """Have a socket that binds admit those alone who have the key."""
+        """Make a listening socket admit only clients that have the key."""
         self.secure(socket)
         socket.curve_server = True
         socket.zap_domain = _ZAP_DOMAIN
         socket.setsockopt(zmq.ZAP_ENFORCE_DOMAIN, 1)
 
     def secure_client(self, socket: Socket) -> None:
-        """Have a socket that connects talk to those alone who have the key."""
+        """Make a connecting socket accept only servers that have the key."""
         self.secure(socket)
         socket.curve_serverkey = self.public
 
@@ -79,11 +79,11 @@ def _derived(secret: bytes, purpose: bytes, cluster: str) -> bytes:
 class Admission(SocketChannel):
     def __init__(self, context: Context, keys: Keys) -> None:
         self._admitted = bytes(z85.decode(keys.public))
-        # ROUTER where RFC 27 says REP: it cannot get out of step.
+        # RFC 27 specifies REP, but a ROUTER cannot get out of step.
         socket = context.socket(zmq.ROUTER)
         socket.linger = 0
         socket.bind(ZAP_ENDPOINT)
-        # It has counters of its own: questions are no messages of the cluster.
+        # Separate counters, because ZAP requests are not messages of the cluster.
         super().__init__(
             socket, self._answer, traffic=Traffic(), name="admission", frames_max=_REQUEST_FRAMES
         )
@@ -105,9 +105,9 @@ class Admission(SocketChannel):
 class Refusals(SocketChannel):
     """Counts the connections to a socket that were refused, and logs them.
 
-    A peer with another secret is refused before anybody is asked about its key, so ZeroMQ's own
-    account of its handshakes is read. A peer that gives up by itself, as one without CURVE may,
-    is counted too; but so is one that merely looked whether the port is open, hence no warning.
+    A peer with another secret is refused before the ZAP request, so this class reads ZeroMQ's
+    monitor events. A peer that abandons the handshake, as one without CURVE may, is counted too. It
+    causes no warning, because a port check looks the same.
     """
 
     def __init__(self, context: Context, watched: Socket, traffic: Traffic) -> None:
@@ -117,13 +117,13 @@ class Refusals(SocketChannel):
         watched.monitor(account, sum(_REFUSALS) + zmq.EVENT_HANDSHAKE_FAILED_NO_DETAIL)
         socket = context.socket(zmq.PAIR)
         socket.linger = 0
-        # Without a limit: where there is no room ZeroMQ would wait, and all connections with it.
+        # No limit, because a full queue would block ZeroMQ and all its connections.
         socket.rcvhwm = 0
         socket.connect(account)
         super().__init__(socket, self._refused, traffic=Traffic(), name="refusals")
 
     def close(self, linger_s: float = 0.0) -> None:
-        """Cease to count; to be called before the watched socket is closed."""
+        """Stop counting. Call this before closing the watched socket."""
         self._watched.disable_monitor()
         super().close(linger_s)
 

@@ -1,8 +1,7 @@
 """DEALER sockets: the calling ends of connections to the ROUTER sockets of other branches.
 
-A message waits for its connection a short while and no longer: ZeroMQ by itself would keep it
-until the peer is back, be that an hour later, and a call would be performed that nobody waits
-for.
+A message waits only briefly for its connection. ZeroMQ would keep it until the peer returns, even
+an hour later, and the peer would then perform a call whose caller has given up.
 """
 
 from __future__ import annotations
@@ -32,24 +31,24 @@ from cyme.greenlets.rate_limit import RateLimit
 
 logger = logging.getLogger(__name__)
 
-#: Connections at a time. An answer comes back by the connection of its question, so there have to
-#: be more than branches that are asked at once.
+#: The most open connections. An answer returns over the connection of its request, so this must
+#: exceed the number of branches that are called at once.
 DEALERS_MAX = 256
-#: A connection that was not used for so long is closed.
+#: A connection that was idle for this many seconds is closed.
 IDLE_S = 60.0
 
-#: What a message waits for its connection at most, and how many may, for one connection.
+#: The limits of the messages that wait for one connection: seconds, number and bytes.
 WAIT_S = 3.0
 WAITING_MAX = 64
 WAITING_BYTES_MAX = 2 * 1024 * 1024
 
-#: What was sent by a connection that gives way to another has that long to go.
+#: The seconds that an evicted connection has to send its pending messages.
 _LINGER_S = 1.0
-#: What the greenlets of closed connections have to end, which they do at once.
+#: The timeout for the greenlets of closed connections, which normally end at once.
 _END_S = 1.0
 _WARN_PERIOD_S = 60.0
 
-#: Takes the endpoint of a connection, and a message that came by it.
+#: Called with the endpoint of a connection and a message that arrived on it.
 TakeDirected = Callable[[str, Sequence[bytes]], None]
 
 
@@ -57,7 +56,7 @@ class Dealer(SocketChannel):
     """A connection to the ROUTER socket at one endpoint."""
 
     def __init__(self, socket: Socket, take: Take, traffic: Traffic) -> None:
-        # Room there is only while a connection stands, so nothing old is sent after a break.
+        # Queue messages only while connected, so that no stale ones are sent after a reconnect.
         socket.immediate = True
         self._take_answer = take
         self._target: str | None = None
@@ -69,7 +68,7 @@ class Dealer(SocketChannel):
         self.used_at = time.monotonic()
 
     def aim(self, target: str | None) -> None:
-        """Connect to a numeric endpoint, and no more to the one before; None changes nothing."""
+        """Connect to a numeric endpoint in place of the previous one; None changes nothing."""
         if target is None or target == self._target:
             return
         if self._target is not None:
@@ -78,7 +77,7 @@ class Dealer(SocketChannel):
         connect(self._socket, target)
 
     def send_soon(self, frames: Sequence[bytes]) -> None:
-        """Send a message as soon as the connection stands."""
+        """Send a message as soon as the connection is established."""
         self.used_at = time.monotonic()
         self._send_waiting()
         if not self._waiting and self.send(frames):
@@ -140,7 +139,7 @@ class Dealers:
             dealer.send_soon(frames)
 
     def tend(self) -> None:
-        """Close what idles, and drop what has waited too long; to be called every second."""
+        """Close idle connections and drop expired messages. Call this every second."""
         now = time.monotonic()
         for endpoint, dealer in list(self._dealers.items()):
             if now > dealer.used_at + IDLE_S:
@@ -182,10 +181,10 @@ class Dealers:
         return dealer
 
     def _routing_id(self, endpoint: str) -> bytes:
-        """Return what the peer knows this connection by.
+        """Return the id by which the peer knows this connection.
 
-        It is kept over breaks of the connection, so that answers still arrive, and differs
-        between endpoints, since two may lead to the same ROUTER.
+        The id survives reconnects, so that answers still arrive. It differs between endpoints,
+        because two of them may lead to the same ROUTER.
         """
         return b"C" + hashlib.blake2b(endpoint.encode(), key=self._nonce, digest_size=16).digest()
 

@@ -1,15 +1,15 @@
-"""The beacon: branches of one cluster find each other on a machine and on a network.
+"""Beacons, by which the branches of a cluster discover each other on a machine or network.
 
-Each says where its ROUTER socket is, a few times quickly at its start, then every two seconds. Who
-hears a newcomer greets it there. What is said is no secret, and worth nothing to who cannot
-connect; the code at its end keeps strangers from sending branches after addresses.
+Each branch announces the endpoint of its ROUTER socket: a few times quickly at its start, then
+every two seconds. A branch that hears a newcomer greets it there. The endpoint is not secret, and
+is useless without the key. The HMAC prevents strangers from directing branches to other addresses.
 
 A beacon is at most ``DATAGRAM_BYTES_MAX`` long::
 
     magic (4) | cluster tag (8) | nonce (8) | length (1) and endpoint | HMAC-SHA256 (32)
 
-The tag is a hash of the cluster's name, so beacons of other clusters are passed over cheaply. The
-nonce is drawn at the start of a branch: by it a branch knows its own beacon.
+The tag is a hash of the cluster's name, so beacons of other clusters are skipped cheaply. Each
+branch generates a nonce at its start, to recognize its own beacons.
 """
 
 from __future__ import annotations
@@ -38,17 +38,17 @@ logger = logging.getLogger(__name__)
 FIRST_S = (0.0, 0.2, 0.4)
 PERIOD_S = 2.0
 JITTER = 0.2
-#: So many branches are heard at the full rate; with more, each speaks the less often.
+#: With more branches than this, each sends beacons proportionally less often.
 CROWD = 10
 
-#: A branch that was not heard for so many periods is not counted any more.
+#: A branch that was silent for this many periods is no longer counted.
 FORGET_PERIODS = 5
-#: An endpoint is handed on at most so often: it may be heard on many networks.
+#: The least time between two reports of one endpoint, which may be heard on several networks.
 FOUND_PERIOD_S = 1.0
 
-#: So many endpoints are remembered.
+#: The most endpoints that are remembered.
 HEARD_MAX = 1024
-#: Datagrams taken in a row; whoever sends more is read no faster than ``BREATH_S`` allows.
+#: After this many datagrams the reader pauses for ``BREATH_S``, which limits the cost of a flood.
 BURST_MAX = 64
 BREATH_S = 0.02
 
@@ -77,12 +77,12 @@ class Signature:
         return said + self._code(said)
 
     def is_of_cluster(self, datagram: bytes) -> bool:
-        """Tell whether a datagram calls itself a beacon of this cluster, of another branch."""
+        """Return whether a datagram claims to be a beacon of another branch of this cluster."""
         nonce = datagram[len(self._head) : _HEAD_BYTES - 1]
         return datagram.startswith(self._head) and nonce != self.nonce
 
     def endpoint(self, datagram: bytes) -> str | None:
-        """Return the endpoint in a beacon, None if it was not made with the secret."""
+        """Return the endpoint in a beacon; None if the beacon is invalid or wrongly signed."""
         said, code = datagram[:-_CODE_BYTES], datagram[-_CODE_BYTES:]
         if len(said) < _HEAD_BYTES or not hmac.compare_digest(code, self._code(said)):
             return None
@@ -97,9 +97,9 @@ class Signature:
 
 
 class Beacon:
-    """Announces a branch and hears the others.
+    """Announces a branch, and listens for other branches.
 
-    ``found`` is called with the endpoints of others, and neither waits nor raises.
+    ``found`` is called with their endpoints, and must not block or raise.
     """
 
     def __init__(
@@ -116,7 +116,7 @@ class Beacon:
         self._datagram = signature.beacon(endpoint)
         self._found = found
         self._traffic = traffic
-        self._heard: dict[str, float] = {}  # when each endpoint was handed on last
+        self._heard: dict[str, float] = {}  # when each endpoint was last reported
         self._refreshed_at = float("-inf")
         self._works: bool | None = None
         self._greenlets = Group()
@@ -129,14 +129,14 @@ class Beacon:
         self._greenlets.kill(timeout=_STOP_S)
         self._multicast.close()
 
-    # --- speaking -------------------------------------------------------------------------------
+    # --- sending --------------------------------------------------------------------------------
 
     def _speak(self) -> None:
         for pause_s in FIRST_S:
             gevent.sleep(pause_s)
             self._announce()
         while True:
-            chance = random.uniform(1 - JITTER, 1 + JITTER)  # noqa: S311 - no secret hangs on it
+            chance = random.uniform(1 - JITTER, 1 + JITTER)  # noqa: S311 - not used for secrets
             gevent.sleep(self._period_s() * chance)
             self._announce()
 
@@ -174,7 +174,7 @@ class Beacon:
     def _period_s(self) -> float:
         return PERIOD_S * max(1.0, len(self._heard) / CROWD)
 
-    # --- hearing --------------------------------------------------------------------------------
+    # --- receiving ------------------------------------------------------------------------------
 
     def _hear(self, udp: Any) -> None:
         count = 0

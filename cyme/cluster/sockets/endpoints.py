@@ -1,8 +1,8 @@
 """Endpoints: ``tcp://host:port``, where host is a name, an IPv4 or a bracketed IPv6 address.
 
-ZeroMQ looks names up in the one thread that serves all connections, so a name server that does
-not answer would silence the branch. It is given numeric endpoints only, and names are looked up
-here, again and again, since an address may change while a connection is wanted.
+ZeroMQ resolves names in the one thread that serves all connections, so a silent name server would
+silence the branch. ZeroMQ therefore gets only numeric endpoints. This module resolves names, and
+does so repeatedly, because an address may change while it is in use.
 """
 
 from __future__ import annotations
@@ -26,26 +26,26 @@ logger = logging.getLogger(__name__)
 ENDPOINT_CHARS_MAX = 255
 PORT_MAX = 65_535
 
-#: Addresses that stand for all of this machine's; nobody can be told one of them.
+#: The wildcard addresses. They cannot be advertised to other branches.
 EVERYWHERE = frozenset({"", "*", "0.0.0.0", "::"})  # noqa: S104 - compared with, not bound
 
 _PREFIX = "tcp://"
 _HOST_NAME = re.compile(r"[A-Za-z0-9_]([A-Za-z0-9_.-]{0,251}[A-Za-z0-9_.])?", re.ASCII)
 
-# Of the networks kept for documentation (RFC 5737, RFC 3849): no route but the default one
-# leads there. Nothing is sent.
+# Addresses reserved for documentation (RFC 5737, RFC 3849), so only the default route leads there.
+# No packet is sent to them.
 _ELSEWHERE = ((socket.AF_INET, "198.51.100.1"), (socket.AF_INET6, "2001:db8::1"))
 
 
-#: A name is looked up again after so long, and forgotten when nobody wanted it for so long.
+#: The seconds after which a name is resolved again, and after which an unused name is forgotten.
 LOOK_UP_PERIOD_S = 15.0
 UNUSED_S = 60.0
 
 NAMES_MAX = 512
-#: So many look-ups are under way at a time. Each takes one of gevent's ten threads, which serve the
-#: files of the branch too, for as long as the name server takes.
+#: The most concurrent look-ups. Each blocks one of gevent's ten threads until the name server
+#: answers, and the branch needs those threads for its files too.
 LOOK_UPS_MAX = 4
-#: Of a name with several addresses so many are tried, each for so long.
+#: The most addresses of one name that are tried, and the timeout of each attempt.
 ADDRESSES_MAX = 4
 TRY_S = 1.0
 
@@ -57,10 +57,10 @@ def endpoint_of(host: str, port: int) -> str:
 
 
 def parsed(endpoint: str) -> tuple[str, int] | None:
-    """Return host and port of an endpoint, None if it is not one that may be connected to.
+    """Return the host and port of an endpoint; None if it is not safe to connect to.
 
-    Endpoints come from other branches, and ZeroMQ knows transports besides TCP, and more in an
-    address than a host.
+    Endpoints come from other branches. ZeroMQ would also accept transports other than TCP, and
+    addresses that contain more than a host.
     """
     if len(endpoint) > ENDPOINT_CHARS_MAX or not endpoint.startswith(_PREFIX):
         return None
@@ -82,7 +82,7 @@ def is_address(host: str) -> bool:
 
 
 def is_loopback(host: str) -> bool:
-    """Tell whether an address, or the name ``localhost``, is of the loopback network."""
+    """Return whether a host is a loopback address or the name ``localhost``."""
     return host == "localhost" or (is_address(host) and ipaddress.ip_address(host).is_loopback)
 
 
@@ -90,7 +90,7 @@ def bindable_address(host: str) -> str:
     """Return the numeric address of a host of this machine.
 
     Raises:
-        AddressUnavailable: There is none.
+        AddressUnavailable: The name does not resolve.
     """
     if host in EVERYWHERE:
         return "::" if host == "::" else "0.0.0.0"  # noqa: S104 - the user asks for it
@@ -102,15 +102,15 @@ def bindable_address(host: str) -> str:
         raise AddressUnavailable(
             f"{host!r} does not resolve to an address; use a name or address of this machine."
         ) from exc
-    # A name of both kinds, as localhost often is, means what more can reach.
+    # Prefer IPv4 if a name has both kinds, as localhost often does: more peers can reach it.
     return min((str(answer[4][0]) for answer in answers), key=lambda address: ":" in address)
 
 
 def advertised_host(bound: str) -> str:
-    """Return the host that others are told of a socket bound at ``bound``.
+    """Return the host to advertise for a socket that is bound at ``bound``.
 
-    Where it is bound everywhere, that is the address that the default route leaves from, or
-    the machine's name if there is no such route.
+    For a wildcard address, that is the source address of the default route, or the machine's name
+    if there is no such route.
     """
     if bound not in EVERYWHERE:
         return bound
@@ -127,7 +127,7 @@ def advertised_host(bound: str) -> str:
 
 @dataclass(slots=True)
 class _Name:
-    """An endpoint with a name in it; ``target`` is the numeric one, None until it is known."""
+    """An endpoint with a host name; ``target`` is the numeric one, None until it is resolved."""
 
     target: str | None
     used_at: float
@@ -135,7 +135,7 @@ class _Name:
 
 
 class Addresses:
-    """Knows the numeric endpoints of endpoints; ``on_change`` is called when one has changed."""
+    """Resolves endpoints to numeric ones, and calls ``on_change`` when a result changes."""
 
     def __init__(self, on_change: Callable[[], None]) -> None:
         self._on_change = on_change
@@ -160,7 +160,7 @@ class Addresses:
         return name.target
 
     def tend(self) -> None:
-        """Look up again what is due; to be called every second or so."""
+        """Resolve the names that are due, and forget unused ones. Call this about every second."""
         now = time.monotonic()
         for endpoint, name in list(self._names.items()):
             if now > name.used_at + UNUSED_S:
@@ -173,7 +173,7 @@ class Addresses:
 
     def _look_up(self, endpoint: str, name: _Name) -> None:
         if self._look_ups.full():
-            return  # the next time
+            return  # retried by the next tend()
         name.looked_up_at = time.monotonic()
         self._look_ups.spawn(self._find, endpoint, name)
 
@@ -182,12 +182,12 @@ class Addresses:
         assert place is not None, "it was parsed when it was asked for"
         host, port = place
         try:
-            # Encoded here, as gevent prints what a thread raises.
+            # Encode the name here, because gevent prints the exceptions of its threads.
             answers = getaddrinfo(host.encode("idna"), port, type=socket.SOCK_STREAM)
             found = list(dict.fromkeys(str(answer[4][0]) for answer in answers))[:ADDRESSES_MAX]
             target = endpoint_of(_answering(found, name.target, port), port)
         except (OSError, UnicodeError) as exc:
-            # What was known stays: the name server may be away while the branch is not.
+            # Keep the known address, because the branch may be up while the name server is down.
             if self._warning.take(time.monotonic()):
                 logger.warning("the address of %s cannot be found: %s", host, exc)
             return
@@ -197,7 +197,7 @@ class Addresses:
 
 
 def _answering(found: Sequence[str], known: str | None, port: int) -> str:
-    """Return which of several addresses takes connections; the first if none does.
+    """Return the first address that accepts connections, or the first of all if none does.
 
     ``localhost`` is often both 127.0.0.1 and ::1, and a branch listens to one of them.
     """

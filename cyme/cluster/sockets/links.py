@@ -1,4 +1,4 @@
-"""The sockets of one branch: PUB and SUB for what all hear, ROUTER and DEALER for what one does."""
+"""The sockets of a branch: PUB and SUB for broadcasts, ROUTER and DEALER for direct messages."""
 
 from __future__ import annotations
 
@@ -42,24 +42,24 @@ logger = logging.getLogger(__name__)
 
 TEND_PERIOD_S = 1.0
 
-#: What an end takes beyond what is given to messages on their way.
+#: The seconds allowed for closing, in addition to the time for pending messages.
 _END_S = 1.0
 
-#: A link leads to a peer of the ROUTER socket, whose name follows, or is the endpoint of a DEALER.
+#: A link is this prefix and the id of a ROUTER's peer, or else the endpoint of a DEALER.
 _ROUTER_LINK = b"R"
 
-#: So many branches are listened to at most.
+#: The most branches that are subscribed to.
 ENDPOINTS_MAX = 256
 
 _WARN_PERIOD_S = 60.0
 
 
 class ZmqLinks:
-    """Fulfils ``cyme.cluster.interfaces.Links`` over ZeroMQ and UDP, on the hub that opens it.
+    """Implements ``cyme.cluster.interfaces.Links`` over ZeroMQ and UDP, on the hub that opens it.
 
-    The ROUTER socket has the port, the PUB socket the one after it; with 0 both take free ones. An
-    empty host, ``*``, ``0.0.0.0`` and ``::`` are all addresses of this machine. Others are told to
-    connect to ``advertise``, unless that is None to the address that is bound.
+    The ROUTER socket binds ``port``, and the PUB socket the next port. With 0, both take free
+    ports. An empty host, ``*``, ``0.0.0.0`` and ``::`` mean all addresses of this machine. Other
+    branches connect to ``advertise``, or to the bound address if that is None.
     """
 
     def __init__(
@@ -89,8 +89,8 @@ class ZmqLinks:
         """Bind the sockets, so that the endpoints are known; nothing is read yet.
 
         Raises:
-            AddressUnavailable: The address cannot be bound, or what others are to be told of it
-                is no host; the message says what to do.
+            AddressUnavailable: The address cannot be bound, or the advertised host is invalid. The
+                message gives the remedy.
         """
         if self._bound is not None:
             return
@@ -101,7 +101,7 @@ class ZmqLinks:
             )
         self._address = bindable_address(self._host)
         if is_loopback(self._address) and not is_loopback(self._host):
-            # As Debian has it in /etc/hosts of the machine's own name.
+            # Debian's /etc/hosts maps the machine's own name to a loopback address.
             logger.warning(
                 "%s resolves to %s on this machine, which other machines cannot reach: give "
                 "--bind the machine's address, or 0.0.0.0",
@@ -119,7 +119,7 @@ class ZmqLinks:
         logger.info("the cluster %s reaches this branch at %s", self._cluster, self.calls_at)
 
     def start(self, inlet: Inlet) -> None:
-        """Begin to read, and to announce this branch by the beacon; opens it if need be."""
+        """Start reading and sending beacons; open the sockets first if necessary."""
         self.open()
         assert self._bound is not None, "it is open"
         self._bound.start(inlet)
@@ -161,7 +161,7 @@ class ZmqLinks:
             self._bound.listener.listen(endpoints)
 
     def _bound_for(self, frames: Sequence[bytes]) -> Bound | None:
-        """Return the sockets if they are open and peers take such a message, else drop it."""
+        """Return the sockets if they are open and the message is sendable; else count a drop."""
         if self._bound is not None and is_sendable(frames):
             return self._bound
         self.traffic.dropped += 1
@@ -175,7 +175,7 @@ class ZmqLinks:
 
 
 class SubListener(SocketChannel):
-    """Listens to the PUB sockets of the branches that it is told of, and to no others."""
+    """The SUB socket. It connects to exactly the endpoints last passed to ``listen``."""
 
     def __init__(
         self,
@@ -211,11 +211,11 @@ class SubListener(SocketChannel):
 class Bound:
     """All sockets of a branch and the greenlets that read them.
 
-    PUB is not XPUB: nobody asks who subscribes, and XPUB keeps whatever subscribers send until
-    it is read.
+    The publisher is PUB and not XPUB. The subscriptions are not needed, and XPUB would buffer
+    everything that subscribers send until it is read.
 
     Attributes:
-        ports: Those of the ROUTER and of the PUB socket.
+        ports: The ports of the ROUTER and the PUB socket.
 
     Raises:
         AddressUnavailable: A socket cannot be bound.
@@ -223,7 +223,7 @@ class Bound:
 
     def __init__(self, host: str, port: int, *, keys: Keys, traffic: Traffic) -> None:
         self._traffic = traffic
-        self._inlet: Inlet  # known when reading begins
+        self._inlet: Inlet  # set by start()
         self._tending = PeriodicTask(
             self._tend, period_s=TEND_PERIOD_S, what="maintaining the sockets"
         )
@@ -259,7 +259,7 @@ class Bound:
         self._tending.start()
 
     def stop(self, timeout_s: float) -> None:
-        """Close all sockets; what was sent has ``timeout_s`` to go."""
+        """Close all sockets, and allow ``timeout_s`` for pending messages to be sent."""
         deadline = time.monotonic() + timeout_s
         self._tending.stop(_END_S)
         self._addresses.stop()
@@ -300,7 +300,7 @@ class Bound:
         self.listener.aim()
 
     def _end_context(self, deadline: float) -> None:
-        """Wait in a thread until ZeroMQ has ended: by itself that would hold up the process."""
+        """Terminate the ZeroMQ context in a thread, because that call blocks."""
         threads = ThreadPool(1)
         ended = threads.spawn(self._context.term)
         ended.wait(max(0.0, deadline - time.monotonic()))

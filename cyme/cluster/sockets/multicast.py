@@ -13,7 +13,7 @@ from gevent import socket as green
 from cyme.cluster.sockets.endpoints import EVERYWHERE, is_loopback
 from cyme.lazy_dataclasses import dataclass
 
-#: Of the ranges for use within an organisation (RFC 2365) and on a link (RFC 4291).
+#: Groups in the organization-local range (RFC 2365) and the link-local range (RFC 4291).
 GROUP = "239.255.99.121"
 GROUP_IPV6 = "ff02::6379:6d65"
 PORT = 9921
@@ -24,17 +24,17 @@ PLACES_MAX = 64
 #: Datagrams never leave the link.
 _HOPS = 1
 
-# Linux hands a socket the multicast of all memberships of the machine, unless told not to
-# (ip(7), ipv6(7)); the module lacks the names.
+# By default, Linux delivers the multicast of all the machine's memberships to a socket (ip(7),
+# ipv6(7)). The socket module lacks the names of the options that turn this off.
 _IP_MULTICAST_ALL = 49
 _IPV6_MULTICAST_ALL = 29
 
 
 @dataclass(frozen=True, slots=True)
 class Interface:
-    """An interface to speak and to listen on; IPv4 goes by the address, IPv6 by the index.
+    """An interface for multicast. IPv4 identifies it by its address, and IPv6 by its index.
 
-    One that was taken down and set up again has another index.
+    An interface that was recreated has another index.
     """
 
     family: socket.AddressFamily
@@ -43,7 +43,7 @@ class Interface:
 
 
 def places(bound: str) -> set[Interface]:
-    """Return where a branch bound at a numeric address, or everywhere, is to be found."""
+    """Return the interfaces to use for a bound address, which is numeric or a wildcard."""
     if is_loopback(bound):
         # IPv6 has no multicast on the loopback interface.
         return {Interface(socket.AF_INET, "127.0.0.1")}
@@ -60,9 +60,9 @@ def places(bound: str) -> set[Interface]:
 
 
 class Multicast:
-    """Sends datagrams to a group and receives those of others, where a branch is bound.
+    """Sends and receives the datagrams of a group, on the interfaces where a branch is bound.
 
-    Every interface has a socket of its own: Linux lets one socket join on twenty interfaces
+    Each interface has its own socket. Linux lets one socket join on only twenty interfaces
     (``net.ipv4.igmp_max_memberships``), and a machine with containers may have more.
     """
 
@@ -72,18 +72,18 @@ class Multicast:
         self._sockets: dict[Interface, socket.socket] = {}
 
     def refresh(self) -> Sequence[socket.socket]:
-        """Return sockets on interfaces that are new, to be read; those of others are closed."""
+        """Open sockets on new interfaces and return them; close those of vanished interfaces."""
         present = places(self._bound)
         for place in self._sockets.keys() - present:
             self._sockets.pop(place).close()
         new = present - self._sockets.keys()
         for place in new:
-            with suppress(OSError):  # it is tried again the next time
+            with suppress(OSError):  # retried by the next refresh
                 self._sockets[place] = _opened(place, self._port)
         return [self._sockets[place] for place in new & self._sockets.keys()]
 
     def send(self, datagram: bytes) -> int:
-        """Send a datagram everywhere; return in how many places it was taken."""
+        """Send a datagram on all interfaces; return on how many that succeeded."""
         sent = 0
         for place, udp in self._sockets.items():
             with suppress(OSError):
