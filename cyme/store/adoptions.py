@@ -16,12 +16,12 @@ from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)
 
-#: A branch remembers this many; the oldest ones go first.
+#: The most adoptions that a branch remembers. The oldest are dropped first.
 ADOPTIONS_MAX: Final = 200
 
 
 class AdoptionFile:
-    """Keeps adoptions by their instances; without a path, in memory alone. One writer at a time."""
+    """Stores adoptions by instance; only in memory if there is no path. One writer at a time."""
 
     def __init__(self, path: Path | None = None) -> None:
         self._path = path

@@ -1,9 +1,9 @@
-"""The tasks that were cancelled: their ids, in a file that workers read before they take a task.
+"""The ids of cancelled tasks, in a file that workers read before they accept a task.
 
-The format of the file is that of ``cyme.tasks.cancelled_tasks``. Laws:
+``cyme.tasks.cancelled_tasks`` defines the format of the file. Laws:
 
-* an id is in the file before it is known here;
-* there are ``COUNT_MAX`` at most, and none older than ``KEPT_S``: the oldest go.
+* An id is in the file before it is visible in memory.
+* At most ``COUNT_MAX`` ids are kept, and none older than ``KEPT_S``. The oldest are dropped first.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ _NUMBER: Final = re.compile(r"[0-9]+(\.[0-9]+)?")
 
 
 class CancelledTasks:
-    """When tasks were cancelled, by their ids; in memory alone without a path."""
+    """The cancellation times of tasks, by id; only in memory if there is no path."""
 
     def __init__(self, path: Path | None, clock: Clock) -> None:
         self._path = path
@@ -45,7 +45,7 @@ class CancelledTasks:
         return task_id in self._moments
 
     def load(self) -> None:
-        """Read the file; what cannot be read is learnt from other branches."""
+        """Read the file. Ids that cannot be read are recovered from other branches."""
         if self._path is None:
             return
         try:
@@ -60,11 +60,11 @@ class CancelledTasks:
         self._know(self._kept(moments))
 
     def add(self, moments: Mapping[str, float], *, renews: bool = False) -> list[str]:
-        """Take in when tasks were cancelled; return the ids that were not known.
+        """Add the cancellation times of tasks; return the ids that were new.
 
-        With ``renews`` a known id gets its new moment, so that it is among the last to go.
+        With ``renews``, a known id gets the new time, so that it expires later.
 
-        Raises ``StorageUnavailable`` if the file cannot be written; nothing changed then.
+        Raises ``StorageUnavailable``, and changes nothing, if the file cannot be written.
         """
         with self._writing:
             new = {each: at for each, at in moments.items() if each not in self._moments}
@@ -90,11 +90,11 @@ class CancelledTasks:
 
     @property
     def digest(self) -> str:
-        """What is the same for all who know the same ids."""
+        """A digest of the ids, equal on all branches that know the same ids."""
         return f"{self._digest:x}"
 
     def page(self, after: tuple[float, str], count: int) -> list[tuple[float, str]]:
-        """Return moments and ids that follow one, in their order."""
+        """Return up to ``count`` pairs of time and id that come after ``after``, in order."""
         later = ((at, task_id) for task_id, at in self._moments.items() if (at, task_id) > after)
         return sorted(later)[:count]
 

@@ -1,6 +1,6 @@
-"""Small files that are replaced as a whole, files that lock others out, and where they are.
+"""Helpers for files: atomic replacement, locks, permissions and the state directory.
 
-It loads the standard library alone: the ``cyme`` command needs it before it does anything else.
+This module imports only the standard library, because the ``cyme`` command needs it at its start.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from pathlib import Path
 
 
 def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
-    """Return where the branches of a user keep what they share; None for one without a home."""
+    """Return the state directory that a user's branches share; None if the user has no home."""
     base = Path(environ.get("XDG_STATE_HOME", ""))
     if not base.is_absolute():
         try:
@@ -25,7 +25,7 @@ def usual_state_dir(environ: Mapping[str, str]) -> Path | None:
 
 
 def replace_file(path: Path, text: str) -> None:
-    """Have a private file hold a text, durably; readers see all of it, or what was there before."""
+    """Replace the content of a private file, atomically and durably."""
     fresh = path.with_name(f".{path.name}.{os.getpid()}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC | os.O_NOFOLLOW
     try:
@@ -44,16 +44,16 @@ def replace_file(path: Path, text: str) -> None:
 
 
 def _give_to_owner_of(directory: Path, descriptor: int) -> None:
-    """Have what root writes belong to the user whose directory it is, who has to read it."""
+    """When running as root, give a file to the directory's owner, who must be able to read it."""
     owner = directory.stat()
     if os.geteuid() == 0 != owner.st_uid:
         os.fchown(descriptor, owner.st_uid, owner.st_gid)
 
 
 def is_private(status: os.stat_result) -> bool:
-    """Tell whether a file is for this user alone.
+    """Return whether other users have no access to a file.
 
-    Where root has put it there, as Kubernetes does with secrets, a group of the user may read it.
+    If root owns the file, as with Kubernetes secrets, one of this user's groups may read it.
     """
     others = stat.S_IRWXG | stat.S_IRWXO
     if status.st_uid == 0 != os.geteuid() and status.st_gid in {os.getegid(), *os.getgroups()}:
@@ -62,7 +62,7 @@ def is_private(status: os.stat_result) -> bool:
 
 
 def flush(path: Path) -> None:
-    """Make sure that a file, or what the files of a directory are called, is on the disk."""
+    """Flush a file, or the entries of a directory, to the disk."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
@@ -71,10 +71,10 @@ def flush(path: Path) -> None:
 
 
 def lock_file(path: Path) -> int:
-    """Lock a file, which is made if need be, and return the descriptor that holds the lock.
+    """Lock a file, creating it if necessary, and return the descriptor that holds the lock.
 
-    The lock goes with the process, however that ends, and is not inherited by programs that it
-    starts. Raises ``BlockingIOError`` if another process holds it.
+    The lock is released however the process ends, and programs that the process starts do not
+    inherit it. Raises ``BlockingIOError`` if another process holds the lock.
     """
     flags = os.O_RDWR | os.O_CREAT | os.O_CLOEXEC | os.O_NOFOLLOW
     descriptor = os.open(path, flags, 0o600)

@@ -1,6 +1,6 @@
 """All records in memory, and the indexes that make reading them cheap.
 
-Nothing here waits or switches greenlets. What is read is never older than what was put last.
+No method blocks or switches greenlets. A read always sees the latest write.
 """
 
 from __future__ import annotations
@@ -13,14 +13,14 @@ from cyme.models.records import App, BranchId, Instance, Policy, Queue, Record, 
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 
-#: What the names of records are unique in: their kind, and for some kinds their app.
+#: The namespace of a record's name: its kind, and for some kinds its app.
 _Room = tuple[type[Record], str]
 
 
 class RecordIndex:
     """The records of the cluster as the branch ``branch_id`` knows them.
 
-    Lists are sorted by name. What was deleted is returned by ``..._or_tombstone`` alone.
+    Lists are sorted by name. Of the getters by name, only ``..._or_tombstone`` returns tombstones.
     """
 
     def __init__(self, branch_id: str) -> None:
@@ -123,11 +123,11 @@ class RecordIndex:
         return [record for room in self._rooms.values() for record in room.values()]
 
     def same(self, record: Record) -> Record | None:
-        """Return what is known under the key of a record, be it a tombstone; None if nothing is."""
+        """Return the known record or tombstone with the same key, or None."""
         return self._rooms.get(_room_of(record), {}).get(record.name)
 
     def count(self, kind: type[Record], *, deleted: bool) -> int:
-        """Return how many records of a kind there are: the tombstones, or the others."""
+        """Return the number of tombstones, or of live records, of a kind."""
         return self._counts[kind, deleted]
 
     def _all(self, kind: type[R], app: str = "") -> Mapping[str, R]:
@@ -138,7 +138,7 @@ class RecordIndex:
         return [instances[name] for name in sorted(names)]
 
     def _put(self, record: Record) -> None:
-        """Have a record take the place of the one of its key."""
+        """Add a record, replacing the one with the same key."""
         before = self.same(record)
         if before is not None:
             self._counts[type(before), before.deleted] -= 1
@@ -179,7 +179,7 @@ def _living(records: Mapping[str, R]) -> list[R]:
 
 
 def _drop(names: dict[str, set[str]], key: str, name: str) -> None:
-    """Remove a name from an index, and its set where that becomes empty."""
+    """Remove a name from an index, and remove its set if that becomes empty."""
     if key in names:
         names[key].discard(name)
         if not names[key]:

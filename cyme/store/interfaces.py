@@ -1,4 +1,4 @@
-"""Where records and tokens are kept."""
+"""The interfaces for storing records and tokens."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from cyme.models.records import Record
 class Store(Protocol):
     """Durable storage of records.
 
-    All methods raise ``StorageUnavailable`` (or ``StorageFull``) if the database cannot be written,
-    and nothing was, and ``DeadlineExceeded`` if it took too long, and whether it was written is not
-    known.
+    All methods raise ``StorageUnavailable`` (or ``StorageFull``) if the database cannot be written;
+    nothing was written then. They raise ``DeadlineExceeded`` on a timeout; the write may or may not
+    have happened then.
     """
 
     def load(self) -> Sequence[Record]:
@@ -27,26 +27,26 @@ class Store(Protocol):
         """
 
     def forget(self, records: Sequence[Record]) -> None:
-        """Remove tombstones that nobody needs any more; what lives again is left alone."""
+        """Remove expired tombstones, but not records that were created again."""
 
     def fault(self) -> str | None:
-        """Return why nothing can be written now, as far as is known; None if it can."""
+        """Return the known reason why the store cannot be written now, or None."""
 
 
 class TokenKeeping(Protocol):
-    """Where the tokens of this branch are kept; its methods may take as long as a disk does.
+    """Storage of this branch's tokens. Its methods may wait for the disk.
 
-    They raise ``StorageUnavailable`` if nothing can be written; nothing changed then.
+    They raise ``StorageUnavailable``, and change nothing, if the storage cannot be written.
     """
 
     def list(self) -> list[TokenInfo]:
         """Return all tokens by name."""
 
     def put(self, name: str, role: Role, secret: str | None) -> TokenMade:
-        """Make a token, or take one that was made elsewhere.
+        """Create a token, or import one that was created elsewhere.
 
-        Raises ``InvalidRequest``, ``Conflict`` with another of that name, or ``TooLarge``.
+        Raises ``InvalidRequest``, ``TooLarge``, or ``Conflict`` if another token has that name.
         """
 
     def revoke(self, name: str) -> None:
-        """Make a token worthless; raise ``NotFound`` if there is none of that name."""
+        """Revoke a token; raise ``NotFound`` if no token has that name."""

@@ -1,7 +1,7 @@
 """Locks by name, shared or exclusive, each with a deadline.
 
-Writers of different records do not wait for each other, so that the store can group their
-commits; writers of one record do, so that none of their changes is lost.
+Writers of different records do not wait for each other, so the store can group their commits.
+Writers of the same record take turns, so no change is lost.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ Key = tuple[str, ...]
 
 
 class Changes:
-    """Lets greenlets wait for a change. It costs next to nothing while nobody waits.
+    """Lets greenlets wait for a change. It costs almost nothing while there are no waiters.
 
     Unlike a condition it needs no lock, because a greenlet runs until it waits.
     """
@@ -44,17 +44,17 @@ class Changes:
 
 
 class Locks:
-    """A table of locks, each held by one alone or by many together."""
+    """A table of locks, each of which can be held exclusively or shared."""
 
     def __init__(self, clock: Clock) -> None:
         self._changes = Changes(clock)
         self._holders: dict[Key, int] = {}
         self._alone: set[Key] = set()
-        self._wanted: dict[Key, int] = {}  # by who waits to be alone, before new sharers
+        self._wanted: dict[Key, int] = {}  # exclusive waiters, which go before new sharers
 
     @contextmanager
     def hold(self, key: Key, *, alone: bool, deadline: float) -> Iterator[None]:
-        """Hold the key's lock, alone or together with others, or raise at a monotonic deadline."""
+        """Hold a key's lock, exclusively if ``alone``; raise at the monotonic ``deadline``."""
         if key not in self._holders and len(self._holders) >= KEYS_MAX:
             raise Overloaded("Too many writes are under way. Try again.", retry_after_s=1.0)
         if self._is_taken(key, alone):

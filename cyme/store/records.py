@@ -42,12 +42,12 @@ from cyme.store.locks import Changes
 
 logger = logging.getLogger(__name__)
 
-#: How long a tombstone is kept, so that a branch that was away cannot bring back what it marks.
+#: How long a tombstone is kept, so that a returning branch cannot revive the deleted record.
 TOMBSTONE_S = 7 * 24 * 3600.0
-#: Records of other branches that are merged at a time.
+#: The most records of other branches in one merge.
 MERGED_MAX = 1000
-#: With so many records of a kind none of other branches is merged beside them; with so many
-#: tombstones of a kind no other tombstone. What is deleted takes no room of what is not.
+#: Beyond this many records of a kind, new ones of other branches are not merged. Tombstones are
+#: counted separately against the same limit, so they take no room from live records.
 HELD_MAX: Mapping[type[Record], int] = {
     App: 10_000,
     Instance: 100_000,
@@ -57,12 +57,12 @@ HELD_MAX: Mapping[type[Record], int] = {
     Policy: 100_000,
 }
 
-#: Records are stamped with a clock that may be ahead of this one's by so much, in seconds.
+#: A record's stamp may be this many seconds ahead of this branch's clock.
 CLOCK_AHEAD_S_MAX = 24 * 3600.0
-#: What is dropped is logged so often, in seconds.
+#: The least time between two log lines about dropped records, in seconds.
 DROPPED_TOLD_PERIOD_S = 60.0
 _DROPPED = "records of other branches are dropped"
-#: What nobody waits for has so long, in seconds, until its turn comes.
+#: The timeout of background writes, including the wait for their turn, in seconds.
 _TURN_TIMEOUT_S = 30.0
 
 #: Called with the records as they were applied, and whether they were written by this branch.
@@ -74,9 +74,9 @@ ForgottenListener = Callable[[Sequence[Record]], None]
 
 
 class RecordStore(RecordIndex):
-    """The records of the cluster as this branch knows them, and the way to change them.
+    """The records of the cluster as this branch knows them, and the methods that change them.
 
-    What writes raises the errors of ``Store``; nothing changed here then.
+    Methods that write raise the errors of ``Store``, and then change nothing in memory.
     """
 
     def __init__(self, store: Store, clock: Clock, branch_id: str) -> None:
@@ -88,10 +88,10 @@ class RecordStore(RecordIndex):
         self._forgotten_listeners: list[ForgottenListener] = []
         self._written = Changes(clock)
         self._being_written: set[Key] = set()
-        self._learned: dict[Key, Record] = {}  # of other branches, not written here yet
+        self._learned: dict[Key, Record] = {}  # from other branches, not written here yet
         self._log = RateLimitedLog(logger, clock, period_s=DROPPED_TOLD_PERIOD_S)
         self.loaded = False
-        self.said: Said = nothing_said  # what the applications say that the records name
+        self.said: Said = nothing_said  # the settings of the records' applications
         #: Returns the same key for all keys of brokers that lead to one place.
         self.place_of: Callable[[str], str] = str
 
@@ -104,15 +104,15 @@ class RecordStore(RecordIndex):
         )
 
     def listen(self, listener: Listener) -> None:
-        """Have ``listener`` called after records were applied, in the order of applying."""
+        """Call ``listener`` after records are applied, in the order in which they are applied."""
         self._listeners.append(listener)
 
     def listen_forgotten(self, listener: ForgottenListener) -> None:
-        """Have ``listener`` called after tombstones, or stamps that cannot be, were forgotten."""
+        """Call ``listener`` after tombstones, or records with impossible stamps, are forgotten."""
         self._forgotten_listeners.append(listener)
 
     def storage_fault(self) -> str | None:
-        """Return why the database takes no writes now, None if it does."""
+        """Return why the database cannot be written now, or None."""
         return self._store.fault()
 
     def next_stamp(self) -> Stamp:
@@ -121,7 +121,7 @@ class RecordStore(RecordIndex):
         return self._last_stamp
 
     def is_stamped_ahead(self) -> bool:
-        """Tell whether other branches refuse what is written here, as the clock was ahead once."""
+        """Return whether stamps are too far ahead for other branches, after a wrong clock."""
         return self._last_stamp.time_ms > self._stamp_ms_max()
 
     def _stamp_ms_max(self) -> float:
@@ -146,9 +146,9 @@ class RecordStore(RecordIndex):
     def merge(self, records: Sequence[Record], timeout_s: float) -> list[Record]:
         """Make records of other branches durable where they are new, then apply them.
 
-        They come in any order, at most ``MERGED_MAX`` at a time, known ones among them. Returns
-        what was not merged: what there is no room for, what no database stores, what is stamped too
-        far ahead, and tombstones of what was forgotten here.
+        Records may come in any order, at most ``MERGED_MAX`` at a time, and may be known already.
+        Returns the records that were not merged: those over a limit, those that cannot be stored,
+        those stamped too far ahead, and tombstones that this branch has already forgotten.
         """
         if len(records) > MERGED_MAX:
             raise TooLarge(f"{len(records)} records came at once; at most {MERGED_MAX} are merged.")
@@ -170,9 +170,9 @@ class RecordStore(RecordIndex):
         return [each for each in newer if key_of(each) not in keys]
 
     def learn(self, records: Sequence[Record]) -> None:
-        """Apply records that another branch has made durable; ``keep_learned`` makes them so here.
+        """Apply records that are durable on another branch; ``keep_learned`` stores them here.
 
-        If this branch ends before, the sync brings them back.
+        If this branch ends before that, sync recovers them.
         """
         taken = self._acceptable(self._newer(records))
         self._take_over(taken)
@@ -180,9 +180,9 @@ class RecordStore(RecordIndex):
         self._learned.update({key_of(each): each for each in taken})
 
     def keep_learned(self) -> None:
-        """Write what is known by now in place of all records that were learned since.
+        """Write the current version of every record that was learned since the last call.
 
-        Where that fails they are written with those that are learned next.
+        If that fails, the next call writes them.
         """
         learned = dict(self._learned)
         deadline = self._clock.monotonic() + _TURN_TIMEOUT_S
@@ -194,11 +194,11 @@ class RecordStore(RecordIndex):
                 del self._learned[key]
 
     def apply(self, records: Iterable[Record]) -> None:
-        """Take over records that are durable, merged with what is known."""
+        """Apply records that are already durable, merged with the known ones."""
         self._take_over(self._merged(records))
 
     def prune(self, now: float) -> int:
-        """Forget tombstones that are older than seven days, and return how many they were."""
+        """Forget tombstones that are older than seven days, and return their number."""
         old = [record for record in self.records() if _is_outdated(record, now)]
         if not old:
             return 0
@@ -213,10 +213,10 @@ class RecordStore(RecordIndex):
         return len(old)
 
     def stamp_anew(self, timeout_s: float) -> None:
-        """Give what is stamped too far ahead a stamp of now, and tell it as written here.
+        """Restamp the records that are stamped too far ahead, and publish them as written here.
 
-        To be called when the clock is right: other branches have refused such records, and all
-        later stamps would follow theirs.
+        Call this only when the clock is right. Other branches have refused those records, and every
+        later stamp would be ahead too.
         """
         deadline = self._clock.monotonic() + timeout_s
         latest_ms = self._stamp_ms_max()
@@ -230,17 +230,17 @@ class RecordStore(RecordIndex):
                 stamp = stamp.next(int(self._clock.wall() * 1000), self.branch_id)
                 anew.append(replace(record, stamp=stamp))
             self._write(anew, deadline)
-            # Merged with these the new ones would be lost.
+            # Listeners must forget the old records first, because those would win a merge.
             for listener in self._forgotten_listeners:
                 listener(ahead)
             self._take_over(anew)
-            # Others may have been written meanwhile, with stamps that follow the old ones.
+            # Other records may have been written meanwhile, with stamps that are still ahead.
             self._last_stamp = max((each.stamp for each in self.records()), default=stamp)
             self._tell(anew, here=True)
 
     @contextmanager
     def _writing(self, records: Iterable[Record], deadline: float) -> Iterator[None]:
-        """Hold the records of these keys, so that nobody else writes them."""
+        """Lock the keys of these records against other writes."""
         keys = {key_of(record) for record in records}
         while not keys.isdisjoint(self._being_written):
             if not self._written.wait(deadline):
@@ -260,7 +260,7 @@ class RecordStore(RecordIndex):
             self._last_stamp = max(self._last_stamp, record.stamp)
 
     def _merged(self, records: Iterable[Record]) -> list[Record]:
-        """Return the records merged with what is known, and among each other."""
+        """Return the records merged with the known ones, and with each other."""
         after: dict[Key, Record] = {}
         for record in records:
             key = key_of(record)
@@ -268,14 +268,14 @@ class RecordStore(RecordIndex):
         return list(after.values())
 
     def _newer(self, records: Sequence[Record]) -> list[Record]:
-        """Return what is new among records, merged with what is known."""
+        """Return the records that contain new information, merged with the known ones."""
         return [each for each in self._merged(records) if each is not self.same(each)]
 
     def _acceptable(self, records: Sequence[Record]) -> list[Record]:
         """Return the records of other branches that this one merges.
 
-        A tombstone of long ago was forgotten here, and what is known was created since. Merged, it
-        would be given back to the branch that forgets it next, and so on for ever.
+        An expired tombstone is skipped unless the known record predates it, because this branch has
+        already forgotten it. Otherwise, branches would pass it back and forth forever.
         """
         now = self._clock.wall()
         latest_ms = self._stamp_ms_max()
@@ -291,7 +291,7 @@ class RecordStore(RecordIndex):
             if _is_outdated(record, now) and record.updated_at < since:
                 continue
             if record.stamp.time_ms > latest_ms:
-                # All later stamps here would follow it.
+                # It would push all later stamps of this branch ahead too.
                 self._log.warn(
                     _DROPPED, "a timestamp is more than a day ahead of this machine's clock"
                 )
@@ -306,7 +306,7 @@ class RecordStore(RecordIndex):
         return accepted
 
     def _is_written(self, record: Record, deadline: float) -> bool:
-        """Write one record of another branch; tell whether it can be stored."""
+        """Write one record of another branch; return whether it could be stored."""
         try:
             self._write([record], deadline)
         except InvalidRequest as exc:
@@ -329,5 +329,5 @@ class RecordStore(RecordIndex):
 
 
 def _is_outdated(record: Record, now: float) -> bool:
-    """Tell whether a record is a tombstone that nobody needs any more."""
+    """Return whether a record is an expired tombstone."""
     return record.deleted and record.updated_at < now - TOMBSTONE_S

@@ -1,5 +1,6 @@
 """The database: records and kept results, on SQLite, PostgreSQL or MySQL/MariaDB.
 
-``store`` is what others use. Under it ``writer`` queues work and ``session`` does it, in the one
-native thread that ever touches the database; ``sqlite`` and ``servers`` know what differs.
+Other packages use ``store``. Below it, ``writer`` queues work, and ``session`` runs it in the only
+native thread that touches the database. ``sqlite`` and ``servers`` contain the code for each kind
+of database.
 """

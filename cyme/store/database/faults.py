@@ -1,4 +1,4 @@
-"""What a driver's error means: three drivers, one tree of errors (PEP 249), four meanings."""
+"""Classifies the errors of the three database drivers (PEP 249) into four kinds of fault."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cyme.errors import StorageFull, StorageUnavailable
 
 
 class FaultKind(StrEnum):
-    """The meanings."""
+    """The kinds of fault. The values appear in messages."""
 
     FULL = "there is no room left"
     BUSY = "another program has locked it"
@@ -28,7 +28,7 @@ _MYSQL: Mapping[object, FaultKind] = {
     **dict.fromkeys((1205, 1969, 3024, 1213), FaultKind.BUSY),
 }
 
-#: By the names of classes, the exact ones first; those of the first two lines are psycopg's alone.
+#: By class name, the most specific first. The first two lines apply only to psycopg.
 _CLASSES = {
     "DiskFull": FaultKind.FULL,
     **dict.fromkeys(("QueryCanceled", "LockNotAvailable", "DeadlockDetected"), FaultKind.BUSY),
@@ -43,16 +43,16 @@ _NO_SPACE = ("No space left on device", "Errcode: 28", "error 28")
 
 
 def cause_of(error: BaseException) -> BaseException:
-    """Return the driver's own error, which peewee's carries."""
+    """Return the driver's original error, which peewee's error wraps."""
     original = getattr(error, "orig", None)
     return original if isinstance(original, BaseException) else error
 
 
 def fault_of(error: BaseException) -> FaultKind:
-    """Return what an error means; what is not known counts as a lost connection.
+    """Return the kind of an error. An unknown error of a driver counts as a lost connection.
 
-    Errors that no driver raised are REFUSED: the content led our own code astray, and asking
-    again cannot help.
+    An error that no driver raised is REFUSED: the content broke Cyme's own code, so a retry cannot
+    help.
     """
     cause = cause_of(error)
     if any(words in str(cause) for words in _NO_SPACE):

@@ -1,9 +1,9 @@
 """Migrations, each run once and in order; the number of the last one is the database's schema.
 
-A migration is text and never changes once it is released: what it makes must not depend on what
-records look like later. Words in braces are the dialect's (``types`` of a backend). MySQL commits
-every statement of a schema by itself, so each can be repeated after a crash: what is there is not
-made again, and what is filled is not filled again.
+A migration is literal SQL and never changes after its release, because its result must not depend
+on later versions of the records. Words in braces are placeholders for the dialect (a backend's
+``types``). MySQL commits each schema statement separately, so every statement must be idempotent,
+to be repeatable after a crash.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 
 class AddColumn(NamedTuple):
-    """A column that is added to a table unless it is there; SQL has no words for that."""
+    """Adds a column unless it exists. Portable SQL cannot express that."""
 
     table: str
     name: str
@@ -41,7 +41,7 @@ _COMMON_COLUMNS = """
 
 _BROKER_KEY = ", FOREIGN KEY (broker_id) REFERENCES cyme_broker (digest)"
 
-#: Where the schema's version stands is needed before any migration is.
+#: The table that stores the schema version. It must exist before any migration runs.
 META_TABLE = """
 CREATE TABLE IF NOT EXISTS cyme_meta (
     name VARCHAR(64) NOT NULL PRIMARY KEY,
@@ -103,8 +103,8 @@ MIGRATIONS: Sequence[Migration] = (
         ) {table_options}
         """,
     ),
-    # Labels, and what instances of several branches are merged by. A stamp without an origin is
-    # none: it is filled in with when and where the instance was changed last.
+    # Labels, and the columns by which instances merge across branches. A stamp without an origin is
+    # unset, and is filled in with the time and place of the instance's last change.
     (
         AddColumn("cyme_app", "labels", "{text}"),
         AddColumn("cyme_instance", "labels", "{text}"),
@@ -117,7 +117,7 @@ MIGRATIONS: Sequence[Migration] = (
         WHERE stamp_origin = ''
         """,
     ),
-    # How long the tasks of a worker that stops may take.
+    # How long a stopping worker may take to finish its tasks.
     (
         AddColumn("cyme_app", "stop_timeout", "{double}"),
         AddColumn("cyme_instance", "stop_timeout", "{double}"),

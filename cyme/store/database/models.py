@@ -1,10 +1,10 @@
-"""The tables as peewee sees them; ``migrations`` makes them.
+"""The peewee models of the tables, which ``migrations`` creates.
 
-No model is bound to a database: every query names the one that it runs on, so that several
-branches can live in one process.
+No model is bound to a database. Every query names its database, so that several branches can run in
+one process.
 
-Only brokers are referred to by foreign key. The app of an instance and of a queue is named and
-not referred to, because records of other branches arrive in any order.
+Only brokers are referenced by foreign key. The app of an instance or queue is a plain name, because
+records of other branches arrive in any order.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ TASK_ID_CHARS_MAX = 128
 
 
 class BaseTable(Model):
-    """What all tables share."""
+    """The base of all tables."""
 
     class Meta:
         legacy_table_names = False
@@ -49,12 +49,12 @@ class BaseTable(Model):
     @classmethod
     def key_names(cls) -> Sequence[str]:
         """Return the names of the fields that make up the primary key."""
-        keys = cls._meta.get_primary_keys()  # type: ignore[no-untyped-call]  # peewee's gap
+        keys = cls._meta.get_primary_keys()  # type: ignore[no-untyped-call]  # untyped in peewee
         return [field.name for field in keys]
 
 
 class AboutTable(BaseTable):
-    """What the database says of itself: its schema, its branch, who wrote it."""
+    """The database's metadata: its schema version, its branch, and the Cyme that wrote it."""
 
     name = CharField(max_length=64, primary_key=True)
     value = TextField()
@@ -64,9 +64,9 @@ class AboutTable(BaseTable):
 
 
 class BrokerTable(BaseTable):
-    """A message broker: its URL, and what the URL says in columns of their own.
+    """A message broker: its URL, and the parts of the URL in separate columns.
 
-    The key is the SHA-256 of the URL, which a writer knows without asking.
+    The key is the SHA-256 of the URL, so a writer knows it without a query.
     """
 
     digest = CharField(max_length=DIGEST_CHARS, primary_key=True)
@@ -95,7 +95,7 @@ class RecordTable(BaseTable):
 
 _SCALAR_COLUMNS = {bool: BooleanField, int: BigIntegerField, float: DoubleField}
 
-#: The column of a parameter, where that is no text. Maps are JSON objects in a text.
+#: The column type for each kind of parameter that is not text. Maps are stored as JSON text.
 _COLUMNS: Mapping[Kind, Callable[..., Field]] = {
     Kind.BROKER: partial(ForeignKeyField, BrokerTable, column_name="broker_id", backref="+"),
     **{kind: _SCALAR_COLUMNS[of] for kind, of in SCALAR_TYPES.items()},
@@ -196,7 +196,7 @@ class PolicyTable(RecordTable):
 
 
 class KeptResult(BaseTable):
-    """The result of a task, kept for those who ask later."""
+    """The result of a task, stored for later requests."""
 
     task_id = CharField(max_length=TASK_ID_CHARS_MAX, primary_key=True)
     payload = BlobField()

@@ -1,8 +1,8 @@
-"""Records to rows and back.
+"""Converts records to rows and back.
 
-A field has a column of its name, but for those that are no plain values: the stamp has three, the
-spec one for each of its fields; brokers are referred to, and the rest is JSON. A release
-contains two specs, so most of it is one JSON object: a new field of a spec needs no column there.
+A plain field has a column of the same name. The stamp has three columns, and the spec has one for
+each of its fields. Brokers are references, and other values are JSON. A release contains two specs,
+so most of it is one JSON object, and a new field of a spec needs no column there.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from cyme.models.records import (
 )
 from cyme.urls import parts_of
 
-#: A value for each field of its model. What comes back is the driver's, hence Any.
+#: A value for each field of a model. The driver decides the types on reading, hence Any.
 Row = dict[str, Any]
 
 #: Lists, which are JSON in their columns.
@@ -47,7 +47,7 @@ _PLAIN: Mapping[type, Sequence[str]] = {
     for kind in (App, Queue, Schedule, Instance, Policy, WorkerSpec)
 } | {Release: ("app", "name", "version", "created_at", "updated_at", "deleted")}
 
-#: What the URL of a broker says, in columns of their own for who reads the database.
+#: The parts of a broker's URL, in separate columns for people who read the database.
 _BROKER_COLUMNS = ("url", "hostname", "port", "userid", "password", "virtual_host")
 
 #: Columns of a bounded length.
@@ -62,7 +62,7 @@ def broker_digest(url: str) -> str:
 
 
 def row_of(record: Record) -> Row:
-    """Return the row of a record; raise ``InvalidRequest`` if no database stores a value."""
+    """Return the row of a record; raise ``InvalidRequest`` if a value cannot be stored."""
     row: Row = _plain(record)
     row["stamp_ms"], row["stamp_counter"] = record.stamp.time_ms, record.stamp.counter
     row["stamp_origin"] = record.stamp.origin
@@ -81,7 +81,7 @@ def row_of(record: Record) -> Row:
 
 
 def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Record:
-    """Return the record of a row; ``brokers`` are all of them by digest."""
+    """Return the record of a row; ``brokers`` has all brokers by digest."""
     values = {name: row[name] for name in _PLAIN[kind]}
     values["stamp"] = Stamp(row["stamp_ms"], row["stamp_counter"], row["stamp_origin"])
     if kind is Release:
@@ -101,7 +101,7 @@ def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Re
 
 
 def broker_row(broker: Broker) -> Row:
-    """Return the row of a broker; errors as of ``row_of``."""
+    """Return the row of a broker; raise the same errors as ``row_of``."""
     if not parts_of(broker.url).scheme:
         raise InvalidRequest.of("broker", "is not a valid URL")
     row: Row = {name: getattr(broker, name) for name in _BROKER_COLUMNS}
@@ -122,10 +122,10 @@ def _pairs_of(text: str | None) -> tuple[tuple[str, str], ...] | None:
 
 
 def _check(row: Row) -> None:
-    """Refuse what a database would refuse, while it is known which field it is.
+    """Refuse values that a database would refuse, so that the error can name the field.
 
-    PostgreSQL stores no NUL, none of the three stores half a surrogate pair, whole numbers have
-    64 bits, some have no infinity, and SQLite alone takes a name that is too long.
+    PostgreSQL cannot store NUL, and no database stores a lone surrogate. Integers have 64 bits,
+    some databases have no infinity, and only SQLite accepts a name that is too long.
     """
     for name, value in row.items():
         if isinstance(value, float) and not math.isfinite(value):

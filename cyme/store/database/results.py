@@ -1,6 +1,6 @@
-"""Results of tasks, kept for those who ask later: some time, so many, so much.
+"""Stores results of tasks for later requests, within limits of age, number and size.
 
-What is done here is work for the native thread.
+The queries here run in the database's native thread.
 """
 
 from __future__ import annotations
@@ -16,14 +16,14 @@ RESULTS_MAX = 10_000
 RESULT_BYTES_MAX = 8 * 1024 * 1024
 RESULTS_BYTES_MAX = 512 * 1024 * 1024
 
-#: How much is left when a limit is passed, so that it is not passed again at once.
+#: Eviction goes down to this fraction of the limits, so that it is not needed again at once.
 _LEFT_SHARE = 0.9
 
 _TASK_ID = re.compile(rf"[!-~]{{1,{TASK_ID_CHARS_MAX}}}")
 
 
 def is_task_id(task_id: str) -> bool:
-    """Tell whether a result can have been kept under this id."""
+    """Return whether an id is valid as the key of a stored result."""
     return _TASK_ID.fullmatch(task_id) is not None
 
 
@@ -41,12 +41,12 @@ def fetch(session: DatabaseSession, task_id: str) -> bytes | None:
 
 
 def prune(session: DatabaseSession, now: float) -> int:
-    """Remove what has expired and return how much that was."""
+    """Delete the expired results, and return their number."""
     return int(KeptResult.delete().where(KeptResult.expires_at <= now).execute(session.db))
 
 
 class ResultKeeper:
-    """Keeps results, and knows how many there are at most, so as not to count them each time."""
+    """Stores results. It tracks upper bounds of their number and size, to avoid counting."""
 
     def __init__(self) -> None:
         self._count = math.inf
@@ -55,7 +55,7 @@ class ResultKeeper:
     def keep(
         self, session: DatabaseSession, task_id: str, payload: bytes, expires_at: float
     ) -> None:
-        """Keep a result in place of an earlier one; the first to expire make room."""
+        """Store or replace a result; if a limit is exceeded, evict those that expire first."""
         row = {
             "task_id": task_id,
             "payload": payload,

@@ -1,7 +1,7 @@
-"""PostgreSQL and MySQL or MariaDB: a database on a server, held by one connection.
+"""PostgreSQL and MySQL or MariaDB: a database on a server, used through one connection.
 
-The connection carries a lock of the server's, so a second branch is kept out, and let in when the
-server has noticed that the first is gone.
+The connection holds a lock on the server. A second branch is locked out until the server notices
+that the first is gone.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _POSTGRES_LOCK = int.from_bytes(b"cyme")
 _POSTGRES_SESSION = {
     "synchronous_commit": "on",
     "statement_timeout": STATEMENT_TIMEOUT_S * 1000,
-    # The server lets go of the lock of a branch whose machine has vanished.
+    # Keepalives make the server release the lock of a branch whose machine has vanished.
     "tcp_keepalives_idle": 15,
     "tcp_keepalives_interval": 5,
     "tcp_keepalives_count": 3,
@@ -41,16 +41,16 @@ _POSTGRES_SESSION = {
 
 
 class _Server(Backend):
-    """What the two have in common. The lock goes with the connection.
+    """The base of both server backends. The lock is released when the connection ends.
 
-    Options in the query of the URL, and ``more``, go to the driver.
+    The options in the URL's query, and ``more``, are passed to the driver.
     """
 
     can_vanish = True
     driver: str
     requirement: str  # what pip installs for the driver
     default_port: int
-    defaults: Mapping[str, Any]  # options of the driver, which the URL may say otherwise
+    defaults: Mapping[str, Any]  # options of the driver, which the URL may override
 
     def __init__(self, parts: SplitResult, **more: str) -> None:
         try:
@@ -124,8 +124,8 @@ class Postgres(_Server):
                 "cannot lock it. Point --db at the server itself, or at a pool with "
                 "pool_mode=session."
             )
-        if "options" not in self._options:  # which say it themselves
-            # Not as options of the start, which PgBouncer refuses.
+        if "options" not in self._options:  # the URL's options replace these settings
+            # Use SET, because PgBouncer refuses startup options.
             for name, value in _POSTGRES_SESSION.items():
                 run(db, f"SET {name} TO {value}")
         deadline = time.monotonic() + LOCK_WAIT_S
@@ -145,11 +145,11 @@ class Postgres(_Server):
         return db
 
     def _shares_sessions(self, db: peewee.Database) -> bool:
-        """Tell whether a pool gives the server's session to another client meanwhile."""
+        """Return whether a connection pool shares the server's session with other clients."""
         query = "SELECT pg_backend_pid()"
         pid = run(db, query).fetchone()[0]
-        connection: Any = db.connection()  # type: ignore[no-untyped-call]  # peewee's gap
-        if pid == connection.info.backend_pid:  # no pool tells the pid of the server
+        connection: Any = db.connection()  # type: ignore[no-untyped-call]  # untyped in peewee
+        if pid == connection.info.backend_pid:  # a pool never reports the server's pid
             return False
         other = self._opened()
         try:
@@ -161,7 +161,7 @@ class Postgres(_Server):
 class Mysql(_Server):
     """MySQL or MariaDB through PyMySQL.
 
-    Its text compares byte by byte, as that of the others does: names differ by case.
+    Text is compared byte by byte, as in the other databases, so names are case-sensitive.
     """
 
     types = MappingProxyType(
@@ -182,11 +182,11 @@ class Mysql(_Server):
     )
 
     def connect(self) -> peewee.Database:
-        # The driver waits for a greeting as long as for a statement. So what takes connections and
-        # says nothing is found out by one that does not.
+        # The driver waits as long for the server's greeting as for a statement. So first connect
+        # with a short timeout, to detect a server that accepts connections but stays silent.
         self._opened(read_timeout=CONNECT_TIMEOUT_S).close()
         db = self._opened()
-        # Names of locks are the whole server's and have at most 64 characters.
+        # Lock names are global to the server, and have at most 64 characters.
         lock = "cyme." + hashlib.sha256(self._database.encode()).hexdigest()[:32]
         if run(db, "SELECT GET_LOCK(%s, %s)", (lock, LOCK_WAIT_S)).fetchone()[0] != 1:
             db.close()

@@ -1,10 +1,10 @@
-"""One connection, and what is done over it. All of it runs in the database's native thread.
+"""One connection and the operations on it. All of them run in the database's native thread.
 
-The laws:
+Laws:
 
-* work is done in transactions; what fails leaves nothing behind;
-* a connection that is in doubt is thrown away, and the next work opens a new one;
-* a foreign error never leaves: it comes out as one of ``cyme.errors``.
+* Work runs in transactions, so failed work leaves nothing behind.
+* A connection in an uncertain state is discarded, and the next work opens a new one.
+* Errors of drivers never escape. They are translated to classes of ``cyme.errors``.
 """
 
 from __future__ import annotations
@@ -29,21 +29,21 @@ from cyme.store.database.records import Row
 
 logger = logging.getLogger(__name__)
 
-#: What is done in a transaction; what it returns goes to whoever asked for it.
+#: A function that runs in a transaction. Its result is returned to the caller.
 Work = Callable[["DatabaseSession"], object]
 
-#: One statement inserts so many rows. The widest table stays within 999 parameters, the limit of
-#: SQLite before 3.32.
+#: The numbers of rows that one statement may insert. The widest table stays within 999 parameters,
+#: the limit of SQLite before 3.32.
 _ROWS_PER_STATEMENT = (16, 4, 1)
 
 
 class CombinableWork(ABC):
-    """Work without a result. Neighbours of one class in a transaction are done in one go."""
+    """Work without a result. Adjacent works of one class in a transaction run as one batch."""
 
     @classmethod
     @abstractmethod
     def do_all(cls, session: DatabaseSession, works: Sequence[Self]) -> None:
-        """Have the effect of all works, in their order."""
+        """Perform all works, with the same effect as running them in order."""
 
     def __call__(self, session: DatabaseSession) -> None:
         self.do_all(session, [self])
@@ -51,7 +51,7 @@ class CombinableWork(ABC):
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """What became of work that was not done."""
+    """The outcome of work that failed."""
 
     fault: FaultKind
     error: CymeError
@@ -70,7 +70,7 @@ class DatabaseSession:
         self._inserts: dict[tuple[type[BaseTable], bool, int], str] = {}
 
     def open(self) -> None:
-        """Connect, make sure that the database is ours and sound, and migrate it."""
+        """Connect, check that the database is intact and this branch's own, and migrate it."""
         try:
             self._db = self._backend.connect()
             self._backend.check(self._db)
@@ -91,7 +91,7 @@ class DatabaseSession:
         assert self._db is not None, "work runs only while the database is open"
         return self._db
 
-    # --- what work is made of ------------------------------------------------------------------
+    # --- operations for works ------------------------------------------------------------------
 
     def execute(self, sql: str, parameters: Sequence[object] = ()) -> Any:
         """Run a statement with a question mark for each parameter, and return the cursor."""
@@ -103,17 +103,17 @@ class DatabaseSession:
     def insert(self, table: type[BaseTable], rows: Sequence[Row], *, replace: bool = True) -> bool:
         """Insert rows, and return whether any was written.
 
-        A row replaces the row of its key, or is left out if there is one and ``replace`` is false.
+        A row replaces an existing row with its key, or is skipped if ``replace`` is false.
 
-        Each statement makes this thread and the event loop hand the interpreter to each other, so a
-        statement takes many rows. peewee builds it once, because that takes longer than running it.
+        Each statement passes the GIL between this thread and the event loop, so a statement inserts
+        many rows. Statements are cached, because peewee takes longer to build one than to run it.
         """
         if not rows:
             return False
         key_of, values_of = itemgetter(*table.key_names()), itemgetter(*table.field_names())
         # PostgreSQL refuses a statement that has one key twice.
         left = list({key_of(row): values_of(row) for row in rows}.values())
-        cursor = self.db.cursor()  # type: ignore[no-untyped-call]  # peewee's gap
+        cursor = self.db.cursor()  # type: ignore[no-untyped-call]  # untyped in peewee
         written = 0
         for count in _ROWS_PER_STATEMENT:
             while len(left) >= count:
@@ -127,16 +127,16 @@ class DatabaseSession:
                 written += cursor.rowcount
         return written > 0
 
-    # --- how work is done ----------------------------------------------------------------------
+    # --- running works -------------------------------------------------------------------------
 
     def perform(self, works: Sequence[Work]) -> list[object | Failed]:
-        """Do the works in one transaction, or each in its own where one of them spoils it.
+        """Run the works in one transaction, or each in its own if one of them makes it fail.
 
-        Returns for each work what it returned, or ``Failed``.
+        Returns each work's result, or ``Failed``.
         """
         outcome = self._attempt(works)
         if isinstance(outcome, Failed) and outcome.fault is FaultKind.LOST:
-            # The connection may have died while nobody used it. All work can be repeated.
+            # The connection may have died while idle. All work is safe to repeat.
             outcome = self._attempt(works)
         if not isinstance(outcome, Failed):
             return outcome
@@ -156,13 +156,13 @@ class DatabaseSession:
             self._drop_connection()
             return Failed(FaultKind.LOST, StorageUnavailable(exc.detail))
         except Exception as exc:
-            # Three drivers have three trees of errors; whoever asked gets it translated.
+            # Each driver has its own exception classes, so translate the error for the caller.
             fault = fault_of(exc)
             self._roll_back(fault)
             if fault is FaultKind.REFUSED and len(works) == 1:
                 logger.exception("the database %s refused a write", self._backend.name)
             error = storage_error(fault, self._backend.name, exc)
-            # Without its frames, which would keep cursors and so a closed connection alive.
+            # Drop the traceback, whose frames would keep cursors and a closed connection alive.
             error.__cause__ = cause_of(exc).with_traceback(None)
             return Failed(fault, error)
         return results
@@ -179,14 +179,14 @@ class DatabaseSession:
         return results
 
     def _roll_back(self, fault: FaultKind) -> None:
-        """Leave no transaction open; a connection that cannot promise that is thrown away.
+        """Roll back any open transaction; discard the connection if that fails or it is lost.
 
-        SQLite ends the transaction by itself where the disk is full.
+        SQLite ends the transaction by itself when the disk is full.
         """
         if self._db is None:
             return
         try:
-            connection: Any = self._db.connection()  # type: ignore[no-untyped-call]  # its gap
+            connection: Any = self._db.connection()  # type: ignore[no-untyped-call]  # in peewee
             if getattr(connection, "in_transaction", True):
                 self._db.rollback()
         except Exception as exc:  # noqa: BLE001 - as in _attempt; the connection is in doubt
@@ -196,7 +196,7 @@ class DatabaseSession:
             self._drop_connection()
 
     def _drop_connection(self) -> None:
-        """Forget the connection; SQLite's lock beside the file is kept."""
+        """Discard the connection, but keep SQLite's lock file locked."""
         db, self._db = self._db, None
         if db is not None:
             try:
@@ -233,7 +233,7 @@ class DatabaseSession:
             logger.info("migrated the database %s from schema %d to %d", name, schema, newest)
 
     def _take_step(self, version: int) -> None:
-        """Bring the database to a schema from the one before."""
+        """Migrate the database to a schema version from the previous one."""
         self.db.begin()
         for statement in (META_TABLE, *self._migrations[version - 1]):
             if isinstance(statement, str):
@@ -258,7 +258,7 @@ def _insert_statement(
     fields, keys = table.field_names(), table.key_names()
     query: Any = table.insert_many([dict.fromkeys(fields)] * rows)
     if replace:
-        # MySQL looks at every unique key of the table and lets none be named.
+        # MySQL checks every unique key of the table, and does not accept a conflict target.
         target = {} if isinstance(db, peewee.MySQLDatabase) else {"conflict_target": keys}
         others = [getattr(table, name) for name in fields if name not in keys]
         query = query.on_conflict(preserve=others, **target)

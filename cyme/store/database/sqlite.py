@@ -1,8 +1,8 @@
-"""SQLite: a file of the branch.
+"""The SQLite backend: a database in a file of the branch.
 
-It runs in WAL mode with ``synchronous=FULL``: a commit has reached the disk when it returns, and
-a reader with a shell never stops the writer. The file is ours alone (0600), and SQLite gives its
-``-wal`` and ``-shm`` the same permissions.
+It runs in WAL mode with ``synchronous=FULL``. A commit is on the disk when it returns, and a
+reader, such as the SQLite shell, never blocks the writer. The file is private (0600), and SQLite
+gives its ``-wal`` and ``-shm`` files the same permissions.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ BACKUPS_MAX = 5
 _PRAGMAS = (
     ("foreign_keys", "ON"),
     ("synchronous", "FULL"),
-    ("fullfsync", "ON"),  # macOS flushes its disk's own cache only when told so
+    ("fullfsync", "ON"),  # otherwise macOS does not flush the disk's own cache
     ("journal_size_limit", WAL_BYTES_KEPT_MAX),
 )
 _DAMAGED = {11, 26}  # SQLITE_CORRUPT, SQLITE_NOTADB
@@ -60,7 +60,7 @@ class Sqlite(Backend):
                 "A SQLite URL is sqlite:/// and an absolute path, as in "
                 "sqlite:///var/lib/cyme/cyme.sqlite"
             )
-        # Four slashes are the spelling of other tools.
+        # Accept four slashes too, as other tools write them.
         return cls(Path("/" + path.lstrip("/")), backup_dir)
 
     def connect(self) -> peewee.Database:
@@ -71,8 +71,8 @@ class Sqlite(Backend):
             str(self._path),
             pragmas=_PRAGMAS,
             timeout=BUSY_TIMEOUT_S,
-            # The write lock is taken at the beginning: it is waited for there, and not refused
-            # in the middle.
+            # Take the write lock at the start of a transaction, where SQLite waits for it. In the
+            # middle of one, SQLite would fail instead.
             lock_type="IMMEDIATE",
             thread_safe=False,
         )
@@ -80,7 +80,7 @@ class Sqlite(Backend):
         return db
 
     def check(self, db: peewee.Database) -> None:
-        """Let SQLite look at every page."""
+        """Run SQLite's quick check of every page."""
         said = [row[0] for row in run(db, "PRAGMA quick_check(1)").fetchall()]
         if said != ["ok"]:
             raise DatabaseUnusable(self._damaged(str(said[0]).replace("\n", " ")))
@@ -98,7 +98,7 @@ class Sqlite(Backend):
             ) from exc
 
     def settle(self, db: peewee.Database) -> None:
-        """Switch to WAL, which the file remembers."""
+        """Switch to WAL mode, which persists in the file."""
         (mode,) = run(db, "PRAGMA journal_mode = WAL").fetchone()
         if mode != "wal":
             logger.warning(
@@ -106,9 +106,9 @@ class Sqlite(Backend):
             )
 
     def verify(self) -> None:
-        """Look whether the path still leads to the file that was opened.
+        """Check that the path still leads to the file that was opened.
 
-        SQLite would go on writing to a file that nobody can find any more, or make a new one.
+        Otherwise SQLite would keep writing to a deleted file, or create a new one.
         """
         try:
             status = self._path.stat()
@@ -124,7 +124,7 @@ class Sqlite(Backend):
             )
 
     def advice(self, error: BaseException) -> str:
-        """Tell a damaged file from one that cannot be opened."""
+        """Return advice for a damaged file, or for one that cannot be opened."""
         code = getattr(cause_of(error), "sqlite_errorcode", 0)
         if code & 0xFF in _DAMAGED:
             return self._damaged(first_line(error))
@@ -141,8 +141,8 @@ class Sqlite(Backend):
     def _take_lock(self) -> int:
         """Lock a file beside the database.
 
-        It cannot be the database itself: closing any descriptor of that would drop the locks that
-        SQLite holds on it.
+        The database file itself cannot be used, because closing any descriptor of it would drop
+        SQLite's own locks.
         """
         try:
             return lock_file(self._path.with_name(self._path.name + ".lock"))
@@ -191,15 +191,15 @@ def backups_in(directory: Path) -> Sequence[Path]:
 
 
 def make_backup(directory: Path, schema: int, copy_to: Callable[[Path], None]) -> Path:
-    """Make a backup, whole or not at all, and remove those beyond the limit.
+    """Make a backup atomically, and remove the oldest backups beyond the limit.
 
-    ``copy_to`` writes it into a file that is there and empty.
+    ``copy_to`` writes the backup into an existing, empty file.
     """
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     now = datetime.now(UTC).strftime("%Y%m%dT%H%M%S%fZ")
     backup = directory / f"cyme-schema{schema}-{now}.sqlite"
     unfinished = backup.with_suffix(".unfinished")
-    for left in directory.glob("*.unfinished"):  # by a branch that was killed meanwhile
+    for left in directory.glob("*.unfinished"):  # left by a branch that was killed
         left.unlink()
     try:
         os.close(os.open(unfinished, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0o600))

@@ -1,4 +1,4 @@
-"""The database as the rest of Cyme sees it: a ``Store`` of records, and kept results."""
+"""The database's interface for the rest of Cyme: a ``Store`` of records, and task results."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ DELETE FROM cyme_broker WHERE digest NOT IN (
 
 
 class Database(Writer):
-    """A branch's database; no method ever makes the hub wait.
+    """A branch's database. No method blocks the hub.
 
     Args:
-        url: ``sqlite:///ABSOLUTE/PATH``, ``postgresql://USER:PASSWORD@HOST:PORT/NAME`` or
-            ``mysql://...`` alike. A query string of a server's URL goes to its driver.
-        branch_id: The branch whose database it is, for ever.
+        url: ``sqlite:///ABSOLUTE/PATH``, ``postgresql://USER:PASSWORD@HOST:PORT/NAME`` or a similar
+            ``mysql://`` URL. The query string of a server's URL is passed to its driver.
+        branch_id: The branch that owns the database. The owner never changes.
         backup_dir: Where backups of a SQLite database are kept.
     """
 
@@ -72,7 +72,7 @@ class Database(Writer):
         """Connect, keep other branches out, and bring the schema up to date.
 
         Raises:
-            SettingsError: The URL is not one.
+            SettingsError: The URL is invalid.
             DatabaseUnusable: The database is unreachable, damaged, or another branch's, or its
                 driver is not installed.
             DirectoryLocked: Another branch uses it.
@@ -121,7 +121,7 @@ class Database(Writer):
         return cast("bytes | None", self.do(work, RESULT_TIMEOUT_S))
 
     def prune_results(self, now: float) -> int:
-        """Remove the results that have expired, and return how many they were."""
+        """Delete the expired results, and return their number."""
         return cast(int, self.do(partial(results.prune, now=now), RESULT_TIMEOUT_S))
 
 
@@ -170,12 +170,12 @@ class _Write(CombinableWork):
         for table in _TABLES.values():
             session.insert(table, [row for work in works for row in work.rows.get(table, ())])
         if has_new_broker:
-            # Only a change to another broker leaves one behind that nothing refers to.
+            # Only a change to another broker leaves an unreferenced broker behind.
             session.execute(_DELETE_UNUSED_BROKERS)
 
 
 def _forget(session: DatabaseSession, records: Sequence[Record]) -> None:
-    """Delete records where what is stored is a tombstone."""
+    """Delete the records that are stored as tombstones."""
     for record in records:
         table = _TABLES[type(record)]
         keys = [getattr(table, name) == getattr(record, name) for name in table.key_names()]

@@ -1,7 +1,7 @@
-"""The one writer: a bounded queue, a greenlet that empties it, a native thread that does the work.
+"""The single writer: a bounded queue, a greenlet that drains it, and a native thread.
 
-Whatever waits when the thread is free is done in one commit, so that sixty-four callers wait for
-about as many flushes of the disk as one does. The hub never waits for the disk.
+When the thread is free, it runs the waiting jobs in one commit (group commit). So sixty-four
+callers wait for about as many disk flushes as one does. The hub never waits for the disk.
 """
 
 from __future__ import annotations
@@ -26,11 +26,11 @@ logger = logging.getLogger(__name__)
 
 WAITING_MAX = 1000
 GROUP_MAX = 256
-#: A database that failed is tried again so often while nobody else tries it.
+#: A failed database is probed with this period while there is no other work.
 PROBE_PERIOD_S = 2.0
-#: A database on a server is asked so often whether it is still there.
+#: An idle database on a server is probed with this period.
 IDLE_PROBE_PERIOD_S = 30.0
-#: Work that takes longer than this makes the database count as ill.
+#: The database counts as unhealthy while work takes longer than this.
 STUCK_AFTER_S = 10.0
 
 CLOSED = "The database is closed, because the branch is starting or stopping."
@@ -38,7 +38,7 @@ CLOSED = "The database is closed, because the branch is starting or stopping."
 
 @dataclass(slots=True, eq=False)
 class _Job:
-    """A piece of work that somebody waits for."""
+    """A piece of work that a caller waits for."""
 
     work: Work
     outcome: AsyncResult = field(default_factory=AsyncResult)
@@ -47,12 +47,12 @@ class _Job:
 
 
 class Writer:
-    """Does all work on the database, in the order of asking.
+    """Runs all work on the database, in the order of submission.
 
     Attributes:
         works: How many pieces of work were done.
-        groups: In how many commits.
-        busy_s: How long these took together, in seconds.
+        groups: How many commits they took.
+        busy_s: The total duration of those commits, in seconds.
     """
 
     def __init__(self) -> None:
@@ -65,9 +65,9 @@ class Writer:
         self._busy_since: float | None = None
 
     def start(self, session: DatabaseSession, *, probe_when_idle: bool) -> None:
-        """Open the session and begin to work; raises as ``DatabaseSession.open``.
+        """Open the session and start working; raise the errors of ``DatabaseSession.open``.
 
-        With ``probe_when_idle`` the database can vanish unseen while nobody uses it.
+        Set ``probe_when_idle`` if the database can disappear unnoticed while it is idle.
         """
         self._session = session
         self._idle_period_s = IDLE_PROBE_PERIOD_S if probe_when_idle else None
@@ -80,7 +80,7 @@ class Writer:
         self._greenlet = gevent.spawn(self._run)
 
     def close(self, timeout_s: float) -> None:
-        """Finish what was asked for and let go of the database, or give up on it in time."""
+        """Finish the queued work and close the database, or give up after the timeout."""
         greenlet, self._greenlet = self._greenlet, None
         if greenlet is None:
             return
@@ -103,9 +103,9 @@ class Writer:
         return int(self._waiting.qsize())
 
     def fault(self) -> str | None:
-        """Return why the last work failed, or the present one takes too long; None if all is well.
+        """Return why the last work failed or the current one is stuck; None if all is well.
 
-        What failed is tried again soon.
+        A failed database is probed again soon.
         """
         if self._greenlet is None:
             return CLOSED
@@ -119,7 +119,7 @@ class Writer:
         return self.fault() is None
 
     def do(self, work: Work, timeout_s: float) -> object:
-        """Have work done and return what it returned."""
+        """Run work in the database's thread, and return its result."""
         if self._greenlet is None:
             raise StorageUnavailable(CLOSED)
         job = _Job(work)
@@ -141,7 +141,7 @@ class Writer:
                 f"The database did not answer within {timeout_s:.1f} s; {known}."
             )
         if isinstance(outcome, Failed):
-            # Callers of one group share the outcome; each needs an error of its own to raise.
+            # The callers of a group share the outcome, so each raises its own copy of the error.
             error = outcome.error
             raise type(error)(error.detail) from error.__cause__
         return outcome
@@ -156,7 +156,7 @@ class Writer:
                 return
 
     def _next_group(self) -> list[_Job | None]:
-        """Wait for a job and take along what waits with it; a probe where nothing comes."""
+        """Wait for a job and return it with the other waiting ones, or a probe on timeout."""
         try:
             period_s = PROBE_PERIOD_S if self._illness else self._idle_period_s
             return [self._waiting.get(timeout=period_s), *self._take_waiting(GROUP_MAX - 1)]
@@ -182,7 +182,7 @@ class Writer:
             )
             raise
         except Exception as exc:
-            # The top of the greenlet, which must outlive any fault.
+            # Top of the greenlet, which must survive any error.
             logger.exception("unexpected error in the database writer")
             lost = Failed(FaultKind.LOST, StorageUnavailable(f"The database failed: {exc}"))
             outcomes = [lost] * len(jobs)
@@ -196,7 +196,7 @@ class Writer:
             job.outcome.set(outcome)
 
     def _judge(self, outcomes: Sequence[object | Failed]) -> None:
-        """Learn from a group whether the database is well; a refused content says nothing."""
+        """Update the database's health from a group's outcomes; refused content does not count."""
         failures = [each for each in outcomes if isinstance(each, Failed)]
         ills = [failure for failure in failures if failure.fault is not FaultKind.REFUSED]
         if ills:
@@ -215,5 +215,5 @@ def _give_up(jobs: Iterable[_Job | None], error: CymeError) -> None:
 
 
 def _probe(session: DatabaseSession) -> None:
-    """Write something that differs each time: SQLite skips the write of what is there already."""
+    """Write a new value each time, because SQLite skips a write that changes nothing."""
     session.insert(AboutTable, [{"name": "probed_at", "value": repr(time.time())}])
