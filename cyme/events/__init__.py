@@ -1,1 +1,1 @@
-"""The events of the whole cluster, as one stream for whoever listens at this branch."""
+"""The events of the whole cluster, as one stream for the clients of this branch."""

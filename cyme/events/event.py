@@ -2,10 +2,11 @@
 
 Laws:
 
-* The events of one branch are in one order, that of their cursors, over all of its lives.
-* An id names one event for ever and everywhere; whoever shows it again learns what came after.
-* What a branch says of one that it sees in the cluster is its view. Each branch has its own, so
-  that nobody takes over that of others.
+* Cursors order the events of a branch totally, across all its lives.
+* An id identifies one event permanently, on every branch. A client that presents it receives the
+  later events.
+* A branch's events about the state of another branch are its *view*. Each branch has its own view,
+  and does not copy those of others.
 """
 
 from __future__ import annotations
@@ -15,13 +16,13 @@ from dataclasses import field
 
 from cyme.lazy_dataclasses import dataclass
 
-#: The kinds of what a branch says of the cluster begin so.
+#: The prefix of the kinds of events about branches.
 _OF_BRANCHES = "branch."
 
-#: The kinds of what Celery's workers say of their tasks begin so.
+#: The prefix of the kinds of Celery's task events.
 _OF_TASKS = "task."
 
-#: Characters of an event's id at most: a branch's name, and three numbers.
+#: The maximum length of an event's id, which is a branch's name and three numbers.
 ID_CHARS_MAX = 256
 
 _ID_PARTS = 4
@@ -29,10 +30,10 @@ _ID_PARTS = 4
 
 @dataclass(frozen=True, slots=True, order=True)
 class Cursor:
-    """A place in the events of one branch: what came up to it is known.
+    """A position in the events of one branch; the events up to it have been seen.
 
     Attributes:
-        life: Which life of the branch; grows with every start.
+        life: The life of the branch. It grows with every start.
     """
 
     life: int = 0
@@ -46,8 +47,8 @@ class Event:
     Attributes:
         seq: Grows by one with every event of its branch, from 1.
         kind: What happened, as ``noun.action``: ``instance.restarted``, ``broker.lost``.
-        branch: The branch that tells it; empty where nobody else will know.
-        life: Which life of that branch; 0 for what is told of tasks.
+        branch: The branch that recorded it; empty if no other branch will see it.
+        life: The life of that branch; 0 for task events.
         data: Further facts, JSON types; never a secret.
     """
 
@@ -67,23 +68,23 @@ class Event:
 
     @property
     def id(self) -> str:
-        """Its name; it means nothing to those who read it, and is given back as it is."""
+        """An opaque id, which clients pass back unchanged."""
         return f"{self.branch}.{self.life:x}.{self.seq:x}.{int(self.at * 1000):x}"
 
     @property
     def is_view(self) -> bool:
-        """Whether it tells how its branch sees the branch that ``data`` names."""
+        """Whether it is its branch's view of the branch that ``data`` names."""
         return self.kind.startswith(_OF_BRANCHES) and "branch" in self.data
 
     @property
     def is_of_task(self) -> bool:
-        """Whether a worker told it of one of its tasks; such events are not kept."""
+        """Whether it is a worker's task event. Such events are not stored."""
         return self.kind.startswith(_OF_TASKS)
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """What an id says of the event that it names."""
+    """The parts of an event's id."""
 
     branch: str
     cursor: Cursor
@@ -91,7 +92,7 @@ class Mark:
 
 
 def mark_of(text: str) -> Mark | None:
-    """Return what an id says, None if it is none."""
+    """Parse an event's id; return None if it is invalid."""
     parts = text.rsplit(".", _ID_PARTS - 1)
     if len(text) > ID_CHARS_MAX or not text.isascii() or len(parts) != _ID_PARTS:
         return None
@@ -105,10 +106,10 @@ def mark_of(text: str) -> Mark | None:
 
 @dataclass(frozen=True, slots=True)
 class Page:
-    """Some events of one branch, the oldest first, and the place that they lead to.
+    """Some events of one branch, the oldest first, and the cursor to continue from.
 
     Attributes:
-        cursor: What follows it was not looked at.
+        cursor: The events after it have not been read.
     """
 
     events: tuple[Event, ...]
@@ -117,11 +118,11 @@ class Page:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class EventFilter:
-    """Which events are wanted; what is empty leaves none out.
+    """Selects events. An empty field matches all events.
 
     Attributes:
-        branches: Branches that tell them, or that they name.
-        kinds: Their kinds; one that ends with ``.*`` stands for all that begin so.
+        branches: The branches that recorded the events, or that the events name.
+        kinds: The kinds of the events. A kind that ends with ``.*`` matches by prefix.
     """
 
     apps: tuple[str, ...] = ()

@@ -1,12 +1,12 @@
-"""The feed: one stream of what happens anywhere in the cluster, for all who listen here.
+"""The feed: one stream of the whole cluster's events, for all listeners on this branch.
 
 Laws:
 
-* every event that is told while somebody listens comes to the feed once; what a branch says of
-  the cluster as it sees it is taken from this branch alone, or it would come from all;
-* what came lately is remembered, so that who comes back misses nothing and gets nothing twice;
-* other branches are asked only while somebody listens;
-* all is bounded: what is too much is left out and counted.
+* While the feed has listeners, every recorded event reaches it once. Views of the cluster come only
+  from this branch, because otherwise every branch would report the same change.
+* The feed remembers recent events, so a listener that reconnects gets no gaps or duplicates.
+* Other branches are polled only while the feed has listeners.
+* All buffers are bounded. Events that do not fit are dropped and counted.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from cyme.events.subscription import Arrival, Subscription
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 
-#: So many of the latest events are remembered for those who come back.
+#: The number of recent events that are remembered for listeners that reconnect.
 REMEMBERED_MAX = 4_096
 
-#: Pulling from other branches has so long to end, in seconds.
+#: The timeout for stopping the polls of other branches, in seconds.
 STOP_S = 1.0
 
-#: Events of one history at most.
+#: The most events in one history.
 HISTORY_MAX = 1_000
 
 
 class Feed:
-    """The events of the cluster, merged at this branch in the order in which they come."""
+    """The events of the cluster, merged at this branch in the order of their arrival."""
 
     def __init__(self, *, journal: Journal, members: Members, clock: Clock, branch_id: str) -> None:
         self._journal = journal
@@ -51,19 +51,19 @@ class Feed:
         self._pulling: EventPulling | None = None
         self._leave_journal: Callable[[], None] = lambda: None
         self._ending = Group()
-        self._tasks_wanted = Signalled()  # while anybody wants what workers tell of their tasks
+        self._tasks_wanted = Signalled()  # set while a subscription wants task events
         self._is_stopped = False
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def stop(self, timeout_s: float) -> None:
-        """Ask other branches no more; nothing comes to the feed from now on."""
+        """Stop the feed permanently, including the polls of other branches."""
         self._is_stopped = True
         self._end()
         self._ending.join(timeout_s)
 
     def hold(self) -> Callable[[], None]:
-        """Keep the feed going until the function that is returned is called, once."""
+        """Keep the feed running until the returned function is called. Call that only once."""
         self._holds += 1
         if self._pulling is None and not self._is_stopped:
             self._leave_journal = self._journal.subscribe(self._arrive)
@@ -88,18 +88,18 @@ class Feed:
             self._pulling.is_wanted = False
             self._ending.spawn(self._pulling.stop, STOP_S)
             self._pulling = None
-            self._remembered.clear()  # what is not followed any more has gaps from here on
+            self._remembered.clear()  # the history would have a gap from here on
 
     # --- listening ------------------------------------------------------------------------------
 
     def subscribe(
         self, wanted: EventFilter, *, tasks: bool = False, notify: Callable[[], None] = lambda: None
     ) -> Subscription:
-        """Listen to what comes from now on.
+        """Subscribe to the events from now on.
 
         Args:
-            tasks: Whether what workers tell of their tasks is wanted, too.
-            notify: Called when there is something to take; must neither wait nor raise.
+            tasks: Whether to include the task events of workers.
+            notify: Called when events are waiting. It must not block or raise.
         """
         release = self.hold()
 
@@ -117,28 +117,28 @@ class Feed:
         return subscription
 
     def position_of(self, branch: str, cursor: Cursor) -> int | None:
-        """Return where an event stands in the feed, None if that is not remembered."""
+        """Return an event's position in the feed; None if the event is not remembered."""
         for position, event in reversed(self._remembered):
             if event.branch == branch and event.cursor == cursor:
                 return position
         return None
 
     def after(self, position: int, wanted: EventFilter) -> tuple[list[Arrival], int]:
-        """Return what came after a position and is wanted, and how much of that is forgotten."""
+        """Return the matching events after a position, and how many later ones were forgotten."""
         backwards = takewhile(lambda each: each.position > position, reversed(self._remembered))
         following = [arrival for arrival in backwards if wanted.wants(arrival.event)]
         first = self.position - len(self._remembered) + 1
         return following[::-1], max(0, first - position - 1)
 
     def known(self) -> dict[str, Cursor]:
-        """Return how far the events of every branch have come to the feed."""
+        """Return, for each branch, the cursor up to which its events have reached the feed."""
         others = {} if self._pulling is None else self._pulling.cursors
         return {**others, self.branch_id: self._journal.cursor}
 
-    # --- the past -------------------------------------------------------------------------------
+    # --- history --------------------------------------------------------------------------------
 
     def history(self, wanted: EventFilter, limit: int, *, timeout_s: float) -> History:
-        """Return the latest events that are wanted, of all branches that can be asked."""
+        """Return the latest matching events of all reachable branches."""
         limit = min(limit, HISTORY_MAX)
         found = Page(tuple(self._journal.find(wanted, limit)), self._journal.cursor)
         return ask_all(self._members, self.branch_id, found, wanted, limit, timeout_s=timeout_s)
@@ -147,20 +147,20 @@ class Feed:
 
     @property
     def wants_tasks(self) -> bool:
-        """Whether anybody listens to what workers tell of their tasks."""
+        """Whether any subscription wants task events."""
         return bool(self._tasks_wanted.is_set())
 
     def wait_until_tasks_are_wanted(self) -> None:
         self._tasks_wanted.wait()
 
     def put_task_events(self, events: Iterable[Event], *, left_out: int = 0) -> None:
-        """Give what workers told of their tasks to those who want it.
+        """Deliver task events to the subscriptions that want them.
 
-        It is neither kept nor given again. What is of no task is passed over: another branch tells
-        these events for all, and of anything else only of itself.
+        The events are not stored or replayed. Other kinds of events are ignored, because a branch
+        may relay task events for the whole cluster, but other events only for itself.
 
         Args:
-            left_out: How many more there were, of which who listens is told.
+            left_out: How many more events were dropped. The subscriptions count them as lost.
         """
         wanting = [each for each in self._subscriptions if each.tasks]
         for event in events:
@@ -171,7 +171,7 @@ class Feed:
             for subscription in wanting:
                 subscription.lose(left_out)
 
-    # --- what comes -----------------------------------------------------------------------------
+    # --- arrivals -------------------------------------------------------------------------------
 
     def _arrive(self, event: Event) -> None:
         self.position += 1
@@ -182,11 +182,11 @@ class Feed:
 
 
 def without_views(page: Page) -> Page:
-    """Return a page without what its branch says of how it sees others."""
+    """Return a page without its branch's views of other branches."""
     return Page(tuple(event for event in page.events if not event.is_view), page.cursor)
 
 
 def shortened(events: list[Event], cursor: Cursor) -> Page:
-    """Return the latest of some events, as many as one answer to another branch takes."""
+    """Return the latest events that fit into one answer to another branch."""
     backwards = page_of(reversed(events), cursor)
     return Page(backwards.events[::-1], cursor)

@@ -1,4 +1,4 @@
-"""The past of the whole cluster: every branch is asked for what it remembers."""
+"""The history of the whole cluster, collected from the journal of every branch."""
 
 from __future__ import annotations
 
@@ -14,19 +14,19 @@ from cyme.models.records import BranchId
 
 logger = logging.getLogger(__name__)
 
-#: So many branches are asked at a time.
+#: The most branches that are asked concurrently.
 ASKED_AT_ONCE_MAX = 16
 
-#: A branch has so long to answer; what it knows is left out else.
+#: The events of a branch that does not answer within this many seconds are left out.
 ANSWER_S_MAX = 3.0
 
 
 @dataclass(frozen=True, slots=True)
 class History:
-    """What happened, the oldest event first.
+    """Past events, the oldest first.
 
     Attributes:
-        cursors: How far each branch was looked at, for those that answered.
+        cursors: The cursor up to which each branch was searched, for those that answered.
     """
 
     events: tuple[Event, ...]
@@ -36,7 +36,7 @@ class History:
 def ask_all(
     members: Members, here: str, found: Page, wanted: EventFilter, limit: int, *, timeout_s: float
 ) -> History:
-    """Return the latest events that are wanted: those found here and of all that can be asked."""
+    """Return the latest matching events, from ``found`` and from all reachable branches."""
     pages: dict[str, Page] = {here: found}
 
     def ask(branch: BranchId) -> None:
@@ -66,9 +66,9 @@ def ask_all(
 
 
 def in_order(events: Sequence[Event]) -> list[Event]:
-    """Return events the oldest first; those of one branch stay in the order in which it has them.
+    """Return events sorted by time, but keep each branch's events in that branch's order.
 
-    Clocks differ, and one may have been set back, so times alone would not do for that.
+    Times alone are not enough, because clocks differ and may be set back.
     """
     latest: dict[str, float] = {}
     keyed: list[tuple[float, str, Cursor, Event]] = []
@@ -81,6 +81,6 @@ def in_order(events: Sequence[Event]) -> list[Event]:
 
 
 def others_present(members: Members, here: str) -> list[BranchId]:
-    """Return the other branches that can be asked."""
+    """Return the other branches that are present."""
     infos = (members.info(branch) for branch in members.ids() if branch != here)
     return [info.id for info in infos if info is not None and not info.is_absent]

@@ -1,8 +1,7 @@
-"""The journal: what happened lately on this branch and why, in memory and bounded.
+"""The journal: this branch's recent events and their reasons, in memory and bounded.
 
-It is numbered on from where the branch's last life ended, if what that life wrote was kept
-(``cyme.events.writer``), and every life has a number of its own, so that no two events are
-ever of one name.
+The numbering continues from the branch's last life, if that life's events were saved
+(``cyme.events.writer``). Every life also has its own number, so two events never have the same id.
 """
 
 from __future__ import annotations
@@ -17,16 +16,16 @@ from cyme.models.clock import Clock
 
 logger = logging.getLogger(__name__)
 
-#: Events kept of one instance; its older ones go first.
+#: The most events that are kept for one instance. The oldest are dropped first.
 EVENTS_PER_INSTANCE_MAX = 200
 
-#: Events kept in all; the oldest go first, whosesoever they are.
+#: The most events that are kept in total. The oldest are dropped first.
 EVENTS_MAX = 10_000
 
-#: Characters of a reason that are kept.
+#: A reason is truncated to this many characters.
 REASON_CHARS_MAX = 2_000
 
-#: A page that goes to another branch has about so many characters.
+#: The approximate maximum size of a page for another branch, in characters.
 PAGE_CHARS_MAX = 150_000
 
 _CHARS_OF_FIELDS = 200
@@ -35,7 +34,7 @@ Subscriber = Callable[[Event], None]
 
 
 class Journal:
-    """Keeps events, numbers them and tells subscribers of each, in order."""
+    """Numbers and keeps events, and passes each to the subscribers, in order."""
 
     def __init__(self, clock: Clock, branch: str = "") -> None:
         self._clock = clock
@@ -46,15 +45,15 @@ class Journal:
         self._subscribers: list[Subscriber] = []
 
     def restore(self, events: Iterable[Event]) -> None:
-        """Take over what earlier lives of this branch told, the oldest first.
+        """Load the events of this branch's earlier lives, the oldest first.
 
-        What happens from now on is numbered after it. Nobody is told of it again.
+        New events are numbered after them. Subscribers are not notified.
         """
         for event in events:
             if event.seq <= self.cursor.seq:
                 continue
             self._keep(event)
-            # A clock that was set back must not put this life before that one.
+            # This life must sort after the earlier one, even if the clock was set back.
             self.cursor = Cursor(max(self.cursor.life, event.life + 1), event.seq)
 
     def record(
@@ -66,7 +65,7 @@ class Journal:
         instance: str | None = None,
         **data: object,
     ) -> Event:
-        """Keep an event and tell the subscribers.
+        """Record an event and notify the subscribers.
 
         Args:
             **data: Further facts, JSON types; never a secret.
@@ -90,7 +89,7 @@ class Journal:
         return event
 
     def of_instance(self, name: str) -> list[Event]:
-        """Return what is kept of an instance, the oldest first."""
+        """Return the kept events of an instance, the oldest first."""
         return [self._events[seq] for seq in self._seqs_by_instance.get(name, ())]
 
     def recent(self, limit: int) -> list[Event]:
@@ -98,20 +97,20 @@ class Journal:
         return self.find(EventFilter(), limit)
 
     def find(self, wanted: EventFilter, limit: int) -> list[Event]:
-        """Return the latest events that are wanted, at most ``limit``, the oldest first."""
+        """Return the latest matching events, at most ``limit``, the oldest first."""
         name = wanted.instances[0] if len(wanted.instances) == 1 else None
         events = self._events.values() if name is None else self.of_instance(name)
         latest = filter(wanted.wants, reversed(events))
         return list(islice(latest, max(0, limit)))[::-1]
 
     def after(self, cursor: Cursor) -> Page:
-        """Return the events that follow a place, the oldest first, as many as a page takes."""
+        """Return one page of the events after a cursor, the oldest first."""
         backwards = reversed(self._events.values())
         following = list(takewhile(lambda event: event.cursor > cursor, backwards))
         return page_of(reversed(following), self.cursor)
 
     def before(self, moment: float) -> Cursor:
-        """Return the place before the first event that happened then or later."""
+        """Return the cursor before the first event at or after a time."""
         place = self.cursor
         for event in reversed(self._events.values()):
             if event.at < moment:
@@ -120,9 +119,9 @@ class Journal:
         return place
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
-        """Have ``subscriber`` called with every event from now on.
+        """Call ``subscriber`` with every event from now on.
 
-        It is called in the greenlet that records, so it must neither wait nor raise.
+        It is called in the recording greenlet, so it must not block or raise.
 
         Returns:
             A function that ends the subscription.
@@ -139,7 +138,7 @@ class Journal:
                 del self._events[seqs.popleft()]
         if len(self._events) > EVENTS_MAX:
             _, oldest = self._events.popitem(last=False)
-            if oldest.instance is not None:  # of which it is the oldest, too
+            if oldest.instance is not None:  # it is also its instance's oldest event
                 seqs = self._seqs_by_instance[oldest.instance]
                 seqs.popleft()
                 if not seqs:
@@ -147,7 +146,7 @@ class Journal:
 
 
 def page_of(events: Iterable[Event], cursor: Cursor) -> Page:
-    """Return as many events as one answer to another branch takes."""
+    """Return as many events as fit into one answer to another branch."""
     taken: list[Event] = []
     chars = 0
     for event in events:

@@ -1,14 +1,14 @@
-"""Pulls the events of the other branches, while somebody listens here.
+"""Pulls the events of the other branches while this branch has listeners.
 
-A branch is asked for what came after the last event that is known of it, and answers as soon as
-there is something. So nothing is lost while it cannot be asked, or was restarted, as long as it
-still has it, and nothing comes twice.
+Each branch is long-polled for the events after the last one that is known here. So no event is
+repeated, and none is lost while a branch is unreachable or restarts, as long as it still has the
+event.
 
 Laws:
 
-* a branch is asked by one greenlet, which ends when the branch has gone and comes back with it;
-* what is known of a branch outlives that greenlet: it goes on where it was;
-* so many calls wait at other branches at a time; with more branches than that they take turns.
+* One greenlet polls each branch. It ends when the branch is gone, and restarts when it returns.
+* A branch's cursor outlives that greenlet, so polling resumes where it stopped.
+* At most ``WAITING_CALLS_MAX`` polls wait at a time. With more branches, they take turns.
 """
 
 from __future__ import annotations
@@ -29,39 +29,38 @@ from cyme.models.records import BranchId
 
 logger = logging.getLogger(__name__)
 
-#: Calls that wait at other branches at a time; each occupies one of the connections to them.
+#: The most concurrent long polls. Each occupies one of the connections to other branches.
 WAITING_CALLS_MAX = 16
 
-#: Another branch answers when something happened, and after so long when nothing did.
+#: A long poll returns after this many seconds if there is no event.
 WAIT_S = 10.0
 
-#: With more branches than calls, each is asked so often, in seconds, and answers at once.
+#: With more branches than calls, each is polled with this period in seconds, and answers at once.
 TURN_S = 2.0
 
-#: How long the answer may take beyond that.
+#: The time allowed for an answer, in addition to the poll's wait.
 ANSWER_S = 5.0
 
-#: A branch that could not be asked is asked again after so long, then after twice as long.
+#: The first and the longest pause after a failed poll. The pause doubles each time.
 RETRY_S_FIRST = 0.5
 RETRY_S_MAX = 5.0
 
-#: A branch that does not know the call (it runs an older Cyme) is asked again after so long.
+#: The pause after a branch does not know the call, because it runs an older Cyme.
 NOT_SUPPORTED_RETRY_S = 60.0
 
-#: Who is there is looked at so often, in seconds.
+#: The period of the check for present branches, in seconds.
 POLL_S = 1.0
 
-#: What the first call asks for reaches back a little further than the moment from which on
-#: events are wanted, for the time that the call takes.
+#: The first poll reaches this many seconds further back, to cover the duration of the call.
 MARGIN_S = 1.0
 
 
 class Pullers:
-    """Greenlets that pull from branches again and again, one for each branch.
+    """Greenlets that pull from branches repeatedly, one for each branch.
 
     Args:
         pull: Pulls once, and returns how long to pause then, in seconds.
-        what: What is pulled, as logs name it.
+        what: The name of the pulled data, for the log.
     """
 
     def __init__(self, pull: Callable[[BranchId], float], what: str) -> None:
@@ -95,18 +94,18 @@ class Pullers:
             except CymeError as exc:
                 logger.debug("cannot fetch %s of branch %s: %s", self._what, branch, exc)
                 pause_s, retry_s = retry_s, min(2 * retry_s, RETRY_S_MAX)
-            except Exception:  # the top of a greenlet; it must go on
+            except Exception:  # top of a greenlet; polling must continue
                 logger.exception("fetching %s of branch %s failed", self._what, branch)
                 pause_s = RETRY_S_MAX
             gevent.sleep(pause_s)
 
 
 class EventPulling(PeriodicTask):
-    """Pulls what happens on other branches from its start on; it is started once.
+    """Pulls the events of other branches from the time of its creation. Start it only once.
 
     Attributes:
-        cursors: What is known of every other branch.
-        is_wanted: Whether what comes is passed on; it takes a moment to stop.
+        cursors: The cursor of each other branch.
+        is_wanted: Whether pulled events are passed on. Clear it first, as stopping takes a moment.
     """
 
     def __init__(

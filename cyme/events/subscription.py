@@ -1,4 +1,4 @@
-"""One listener's share of the feed: what it wants, bounded, with a count of what was lost."""
+"""One listener's filtered, bounded queue of the feed's events, with a count of lost ones."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from cyme.events.event import Event, EventFilter
 
-#: So many events wait for a listener; beyond, the oldest are lost and counted.
+#: The most events that wait for a listener. Beyond that, the oldest are dropped and counted.
 WAITING_MAX = 2_000
 
 
@@ -16,8 +16,8 @@ class Arrival(NamedTuple):
     """An event that reached the feed.
 
     Attributes:
-        position: Grows by one with every event of the feed; what is told of tasks has the
-            position of the event before it.
+        position: Grows by one with every event of the feed. A task event has the position of the
+            event before it.
     """
 
     position: int
@@ -25,10 +25,10 @@ class Arrival(NamedTuple):
 
 
 class Subscription:
-    """What reached the feed for one listener since it looked last.
+    """The events that reached the feed for one listener since its last ``take``.
 
     Args:
-        notify: Called when there is something to take; must neither wait nor raise.
+        notify: Called when events are waiting. It must not block or raise.
     """
 
     __slots__ = ("_dropped", "_notify", "_waiting", "close", "tasks", "wanted")
@@ -49,7 +49,7 @@ class Subscription:
         self.close: Callable[[], None] = lambda: close(self)
 
     def offer(self, arrival: Arrival) -> None:
-        """Keep an event if it is wanted."""
+        """Queue an event if it matches the filter."""
         if not self.wanted.wants(arrival.event):
             return
         if len(self._waiting) >= WAITING_MAX:
@@ -59,12 +59,12 @@ class Subscription:
         self._notify()
 
     def lose(self, count: int) -> None:
-        """Take note that events were lost before they were offered."""
+        """Count events that were lost before they were offered."""
         self._dropped += count
         self._notify()
 
     def take(self) -> tuple[list[Arrival], int]:
-        """Return what came since the last time, and how many events were lost."""
+        """Return the events since the last call, and the number of lost ones."""
         taken, dropped = list(self._waiting), self._dropped
         self._waiting.clear()
         self._dropped = 0

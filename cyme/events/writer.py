@@ -1,7 +1,7 @@
-"""Writes the journal to the disk, so that a restart does not forget it.
+"""Writes the journal to the disk, so that it survives a restart.
 
-Nobody waits for it, and nothing depends on it: where it cannot be written the branch goes on, and
-what is written again once it can be is as much as was kept for that.
+No caller waits for these writes, and nothing depends on them. If the file cannot be written, the
+branch continues, and later writes the events that are still buffered.
 """
 
 from __future__ import annotations
@@ -29,28 +29,28 @@ logger = logging.getLogger(__name__)
 
 LOG_FILE = "events.jsonl"
 
-#: A file that would grow over this is put aside, with so many others; the oldest is removed.
+#: The size at which the file is rotated, and the number of rotated files that are kept.
 FILE_BYTES_MAX = 1 << 20
 KEPT_MAX = 4
 
 _encode = msgspec.json.Encoder(enc_hook=str).encode
 _decode = msgspec.json.Decoder(Event).decode
 
-#: Events that wait to be written; beyond, the oldest are not written any more.
+#: The most events that wait to be written. Beyond that, the oldest are never written.
 WAITING_MAX = 10_000
 
-#: So many are written at a time.
+#: The most events in one write.
 BATCH_MAX = 1_000
 
-#: What happens within so long is written together, in seconds.
+#: Events within this many seconds are written together.
 GATHER_S = 0.2
 
-#: What could not be written is tried again after so long, in seconds.
+#: A failed write is retried after this many seconds.
 RETRY_S = 5.0
 
 
 class EventWriter(PeriodicTask):
-    """Keeps the journal of a branch over its lives."""
+    """Persists the journal of a branch across restarts."""
 
     def __init__(self, journal: Journal, log: FileEventLog, clock: Clock) -> None:
         super().__init__(
@@ -69,7 +69,7 @@ class EventWriter(PeriodicTask):
         super().start()
 
     def stop(self, timeout_s: float) -> None:
-        """Write what waits, within so many seconds."""
+        """Stop, and write the waiting events within the timeout."""
         if self._leave is None:
             return
         self._leave()
@@ -89,7 +89,7 @@ class EventWriter(PeriodicTask):
                 gevent.sleep(RETRY_S)
 
     def _write(self) -> bool:
-        """Write some of what waits; tell whether that went well."""
+        """Write one batch of waiting events; return whether that succeeded."""
         batch = list(islice(self._waiting, BATCH_MAX))
         try:
             self._log.append(batch)
@@ -103,29 +103,29 @@ class EventWriter(PeriodicTask):
 
 
 class FileEventLog:
-    """The events of one branch in files of its directory; one call at a time.
+    """The events of one branch, in files of its directory. Calls must not overlap.
 
-    There is one JSON object a line, bounded by rotation. What a kill or a full disk cuts off is one
-    line, which is passed over when the files are read. A line is no promise to anybody: it is not
-    forced to the disk, so that a power cut loses the last ones.
+    Each line is a JSON object, and rotation bounds the size. A kill or a full disk can truncate one
+    line, which the reader skips. Lines are not synced to the disk, so a power cut may lose the last
+    ones.
     """
 
     def __init__(self, directory: Path) -> None:
         self._path = directory / LOG_FILE
-        self._is_torn = True  # as far as is known
+        self._is_torn = True  # an earlier life may have left a partial line
 
     def load(self) -> list[Event]:
-        """Return what the files tell, the oldest first; what cannot be read is left out."""
+        """Return the stored events, the oldest first; skip those that cannot be read."""
         events, faults = in_thread(self._read_all)
         for fault in faults:
             logger.warning("earlier events are left out: %s", fault)
         return events
 
     def append(self, events: Sequence[Event]) -> None:
-        """Write events behind all others.
+        """Append events to the file.
 
         Raises:
-            StorageUnavailable: They cannot be written now; some of them may be.
+            StorageUnavailable: The write failed. Some of the events may have been written.
         """
         lines = b"".join(_encode(event) + b"\n" for event in events)
         try:
@@ -138,7 +138,7 @@ class FileEventLog:
                 "branch a writable directory. Until then, events are kept in memory.",
             ) from exc
 
-    # --- in a thread of its own -----------------------------------------------------------------
+    # --- in a native thread ---------------------------------------------------------------------
 
     def _read_all(self) -> tuple[list[Event], list[OSError]]:
         events: list[Event] = []
@@ -153,7 +153,7 @@ class FileEventLog:
                 faults.append(exc)
                 continue
             for line in lines:
-                with suppress(msgspec.DecodeError, UnicodeDecodeError):  # it was cut off
+                with suppress(msgspec.DecodeError, UnicodeDecodeError):  # a truncated line
                     events.append(_decode(line))
         return events, faults
 
@@ -163,7 +163,7 @@ class FileEventLog:
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC | os.O_NOFOLLOW
         file = os.open(self._path, flags, 0o600)
         try:
-            # What may have been cut off must not take the next line with it.
+            # End a possibly truncated line first, so that it does not corrupt the next one.
             left = memoryview(b"\n" + lines if self._is_torn else lines)
             while left:
                 left = left[os.write(file, left) :]
