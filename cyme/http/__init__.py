@@ -1,1 +1,1 @@
-"""The HTTP server under the API; it knows nothing of what is served."""
+"""The HTTP server below the API. It is independent of the application that it serves."""

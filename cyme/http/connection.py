@@ -1,10 +1,11 @@
 """One client's connection: reads with deadlines, and the body of a request.
 
-A client that sends a byte a second must not hold a connection for ever, so every deadline here
-is for the whole of a thing (a head, a body), never for one more byte of it. Nor must a client
-that sends without a pause hold the process: gevent switches only where a socket has nothing to
-read, so whoever has something again and again is made to wait for the others here. It waits by a
-timer: a sleep of no time at all comes back up to fifty times before gevent looks at any timer.
+A client that sends a byte a second must not hold a connection forever. So every deadline covers a
+whole head or body, never just the next byte.
+
+A client that sends continuously must not block the process either. gevent switches only when a
+socket has nothing to read, so this module yields explicitly. It yields with a timer, because
+``sleep(0)`` returns up to fifty times before gevent checks any timer.
 """
 
 from __future__ import annotations
@@ -29,22 +30,22 @@ _CHUNK_LINE_BYTES_MAX = 1024
 _CHUNK_SIZE_DIGITS_MAX = 15
 _TRAILER_LINES_MAX = 20
 
-#: A chunk costs more than its bytes do: the largest body that is taken, in chunks of 256 bytes.
+#: Each chunk has an overhead. This allows the largest accepted body in chunks of 256 bytes.
 CHUNKS_MAX = 32 * 1024
 
-#: After so many chunks the others get their turn.
+#: Yield to other greenlets after this many chunks.
 _CHUNKS_A_TURN = 128
 
-#: So long a turn of the others is waited for, in seconds: the event loop goes round once.
+#: A sleep of this many seconds lets the event loop run once.
 _MOMENT_S = 1e-6
 
-#: Twice the largest body that is taken: who sends more may miss why it was refused.
+#: Twice the largest accepted body. A client that sends more may miss the reason for its refusal.
 _LINGERED_BYTES_MAX = 16 * 1024 * 1024
 
-#: The system's own: it is asked without waiting.
+#: The unpatched ``poll``, which is only used without waiting.
 _Poll: Any = get_original("select", "poll")
 
-#: What says that the other end was closed; where the system has no name for that only an error.
+#: The events that mean the peer has closed. Without POLLRDHUP, only hang-ups and errors show it.
 _LEFT = getattr(select, "POLLRDHUP", 0) | select.POLLHUP | select.POLLERR
 
 
@@ -54,7 +55,7 @@ class Timeouts:
 
     Attributes:
         idle_s: For the first byte of the next request.
-        linger_s: For the client to read the reply to a request that was not read to its end.
+        linger_s: For the client to read the reply to a request that was not read completely.
     """
 
     idle_s: float = 65.0
@@ -65,7 +66,7 @@ class Timeouts:
 
 
 class Connection:
-    """Reads from a client with deadlines; keeps what came too early for the next request."""
+    """Reads from a client with deadlines, and buffers pipelined data for the next request."""
 
     def __init__(self, sock: socket.socket, timeouts: Timeouts) -> None:
         self._socket = sock
@@ -125,31 +126,31 @@ class Connection:
     def send(self, data: bytes | bytearray) -> None:
         deadline = time.monotonic() + self._timeouts.send_s
         self._socket.settimeout(self._timeouts.send_s)
-        sent = self._socket.send(data)  # it nearly always takes all, and is cheaper than sendall
+        sent = self._socket.send(data)  # usually sends everything, and is cheaper than sendall
         if sent < len(data):
             self._socket.settimeout(max(deadline - time.monotonic(), _MOMENT_S))
             self._socket.sendall(memoryview(data)[sent:])
 
     def is_left(self) -> bool:
-        """Tell whether the client has closed its end: it waits for nothing more.
+        """Return whether the client has closed the connection.
 
-        A client that only says that it sends no more counts as well; clients of HTTP do not.
+        A half-close counts too, because HTTP clients do not half-close while they wait.
         """
         poll = _Poll()
         poll.register(self._socket.fileno(), _LEFT)
         return bool(poll.poll(0))
 
     def body_deadline(self) -> float:
-        """Return the moment by which a body that begins now must be there."""
+        """Return the deadline for a body that starts now."""
         return time.monotonic() + self._timeouts.body_s
 
     def give_way(self) -> None:
-        """Let the others have their turn if this client has not waited for its reply."""
+        """Yield to other greenlets if the client has already sent its next request."""
         if self._buffer:
             gevent.sleep(_MOMENT_S)
 
     def linger(self) -> None:
-        """Let the client read its answer although it still sends: closing now would destroy it."""
+        """Drain the client's data for a while, because closing now would discard the reply."""
         deadline = time.monotonic() + self._timeouts.linger_s
         left = _LINGERED_BYTES_MAX
         try:
@@ -182,7 +183,7 @@ class Connection:
 class Body:
     """The body of one request; without a length it is chunked.
 
-    It is ``wsgi.input`` but for reading lines, which nobody does.
+    It serves as ``wsgi.input``, but lacks the methods for reading lines, which are never used.
     """
 
     def __init__(
@@ -197,7 +198,7 @@ class Body:
         self.is_finished = content_length == 0
 
     def read(self, size: int | None = -1) -> bytes:
-        """Return ``size`` bytes, fewer at the end, all there are when it is None or negative."""
+        """Return ``size`` bytes, or fewer at the end; all bytes if it is None or negative."""
         left = -1 if size is None or size < 0 else size
         pieces: list[bytes] = []
         while left and not self.is_finished:
@@ -208,7 +209,7 @@ class Body:
         return b"".join(pieces)
 
     def _discard(self) -> None:
-        """Leave the rest: the connection ends with the answer. Pywsgi calls this behind it."""
+        """Do nothing. pywsgi calls this after the reply, but an unread body ends the connection."""
 
     def _piece(self, size: int) -> bytes:
         if self._deadline is None:

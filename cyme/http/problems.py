@@ -1,8 +1,8 @@
 """Errors as HTTP answers: one table from the classes of ``cyme.errors`` to RFC 9457 problems.
 
-A problem's ``type`` is a URN that stays; its ``title`` names the kind of trouble, its ``detail``
-this one and what to do about it. Nothing of a traceback reaches a client: an error that nobody
-foresaw is logged under an id, and the client is told the id.
+A problem's ``type`` is a stable URN. Its ``title`` names the kind of error, and its ``detail``
+describes this occurrence and the remedy. A traceback never reaches a client: an unexpected error is
+logged under an id, and the client receives that id.
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from cyme.errors import Remedy
 MEDIA_TYPE = "application/problem+json"
 TYPE_PREFIX = "urn:cyme:problem:"
 
-#: What a client without a token, or with an unknown one, is asked for.
+#: The challenge for a client with a missing or unknown token.
 CHALLENGE = 'Bearer realm="cyme", Basic realm="cyme"'
 
-#: What a browser is asked for: Basic would have it open a prompt of its own over the page.
+#: The challenge for a browser. Basic would make it open its own prompt over the page.
 CHALLENGE_OF_BROWSERS = 'Bearer realm="cyme"'
 
 
 class Refusal(errors.CymeError):
-    """The HTTP request itself cannot be served, whatever it is about."""
+    """An error at the HTTP level, independent of the requested resource."""
 
     def __init__(self, status: int, detail: str, headers: Mapping[str, str] | None = None) -> None:
         super().__init__(detail)
@@ -56,12 +56,11 @@ class ParameterProblem(msgspec.Struct, frozen=True):
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """An error, as RFC 9457 writes it.
+    """An error in the format of RFC 9457.
 
-    ``errors`` has each parameter that was not accepted, ``remedies`` the steps that ``detail``
-    suggests. ``id`` is what the branch's log calls the
-    error where the fault is the branch's own, ``uuid`` and ``state`` are of a task that was waited
-    for.
+    ``errors`` lists the rejected parameters, and ``remedies`` the steps that ``detail`` suggests.
+    ``id`` identifies an internal error in the branch's log. ``uuid`` and ``state`` describe the
+    task that the request waited for.
     """
 
     type: str
@@ -126,7 +125,7 @@ def problem_of(error: errors.CymeError) -> tuple[Problem, dict[str, str]]:
 
 
 def internal_problem(incident: str) -> Problem:
-    """Return the problem that answers an error that the log tells of under the id ``incident``."""
+    """Return the problem for an internal error that is logged under the id ``incident``."""
     detail = (
         f"This is an internal error of the branch. Its log has the details under the id {incident}."
     )

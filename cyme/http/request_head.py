@@ -1,11 +1,11 @@
 """The head of an HTTP/1 request: bytes in, a ``Head`` out, or a ``Refusal`` (RFC 9112).
 
-The laws of this file:
+Laws:
 
-* What two servers could read differently is refused, never guessed: bare CR or LF, folded
-  lines, a repeated or odd ``Content-Length``, ``Content-Length`` beside ``Transfer-Encoding``.
-* The request target stays as it came; only an absolute form loses its scheme and authority.
-* Everything has a limit, and each limit its own status: 414 for the line, 431 for the fields.
+* Input that two servers could read differently is refused: bare CR or LF, folded lines, a repeated
+  or malformed ``Content-Length``, and ``Content-Length`` with ``Transfer-Encoding``.
+* The request target is not changed, except that an absolute form loses its scheme and authority.
+* Every part has a limit with its own status: 414 for the request line, 431 for the fields.
 """
 
 from __future__ import annotations
@@ -27,13 +27,14 @@ _NAME_CHARACTERS = (
     "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ"
 )  # fmt: skip
 
-#: What a request target may consist of. Bytes over ASCII are no URI, yet clients send them.
+#: The bytes allowed in a request target. Non-ASCII bytes are invalid in a URI, but clients send
+#: them.
 _TARGET_BYTES = bytes(byte for byte in range(0x21, 0x100) if byte not in b"#\x7f")
 
-#: What nothing in a head may contain; CR and LF only end its lines.
+#: The control characters that a head must not contain. CR and LF are allowed only as line ends.
 _CONTROLS = bytes(byte for byte in (*range(0x20), 0x7F) if byte not in b"\t\r\n")
 
-#: Fields that mean something only once. Two of them are an attack or a mistake.
+#: Fields that may occur only once. A repetition is an attack or a mistake.
 _SINGLE = frozenset(
     {
         "HTTP_AUTHORIZATION",
@@ -55,7 +56,7 @@ class Head:
     """The head of a request.
 
     Attributes:
-        target: Path and query as they came, Latin-1; it begins with ``/``.
+        target: The path and query as received, decoded as Latin-1. It begins with ``/``.
         version: ``HTTP/1.0`` or ``HTTP/1.1``.
         fields: The header fields under their CGI names (``HTTP_ACCEPT``).
         content_length: Bytes of the body; None when it is chunked.
@@ -70,9 +71,9 @@ class Head:
 
 
 def find_head_end(buffer: bytearray, searched: int) -> int:
-    """Return where the head ends in ``buffer``, its empty line included, or -1 if it goes on.
+    """Return where the head ends in ``buffer``, after its empty line; -1 if it is incomplete.
 
-    The buffer begins with the request line; an earlier call has ``searched`` so much of it.
+    The buffer begins with the request line. Earlier calls have searched ``searched`` bytes of it.
     """
     end = buffer.find(HEAD_END, max(0, searched - 3))
     if 0 <= end <= HEAD_BYTES_MAX - len(HEAD_END):
@@ -155,7 +156,7 @@ def _fields(lines: list[str]) -> dict[str, str]:
                 raise Refusal(400, "A header field is folded over two lines; put it on one.")
             raise Refusal(400, "A header line is not 'Name: value'.")
         if "_" in name:
-            # Its CGI name would be that of the field with dashes: a way past every check.
+            # It would get the same CGI name as the field with dashes, and so could bypass checks.
             continue
         key = "HTTP_" + name.upper().replace("-", "_")
         value = value.strip(" \t")

@@ -1,4 +1,4 @@
-"""One connection's exchanges: reads requests, has pywsgi call the application, writes replies."""
+"""Serves one connection: reads requests, calls the application via pywsgi, writes replies."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cyme.http.problems import MEDIA_TYPE, Problem, Refusal, internal_problem, p
 from cyme.http.request_head import Head, parse_head
 from cyme.http.stream_client import SocketHandoff
 
-#: Where the server puts what tells whether the client is gone or the branch stops.
+#: The WSGI environ key of a function that returns whether the client is gone or the branch stops.
 MUST_END = "cyme.must_end"
 
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
     response_use_chunked: bool
 
     def __init__(self, sock: Any, address: Any, server: Any) -> None:
-        # The base class would open a file on the socket, which knows no deadline.
+        # Skip the base class, which would open a file on the socket; that file has no deadlines.
         self.socket = sock
         self.client_address = address
         self.server = server
@@ -85,7 +85,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         self._sendall(head + data)
 
     def log_request(self) -> None:
-        """Log the request at debug: no query and no queued URL, which may hold secrets."""
+        """Log the request at debug level, without its query or queued URL: both can be secret."""
         if logger.isEnabledFor(logging.DEBUG):
             logger.debug(
                 "%s %s %s %s %d bytes %.1f ms",
@@ -98,10 +98,10 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
             )
 
     def handle_error(self, kind: Any, error: Any, trace: Any) -> None:
-        """Answer what the application let through, if the client can still be answered."""
+        """Reply to an error that escaped the application, if no reply has started yet."""
         self.close_connection = True
         if issubclass(kind, OSError):
-            # The application lets no such error through: it is the client that is gone.
+            # The application lets no OSError escape, so the client has disconnected.
             return
         if issubclass(kind, gevent.GreenletExit):
             detail = "The branch is stopping, or has too many connections; try again."
@@ -114,9 +114,9 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
                 self._connection.send(reply)
 
     def process_result(self) -> None:
-        """Write what the application returns; the head leaves at once, before there is a body.
+        """Write the application's result. The head is sent even before the body has data.
 
-        An answer that goes on elsewhere takes the connection with it.
+        A ``SocketHandoff`` takes over the connection instead.
         """
         if isinstance(self.result, SocketHandoff):
             self._hand_off(self.result)
@@ -130,8 +130,8 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
             self._sendall(b"0\r\n\r\n")
 
     def _hand_off(self, handoff: SocketHandoff) -> None:
-        # The body ends with the connection, as it did in HTTP/1.0: its bytes are the same for all
-        # who get them, and in chunks they would not be.
+        # End the body by closing the connection, as in HTTP/1.0. All clients of a stream can then
+        # share the same bytes, which chunked encoding would prevent.
         self.request_version = "HTTP/1.0"
         self.close_connection = True
         self.write(b"")
@@ -156,7 +156,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         except OSError:
             return False
         self.handle_one_response()
-        if self.server.is_stopping:  # perhaps only since the answer began
+        if self.server.is_stopping:  # it may have begun to stop during the reply
             return False
         return not self.close_connection and self.wsgi_input.is_finished
 
@@ -177,7 +177,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         environ: dict[str, Any] = self.server.get_environ()
         environ["REMOTE_ADDR"] = self.origin
         environ["REMOTE_PORT"] = str(self.client_address[1])
-        for name in ("CONTENT_TYPE", "CONTENT_LENGTH"):  # which CGI has without a prefix
+        for name in ("CONTENT_TYPE", "CONTENT_LENGTH"):  # CGI names these without the prefix
             if f"HTTP_{name}" in fields:
                 environ[name] = fields.pop(f"HTTP_{name}")
         environ.update(fields)
@@ -200,7 +200,7 @@ class RequestHandler(WSGIHandler):  # type: ignore[misc] # gevent is untyped
         if self._must_linger or self.server.is_stopping or given.get("connection") == "close":
             self.close_connection = True
         if self.command == "HEAD" and given.get("content-length") == "0":
-            # falcon measures the body that nobody made; a GET would have one.
+            # falcon measured an empty body, but a GET would have one.
             headers = [each for each in headers if each[0].lower() != "content-length"]
         if "connection" in given:
             headers = [each for each in headers if each[0].lower() != "connection"]
@@ -232,7 +232,7 @@ def _date_field(second: int) -> str:
 
 
 def _without_url(path: str) -> str:
-    """Return a decoded path as it may be logged: printable, and cut where a URL begins."""
+    """Return a decoded path that is safe to log: printable, and cut where a URL begins."""
     if _QUEUE_SEGMENT in path:
         path = "/".join(path.split("/", _SEGMENTS_BEFORE_URL)[:_SEGMENTS_BEFORE_URL]) + "/..."
     before, is_url, _ = path.partition(":/")
@@ -242,7 +242,7 @@ def _without_url(path: str) -> str:
 
 
 def refusal_bytes(error: CymeError) -> bytes:
-    """Return a whole reply that tells of an error and closes the connection."""
+    """Return a complete reply that reports an error and closes the connection."""
     return _reply_bytes(*problem_of(error))
 
 

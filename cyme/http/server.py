@@ -1,7 +1,7 @@
 """The HTTP server: gevent's ``pywsgi`` with a stricter reader and limits on everything.
 
-pywsgi only calls the application. Its own reader waits for ever for a slow client, answers bad
-requests in HTML or not at all, and guesses where two servers could read a request differently.
+pywsgi only calls the application. Its own reader waits forever for a slow client, answers bad
+requests in HTML or not at all, and guesses when a request is ambiguous.
 """
 
 from __future__ import annotations
@@ -34,13 +34,13 @@ _BACKLOG = 512
 _HANDSHAKE_S = 10.0
 _KILL_S = 1.0
 
-#: After so much silence a client's machine is asked whether it is still there, in seconds.
+#: The idle time before TCP keepalive probes a client, in seconds.
 SILENCE_S = 60
 
-#: So many refusals wait at a time for their clients to read them; further ones are not told why.
+#: The most refusals that may wait for their clients to read them. Further clients get no reason.
 _TURNED_AWAY_MAX = 32
 
-#: So many connections are accepted beyond the limit, until it is decided about them.
+#: The most connections that are accepted beyond the limit while their admission is decided.
 _UNDECIDED_MAX = 32
 
 #: A WSGI application, as PEP 3333 describes it.
@@ -49,15 +49,15 @@ Application = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConnectionLimits:
-    """How many connections are open at a time.
+    """The limits on open connections.
 
-    At a limit the connection that has idled longest gives way; a new one is refused only where
-    all are at work.
+    At a limit, the connection that has been idle longest is closed. A new connection is refused
+    only if all are busy.
 
     Attributes:
-        total_max: From everywhere together; half of the files that the process may open is never
-            exceeded, since workers and brokers need the others.
-        per_address_max: From one address.
+        total_max: The limit for all addresses together. It is capped at half of the process's limit
+            of open files, because workers and brokers need the rest.
+        per_address_max: The limit for one address.
     """
 
     total_max: int = 512
@@ -65,10 +65,10 @@ class ConnectionLimits:
 
 
 class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
-    """Serves a WSGI application on one address; port 0 is any free one, which ``start`` tells.
+    """Serves a WSGI application on one address. With port 0, ``start`` picks a free port.
 
-    With ``tls``, which ``tls_context`` returns, it speaks nothing else. ``listening`` is a socket
-    that ``listen`` returned for the address before; without it ``start`` listens.
+    With ``tls``, a result of ``tls_context``, the server accepts only TLS. ``listening`` is a
+    socket that ``listen`` has already bound to the address; without it, ``start`` binds one.
     """
 
     address: tuple[str, int]
@@ -95,7 +95,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         super().__init__(
             listening or address,
             app,
-            # While it is full, connections wait in the kernel, where they cost no file.
+            # While the pool is full, connections wait in the kernel and use no descriptor.
             spawn=Pool(self._total_max + _TURNED_AWAY_MAX + _UNDECIDED_MAX),
             log=None,
             error_log=None,
@@ -120,7 +120,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         logger.info("HTTP server listens on %s://%s:%d", self.scheme, host, port)
 
     def stop(self, timeout_s: float) -> None:
-        """Take no more connections, give requests under way ``timeout_s``, then close all."""
+        """Stop accepting, wait up to ``timeout_s`` for active requests, then close everything."""
         self.is_stopping = True
         self.close()
         for handler, greenlet in list(self._handlers.items()):
@@ -172,7 +172,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         return None
 
     def _end_idle(self, origin: str | None = None) -> bool:
-        """End the connection that has idled longest, from anywhere or from one address."""
+        """Close the longest-idle connection, of ``origin`` if given; return whether one existed."""
         idle = (each for each in self._handlers if each.is_idle and origin in {None, each.origin})
         longest = min(idle, key=attrgetter("idle_since"), default=None)
         if longest is None:
@@ -197,9 +197,9 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
 
 
 def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
-    """Return what makes connections TLS, from PEM files; it takes them up when they are renewed.
+    """Return a TLS context from PEM files. It reloads the files when they change.
 
-    The one with the certificate chain may hold the private key, too.
+    The file with the certificate chain may also contain the private key.
     """
     context = latest = _context_of(certificate, key)
     files = [each for each in (certificate, key) if each is not None]
@@ -208,7 +208,7 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
     def show_latest(connection: ssl.SSLSocket, _name: str | None, _: ssl.SSLContext) -> None:
         nonlocal known, latest
         written_at = known
-        with suppress(OSError):  # they are being replaced, or the branch has become another user
+        with suppress(OSError):  # the files are being replaced, or the branch has changed its user
             written_at = [each.stat().st_mtime for each in files]
         if written_at != known:
             known = written_at
@@ -224,12 +224,12 @@ def tls_context(certificate: Path, key: Path | None) -> ssl.SSLContext:
 
 def _context_of(certificate: Path, key: Path | None) -> ssl.SSLContext:
     # gevent's own class: the standard library's would block the whole process.
-    from gevent.ssl import SSLContext  # noqa: PLC0415 - loaded only where TLS is spoken
+    from gevent.ssl import SSLContext  # noqa: PLC0415 - only needed with TLS
 
     context: ssl.SSLContext = SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     try:
-        # An empty password, where OpenSSL would ask for one on the terminal and wait.
+        # Without a password, OpenSSL would prompt for one on the terminal and wait.
         context.load_cert_chain(certificate, key, password="")
     except (OSError, ValueError) as exc:
         raise SettingsError(
@@ -257,7 +257,7 @@ def listen(address: tuple[str, int]) -> socket.socket:
         # Accepted sockets inherit it. Without it a reply waits 40 ms for the client's
         # delayed acknowledgement.
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        # They also notice that a client's machine is gone while there is nothing to send to it.
+        # Accepted sockets also detect a dead client machine while they have nothing to send.
         listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         listening.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, SILENCE_S)
         if family == socket.AF_INET6:

@@ -1,14 +1,14 @@
-"""Replies that go on and on: a connection leaves the WSGI server, and no greenlet waits for it.
+"""Streaming replies: the connection leaves the WSGI server, and needs no greenlet.
 
-A responder answers with a ``SocketHandoff`` in place of a body. The server writes the reply's head,
-gives the socket away and forgets the connection. A ``StreamClient`` writes to it then.
+A responder returns a ``SocketHandoff`` in place of a body. The server writes the reply's head,
+hands the socket over and forgets the connection. A ``StreamClient`` then writes to the socket.
 
 Laws:
 
-* nothing here switches greenlets, so whoever writes to a thousand clients is not held up by one;
-* bytes are shared between clients, never copied, and what waits for one has a bound; beyond it
-  whole frames are left out and counted, and who takes nothing for long is let go;
-* what has begun to be sent is sent to its end: frames never mix.
+* Nothing here switches greenlets, so one slow client cannot delay a write to a thousand.
+* Clients share bytes without copying, and each client's buffer is bounded. Beyond the bound, whole
+  frames are dropped and counted. A client that reads nothing for long is disconnected.
+* A partly sent frame is always completed, so frames never interleave.
 """
 
 from __future__ import annotations
@@ -23,18 +23,18 @@ from typing import Any
 
 import gevent
 
-#: Bytes that wait for one client at most, besides those that the kernel holds for it.
+#: The most bytes that are buffered for one client, here and in the kernel.
 WAITING_BYTES_MAX = 128 * 1024
 KERNEL_BYTES = 64 * 1024
 
-#: A client that takes nothing for so long, in seconds, while something waits is let go.
+#: A client that reads nothing for this many seconds while data waits is disconnected.
 STALLED_S_MAX = 30.0
 
-#: A client that lost so many frames since it took all that waited is let go: what it has is of
-#: no use any more, and it learns more by coming back.
+#: A client that lost this many frames since its buffer was last empty is disconnected. Its state is
+#: useless by then, and it learns more by reconnecting.
 DROPPED_MAX = 5_000
 
-#: Bytes that a client may send after its request, which nobody reads, before it is let go.
+#: A client that sends more than this many bytes after its request is disconnected.
 HEARD_BYTES_MAX = 64 * 1024
 
 _READ, _WRITE = 1, 2
@@ -42,9 +42,9 @@ _RECEIVE_BYTES = 4096
 
 
 class SocketHandoff:
-    """A reply whose body begins with ``first`` and is written elsewhere, for as long as it takes.
+    """A reply whose body begins with ``first`` and is then written outside the server.
 
-    ``take`` is given the socket, or ``give_up`` is called if nobody comes to take it.
+    ``take`` receives the socket. If the server does not hand it over, ``give_up`` is called.
     """
 
     def __init__(
@@ -56,26 +56,26 @@ class SocketHandoff:
         self._is_settled = False
 
     def __iter__(self) -> Iterator[bytes]:
-        """Return the beginning alone, to a server that knows nothing of this."""
+        """Yield only the beginning, for a server that does not support handoffs."""
         return iter((self._first,))
 
     def to(self, sock: Any) -> None:
-        """Give the socket away, behind the head of the reply."""
+        """Hand the socket over, after the head of the reply was sent."""
         self._is_settled = True
         self._take(sock)
 
     def close(self) -> None:
-        """End it; WSGI servers call this behind every reply."""
+        """Give up unless the socket was handed over. WSGI servers call this after every reply."""
         if not self._is_settled:
             self._is_settled = True
             self._give_up()
 
 
 class StreamClient:
-    """Writes frames to one client, whose socket it owns, without ever waiting.
+    """Writes frames to one client without blocking. It owns the client's socket.
 
-    ``on_gone`` is called once when the client is gone, or was let go; ``dropped_frame`` makes the
-    frame that tells how many were left out.
+    ``on_gone`` is called once, when the client disconnects or is dropped. ``dropped_frame`` builds
+    the frame that reports the number of lost events.
     """
 
     def __init__(
@@ -86,7 +86,7 @@ class StreamClient:
         self._dropped_frame = dropped_frame
         self._waiting: deque[bytes] = deque()
         self._waiting_bytes = 0
-        self._sent = 0  # of the first that waits
+        self._sent = 0  # bytes already sent of the first waiting item
         self._dropped = 0
         self._heard = 0
         self._stalled_since = 0.0
@@ -98,7 +98,7 @@ class StreamClient:
         self._reading.start(self._listen)
 
     def push(self, frames: bytes, count: int = 1) -> None:
-        """Send whole frames, which tell of ``count`` events, now or when the client takes them."""
+        """Send or buffer whole frames that contain ``count`` events."""
         if not self.is_open:
             return
         if self._waiting and self._is_beyond_hope():
@@ -113,7 +113,7 @@ class StreamClient:
             self._flush()
 
     def lose(self, count: int) -> None:
-        """Tell the client that events were lost before they came here."""
+        """Report to the client that events were lost upstream."""
         self._dropped += count
         if not self._waiting:
             self._tell_dropped()
@@ -132,7 +132,7 @@ class StreamClient:
     # --- sending --------------------------------------------------------------------------------
 
     def _flush(self) -> None:
-        """Send what waits, as far as the client takes it, and the rest when it takes more."""
+        """Send as much as the socket accepts, and the rest when it becomes writable."""
         try:
             while self._waiting:
                 sent = self._send(memoryview(self._waiting[0])[self._sent :])
@@ -156,7 +156,7 @@ class StreamClient:
             self._writing.stop()
 
     def _send(self, data: bytes | memoryview) -> int:
-        """Return how many bytes were sent; 0 when the client takes none now."""
+        """Return how many bytes were sent; 0 if the socket is full."""
         try:
             return int(self._socket.send(data))
         except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -171,10 +171,10 @@ class StreamClient:
         frame, self._dropped = self._dropped_frame(self._dropped), 0
         self.push(frame)
 
-    # --- hearing --------------------------------------------------------------------------------
+    # --- receiving ------------------------------------------------------------------------------
 
     def _listen(self) -> None:
-        """Notice that the client is gone; what it sends besides means nothing."""
+        """Detect a disconnect, and discard any data that the client sends."""
         try:
             piece = self._socket.recv(_RECEIVE_BYTES)
         except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
@@ -192,9 +192,9 @@ class StreamClient:
 
 
 def _unblocked(sock: Any) -> Any:
-    """Return a socket that neither waits nor lets greenlets switch.
+    """Return a socket that never blocks or switches greenlets.
 
-    Of a plain one the system's own is taken over, which is a fraction of the size of gevent's.
+    Without TLS, this is a raw socket, which takes a fraction of the memory of gevent's.
     """
     sock.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, KERNEL_BYTES)
     if hasattr(sock, "pending"):  # TLS
