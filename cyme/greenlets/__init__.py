@@ -1,1 +1,1 @@
-"""Greenlets and native threads: what is needed again and again, written once."""
+"""Shared helpers for greenlets and native threads."""

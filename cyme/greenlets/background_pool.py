@@ -1,4 +1,4 @@
-"""Writes that nobody waits for: a bounded pool of greenlets that is joined at the end."""
+"""A bounded pool of greenlets for asynchronous writes, which is joined at shutdown."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cyme.errors import CymeError, Overloaded
 
 logger = logging.getLogger(__name__)
 
-#: Asynchronous writes under way at the same time.
+#: The most concurrent asynchronous writes.
 LATER_MAX = 256
 
 
@@ -35,7 +35,7 @@ class BackgroundPool:
         self._pool.spawn(_guarded, write)
 
     def stop(self, timeout_s: float) -> None:
-        """Wait for the writes under way, and end those that take longer."""
+        """Wait for the writes in progress, and kill those that exceed the timeout."""
         self._pool.join(timeout=timeout_s)
         if len(self._pool):
             logger.warning("%d asynchronous writes were abandoned", len(self._pool))
@@ -48,5 +48,5 @@ def _guarded(write: Callable[[], None]) -> None:
         write()
     except CymeError as exc:
         logger.warning("An asynchronous write failed: %s", exc.detail)
-    except Exception:  # the top of a greenlet: there is nobody above to raise to
+    except Exception:  # top of a greenlet: no caller can handle the error
         logger.exception("An asynchronous write failed")

@@ -1,4 +1,4 @@
-"""Doing the same for several, some at a time, and not for longer than there is time."""
+"""Runs an action for several items, with bounded concurrency and a timeout."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ T = TypeVar("T")
 def for_all(
     things: Iterable[T], action: Callable[[T], object], *, at_once_max: int, timeout_s: float
 ) -> None:
-    """Do something for each of several things; what is not done in time is given up."""
+    """Call ``action`` for each item concurrently; kill the calls that exceed the timeout."""
     pool = Pool(at_once_max)
     with gevent.Timeout(max(0.0, timeout_s), False):
         for thing in things:

@@ -1,4 +1,4 @@
-"""What is started and stopped, whatever runs in it."""
+"""The interface of the components that a branch starts and stops."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Protocol
 
 
 class Part(Protocol):
-    """What runs from its start until it is stopped, which takes no longer than it is given."""
+    """A component that runs from ``start`` until ``stop``, which must respect its timeout."""
 
     def start(self) -> object: ...
 

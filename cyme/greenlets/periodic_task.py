@@ -1,4 +1,4 @@
-"""What is done again and again as long as a branch runs."""
+"""Periodic work in a greenlet."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ logger = logging.getLogger(__name__)
 
 
 class PeriodicTask:
-    """Does something every so often and when it is woken, whether it succeeds or not.
+    """Runs an action periodically and when woken. A failure is logged, and the task continues.
 
     Args:
-        action: Does it once.
-        period_s: The pause between two rounds, in seconds, or what tells it; None for none: it is
-            done only when it is woken.
-        what: What it does, as it reads before 'failed'.
-        is_due: Whether the first round comes at once, and not after a period.
-        gather_s: How long after it was woken a round begins, so that what comes together is done
-            together, in seconds.
+        action: Performs one round.
+        period_s: The pause between two rounds in seconds, or a function that returns it. With None,
+            the task runs only when it is woken.
+        what: A description for the log, which is followed by 'failed'.
+        is_due: Whether the first round runs at once, instead of after a period.
+        gather_s: The delay between a wake-up and its round, in seconds, so that close wake-ups
+            share one round.
     """
 
     def __init__(
@@ -51,13 +51,13 @@ class PeriodicTask:
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self, timeout_s: float) -> None:
-        """Make no more rounds; one that is under way is given up."""
+        """Stop the task, and interrupt a round in progress."""
         greenlet, self._greenlet = self._greenlet, None
         if greenlet is not None:
             greenlet.kill(timeout=timeout_s)
 
     def wake(self) -> None:
-        """Have the next round come soon."""
+        """Run the next round soon."""
         self._wake.set()
 
     def _run(self) -> None:
@@ -67,7 +67,7 @@ class PeriodicTask:
             self._wake.clear()
             try:
                 self._action()
-            except Exception:  # the top of a greenlet; there is a next round
+            except Exception:  # top of a greenlet; the next round must still run
                 logger.exception("%s failed", self._what)
             self._wait()
 

@@ -1,4 +1,4 @@
-"""How often something may happen that others bring about: many times at once, then seldom."""
+"""A rate limit that allows bursts, for occurrences that other parties cause."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from __future__ import annotations
 class RateLimit:
     """A token bucket (RFC 2697 calls its parts committed burst size and information rate).
 
-    So many are there at first and at most, and so many are added in a second.
+    The bucket starts full with ``most`` tokens, and gains ``per_s`` tokens a second.
     """
 
     def __init__(self, most: int, per_s: float) -> None:
@@ -16,7 +16,7 @@ class RateLimit:
         self._at: float | None = None
 
     def take(self, now: float) -> bool:
-        """Take one at a monotonic moment, if there is one; tell whether there was."""
+        """Take a token at the monotonic time ``now``; return whether one was available."""
         since_s = 0.0 if self._at is None else now - self._at
         self._left = min(self._most, self._left + since_s * self._per_s)
         self._at = now

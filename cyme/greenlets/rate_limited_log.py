@@ -1,4 +1,4 @@
-"""A log that a fault which comes a thousand times a second fills no disk with."""
+"""A rate-limited log, so that a frequent fault cannot fill the disk."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ import logging
 
 from cyme.models.clock import Clock
 
-#: Faults of one kind are logged so often, in seconds.
+#: The least time between two log lines for one kind of fault, in seconds.
 LOG_PERIOD_S = 10.0
 
 
 class RateLimitedLog:
-    """Logs each kind of fault once in a while."""
+    """Logs each kind of fault at most once in a period."""
 
     def __init__(
         self, logger: logging.Logger, clock: Clock, *, period_s: float = LOG_PERIOD_S
@@ -22,7 +22,7 @@ class RateLimitedLog:
         self._logged_at: dict[str, float] = {}
 
     def warn(self, what: str, why: str) -> None:
-        """Log a fault, unless one of its kind was logged lately; kinds stand in the code."""
+        """Log a fault unless its kind was logged recently; ``what`` must be a fixed string."""
         now = self._clock.monotonic()
         if now >= self._logged_at.get(what, float("-inf")) + self._period_s:
             self._logged_at[what] = now

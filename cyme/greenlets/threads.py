@@ -15,5 +15,5 @@ def in_thread(work: Callable[[], T]) -> T:
     """Do work in a native thread and return its result; other greenlets run meanwhile."""
     done: T | Exception = gevent.get_hub().threadpool.apply(wrap_errors(Exception, work))
     if isinstance(done, Exception):
-        raise done  # which gevent would also print, as if nobody heard of it
+        raise done  # raised here, because gevent prints a thread's errors as unhandled
     return done
