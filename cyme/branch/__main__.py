@@ -1,4 +1,4 @@
-"""``cyme-branch``: the program's first and last lines."""
+"""The entry point and the exit of ``cyme-branch``."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ from typing import NoReturn
 def main() -> None:
     """Run the command line of this process and exit with its code.
 
-    A process that is going to run a branch is patched before anything else is loaded; one that
-    only prints something loads no gevent at all.
+    A process that will run a branch is patched for gevent before anything else is imported. A
+    process that only prints something does not import gevent.
     """
     arguments = sys.argv[1:]
     is_branch = _runs_a_branch(arguments)
     if is_branch:
         gc.disable()  # imports make little garbage; ``serve`` enables the collector again
         _patch()
-    from cyme.branch.command_line import run  # noqa: PLC0415 - what it loads must find it patched
+    from cyme.branch.command_line import run  # noqa: PLC0415 - must be imported after patching
 
     exit_code = run(arguments)
     if is_branch:
@@ -48,16 +48,16 @@ def _patch() -> None:
 
 
 def end(exit_code: int) -> NoReturn:
-    """End this process at once, all that it ran being stopped.
+    """Exit immediately. Call this only after all parts have stopped.
 
-    An interpreter that is taken apart crashes now and then while a native thread of a database's
-    driver is still ending.
+    A normal interpreter shutdown sometimes crashes while a native thread of a database driver is
+    still ending.
     """
     import logging  # noqa: PLC0415 - it is loaded by now; the help needs none
 
     logging.shutdown()
     for stream in (sys.stdout, sys.stderr):
-        with suppress(OSError):  # nobody reads it any more
+        with suppress(OSError):  # the reader may be gone
             stream.flush()
     os._exit(exit_code)
 
@@ -66,7 +66,7 @@ def _runs_a_branch(arguments: Sequence[str]) -> bool:
     words = set(arguments)
     if words & {"-h", "--help", "--version"} or {*arguments[:1]} & {"token", "broker", "secret"}:
         return False
-    # With --detach a second process runs the branch, and is told by --ready-fd.
+    # With --detach, a second process runs the branch. It has the flag --ready-fd.
     return "--detach" not in words or any(word.startswith("--ready-fd") for word in words)
 
 

@@ -1,4 +1,4 @@
-"""What a branch was told of alerts, as its parts want it."""
+"""Converts the alert settings of a branch into the values that its parts need."""
 
 from __future__ import annotations
 
@@ -47,14 +47,14 @@ def sender_of(url: str, *, secret: bytes | None) -> HttpSender:
 
 
 def thresholds_of(settings: Settings) -> Thresholds:
-    """Return how many messages queues may hold."""
+    """Return the limits on the depth of queues."""
     given = dict(settings.alert_depths)
     default = given.pop(None, Thresholds().depth)
     return Thresholds(default, {queue: most for queue, most in given.items() if queue is not None})
 
 
 def of_unsent(unsent: Iterable[UnsentSchedule]) -> Iterator[Condition]:
-    """Yield the conditions of unsent schedules; the subject is the app where all of its are."""
+    """Yield the conditions of unsent schedules; the subject is the app if all are unsent."""
     for each in unsent:
         key = AlertKey(AlertKind.SCHEDULE_NOT_SENT, each.schedule or each.app, each.app)
         yield Condition(key, each.reason, each.since)
@@ -62,7 +62,7 @@ def of_unsent(unsent: Iterable[UnsentSchedule]) -> Iterator[Condition]:
 
 def _read(path: Path) -> bytes:
     try:
-        # Without waiting, should it be a pipe that nobody writes to.
+        # O_NONBLOCK, because opening a pipe without a writer would block.
         descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
         with os.fdopen(descriptor, "rb") as file:
             status = os.fstat(descriptor)

@@ -1,4 +1,4 @@
-"""What a branch says when it is ready: what runs where, how to go on, and what to mind."""
+"""The banner of a ready branch: its addresses and paths, the next steps, and warnings."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ _COLUMNS_MIN = 60
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchFacts:
-    """What there is to say of a branch that is ready."""
+    """The content of a ready branch's banner."""
 
     branch: RunningBranch
-    rows: Sequence[tuple[str, str]]  # what runs where, by what it is; every URL is masked
-    commands: Sequence[str] = ()  # how to go on, if it serves HTTP
-    warnings: Sequence[str] = ()  # what an operator should mind
+    rows: Sequence[tuple[str, str]]  # labels and values; every URL is masked
+    commands: Sequence[str] = ()  # the next steps, if it serves HTTP
+    warnings: Sequence[str] = ()  # for the operator
 
     @property
     def summary(self) -> str:
-        """What runs where, on one line for a log."""
+        """The rows on one line, for the log."""
         return ", ".join(f"{label} {text}" for label, text in self.rows)
 
 
@@ -45,7 +45,7 @@ def facts_of(
     served_at: socket.socket | None,
     more_warnings: Sequence[str],
 ) -> BranchFacts:
-    """Return what there is to say of a branch that is ready, and serves HTTP at a socket or not."""
+    """Return the facts of a ready branch; ``served_at`` is its HTTP socket, if any."""
     settings, directory = loaded.settings, base.directory
     url = url_of(served_at, settings)
     is_public = served_at is not None and not is_loopback(served_at)
@@ -86,7 +86,7 @@ def facts_of(
 
 
 def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
-    """Return what may harm whoever runs a branch as it was told to."""
+    """Yield warnings about risky or ineffective settings."""
     settings = loaded.settings
     if is_public and settings.tls_cert is None:
         yield (
@@ -110,7 +110,7 @@ def _warnings(loaded: Loaded, is_public: bool) -> Iterator[str]:
 def commands_for(
     url: str | None, token_file: str | None, *, is_tls: bool, state_dir: Path | None = None
 ) -> Sequence[str]:
-    """Return commands to begin with, none for a branch without HTTP; ``token_file`` is for curl."""
+    """Return the suggested first commands, or none without HTTP; ``token_file`` is for curl."""
     if url is None:
         return ()
     trust, options = ("CYME_CA=CA.pem ", " --cacert CA.pem") if is_tls else ("", "")
@@ -131,7 +131,7 @@ def commands_for(
 
 
 def banner(facts: BranchFacts, fate: str, columns: int) -> str:
-    """Return the text for a terminal; ``fate`` is what becomes of the workers at the end."""
+    """Return the banner for a terminal; ``fate`` describes what happens to workers at a stop."""
     branch = facts.branch
     lines = [
         f"Cyme {build_version()}: branch {branch.id!r} is ready (process {branch.pid}).",

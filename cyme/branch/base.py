@@ -36,24 +36,24 @@ DATABASE_CLOSE_TIMEOUT_S = 15.0
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Base:
-    """What all parts stand on."""
+    """The resources that all parts of a branch share."""
 
-    settings: Settings  # what the branch was told
-    lifetimes: ShutdownStack  # takes every part that is started
+    settings: Settings  # the settings of all sources
+    lifetimes: ShutdownStack  # every started part is registered here
     clock: Clock
     branch_id: str
     place: BranchDirectory  # the branch's directory, which remembers its id
-    directory: Path  # the path of that; absolute
-    log: Path | None  # where it logs to, None for standard error
+    directory: Path  # the absolute path of ``place``
+    log: Path | None  # the log file; None for standard error
     tokens: TokenFile
     database: Database
     records: RecordStore
     default: DefaultBroker  # the broker of apps that name none
-    journal: Journal  # where what happens is told
+    journal: Journal  # records the branch's events
 
 
 def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
-    """Open all of it in order; errors are those of ``start_branch``."""
+    """Open the shared resources in order; raise the errors of ``start_branch``."""
     settings, clock = loaded.settings, SystemClock()
     place = BranchDirectory(settings.instance_dir.absolute())
     lifetimes.step(f"opening the directory {place.path}", place.open, end=place.close)
@@ -96,7 +96,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
 
 
 def _insist_on_own_id(settings: Settings, place: BranchDirectory, branch_id: str) -> None:
-    """Refuse the id of another branch of this user and machine before either can lose by it."""
+    """Refuse the id of another running branch of this user, before the conflict harms either."""
     if settings.cluster_secret is not None:
         return  # it may be another cluster of the same name
     for other in running(shared_dir(settings)):
@@ -120,7 +120,7 @@ def _open_log(settings: Settings, directory: Path) -> Path | None:
 
 
 def open_tokens(directory: Path) -> TokenFile:
-    """Return the tokens of a branch; at its first start there is one for its administrator."""
+    """Return the tokens of a branch; create the administrator's token at the first start."""
     tokens = TokenFile(directory / TOKENS_FILE)
     if tokens.ensure_admin(directory / ADMIN_TOKEN_FILE):
         logger.info("wrote an administrator's token into %s", directory / ADMIN_TOKEN_FILE)

@@ -1,4 +1,4 @@
-"""Where HTTP is served: what is safe to bind, and by which names it goes."""
+"""The HTTP address of a branch: binding it safely, its URL and its host names."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ from cyme.settings import Settings
 
 
 def bind(settings: Settings) -> socket.socket | None:
-    """Return a socket that listens where HTTP is to be served, None if it is not.
+    """Return the listening socket for HTTP, or None if HTTP is disabled.
 
-    An address that other machines can reach has to be protected.
+    An address that other machines can reach requires TLS or ``--insecure``.
     """
     if settings.without_http:
         return None
@@ -31,7 +31,7 @@ def bind(settings: Settings) -> socket.socket | None:
 
 
 def tls_of(settings: Settings) -> ssl.SSLContext | None:
-    """Return what makes connections TLS, None if they are not to be."""
+    """Return the TLS context, or None if TLS is not configured."""
     if settings.tls_cert is not None:
         return tls_context(settings.tls_cert, settings.tls_key)
     if settings.tls_key is not None:
@@ -40,14 +40,14 @@ def tls_of(settings: Settings) -> ssl.SSLContext | None:
 
 
 def is_loopback(listening: socket.socket) -> bool:
-    """Tell whether a socket can be reached from this machine alone."""
+    """Return whether only this machine can reach a socket."""
     address = ipaddress.ip_address(listening.getsockname()[0].partition("%")[0])
     mapped = getattr(address, "ipv4_mapped", None)
     return bool((mapped or address).is_loopback)
 
 
 def url_of(listening: socket.socket | None, settings: Settings) -> str | None:
-    """Return the URL by which clients reach what is served on a socket."""
+    """Return the URL that clients use for a listening socket."""
     if listening is None:
         return None
     host, port = listening.getsockname()[:2]

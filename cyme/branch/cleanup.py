@@ -1,7 +1,6 @@
-"""Forgets old tombstones, and sets what stays apart from what may go.
+"""Removes expired tombstones, and freezes long-lived objects for the garbage collector.
 
-Thousands of records that each round of the garbage collector looks at hold the branch up for a
-tenth of a second and more.
+A collection that visits thousands of records blocks the branch for a tenth of a second or more.
 """
 
 from __future__ import annotations
@@ -18,12 +17,12 @@ logger = logging.getLogger(__name__)
 
 PERIOD_S = 600.0
 
-#: So many new records are set apart together, since that takes as long as one such round.
+#: Freeze only after this many new records, because freezing needs a full collection first.
 SET_APART_MIN = 1_000
 
 
 class Cleanup(PeriodicTask):
-    """Tidies up every ten minutes."""
+    """Runs the cleanup every ten minutes."""
 
     def __init__(self, records: RecordStore, clock: Clock) -> None:
         super().__init__(self.tidy, period_s=PERIOD_S, what="tidying up")
@@ -32,7 +31,7 @@ class Cleanup(PeriodicTask):
         self._set_apart = self._count()
 
     def tidy(self) -> None:
-        """Make one round."""
+        """Run the cleanup once."""
         try:
             forgotten = self._records.prune(self._clock.wall())
         except CymeError as exc:

@@ -1,4 +1,4 @@
-"""A branch's way into its cluster: the secret, the sockets, the memory of earlier lives."""
+"""Connects a branch to its cluster: the secret, the sockets, and the state of earlier lives."""
 
 from __future__ import annotations
 
@@ -26,10 +26,10 @@ from cyme.models.member import Profile
 from cyme.models.records import BranchId
 from cyme.settings import Settings, shared_dir
 
-#: The start waits so long for other branches, in seconds; more than the node takes at most.
+#: The timeout for joining at the start, in seconds. It exceeds the node's own limit.
 JOIN_TIMEOUT_S = 10.0
 
-#: Up to so many branches poll their workers as often as they were told.
+#: In a cluster of up to this many branches, each polls its workers at the configured interval.
 BRANCHES_UNSTRETCHED = 10
 
 _NONCE_BYTES = 8
@@ -37,11 +37,11 @@ _SEED_BITS = 64
 
 
 class ClusterSetup:
-    """A branch's part in its cluster: its sockets, the other branches, and what drives both.
+    """The cluster components of a branch: its sockets, the members and the driver.
 
     Args:
-        served_at: Where it serves HTTP, or None.
-        on_halt: Ends the branch, if another one of its id has its place.
+        served_at: The HTTP socket, or None.
+        on_halt: Ends the branch when another branch has its id.
     """
 
     def __init__(
@@ -49,7 +49,7 @@ class ClusterSetup:
     ) -> None:
         settings = base.settings
         memory = ClusterMemory(base.directory)
-        # One after the other, and in a native thread, so that no disk holds the hub.
+        # One native thread serializes the writes, and keeps the disk from blocking the hub.
         writing = ThreadPool(1)
         self._name, self._place = settings.cluster, base.place
         self._on_halt, self._has_joined = on_halt, False
@@ -83,7 +83,7 @@ class ClusterSetup:
         )
 
     def wait_joined(self) -> None:
-        """Wait until the branch has met the others, or nobody answered.
+        """Wait until the branch has joined, or no other branch has answered in time.
 
         Raises ``DuplicateBranch`` if another branch of the same id is alive.
         """
@@ -93,24 +93,24 @@ class ClusterSetup:
         self._has_joined = True
 
     def _halt(self, why: str) -> None:
-        """End the branch; one that never was in the cluster may come back with another id."""
+        """End the branch. If it never joined, the next start may choose another id."""
         if not self._has_joined:
             self._place.forget_new_id()
         self._on_halt(why)
 
     def stretch(self) -> float:
-        """Return by how much to stretch the polls, which all workers of a broker hear."""
+        """Return the factor for the poll interval, as all workers of a broker receive each poll."""
         return max(1.0, self.members.alive() / BRANCHES_UNSTRETCHED)
 
     def described(self) -> str:
-        """Return a few words for the banner: the name, the address, who is there."""
+        """Return the cluster's name, size and address, for the banner."""
         others = self.members.alive() - 1
         told = {0: "no other branch yet", 1: "1 other branch"}.get(others, f"{others} others")
         return f"{self._name}, {told} (at {self.links.calls_at})"
 
 
 def check(settings: Settings) -> None:
-    """Refuse a cluster that other machines can reach without a secret that keeps strangers out."""
+    """Refuse to expose the cluster to other machines without an explicit secret."""
     if settings.cluster_secret is None and is_exposed(settings):
         raise SettingsError(
             f"--bind {settings.bind} can be reached from other machines, and anyone who joins a "
@@ -121,7 +121,7 @@ def check(settings: Settings) -> None:
 
 
 def secret_of(settings: Settings) -> bytes:
-    """Return the secret of the cluster; that of a cluster on this machine is made if need be."""
+    """Return the cluster's secret. For a cluster on one machine, create it if necessary."""
     if settings.cluster_secret is not None:
         return read_secret(settings.cluster_secret.absolute())
     return ensure_secret(shared_dir(settings) / f"{settings.cluster}.secret")
@@ -130,7 +130,7 @@ def secret_of(settings: Settings) -> bytes:
 def node_settings(
     base: Base, links: ZmqLinks, known: Remembered, served_at: socket.socket | None
 ) -> NodeSettings:
-    """Return what the node of this branch is told."""
+    """Return the settings of this branch's node."""
     settings = base.settings
     return NodeSettings(
         branch=BranchId(base.branch_id),
@@ -159,7 +159,7 @@ def node_settings(
 
 
 def check_profile(node: NodeSettings, tag: bytes) -> None:
-    """Refuse to say of this branch what others would not take, as it is too long or no address."""
+    """Refuse a profile that other branches would reject: too long, or with an invalid address."""
     sender = Sender(node.branch, node.boot, 0)
     hello = Hello(sender=sender, profile=node.profile, checked=False)
     try:
@@ -172,7 +172,7 @@ def check_profile(node: NodeSettings, tag: bytes) -> None:
 
 
 def is_exposed(settings: Settings) -> bool:
-    """Tell whether the cluster's sockets can be reached from other machines."""
+    """Return whether other machines can reach the cluster's sockets."""
     host = settings.bind.host
     try:
         return not ipaddress.ip_address(host).is_loopback

@@ -18,13 +18,13 @@ from cyme.settings import read_settings
 
 PROGRAM = "cyme-branch"
 
-#: What peewee loads wherever it is installed: nine megabytes that SQLite has no use for.
+#: peewee imports these drivers if they are installed: nine megabytes that SQLite does not need.
 DRIVERS = ("psycopg", "psycopg2", "pymysql", "MySQLdb")
 
 #: kombu loads this wherever it is installed. A branch reads no YAML, and writes it as JSON.
 UNUSED = ("yaml",)
 
-_INTERRUPTED = 130  # what a shell reports of a program that Ctrl-C ended
+_INTERRUPTED = 130  # the shell's exit code for a program that Ctrl-C ended
 
 _HELP = """\
 Run a branch: supervise the Celery workers of this machine and serve the HTTP API.
@@ -61,7 +61,7 @@ TERM.
 
 
 def run(arguments: Sequence[str]) -> int:
-    """Run a command line and return its exit code; no error of Cyme passes as a traceback."""
+    """Run a command line and return its exit code; print Cyme's errors without a traceback."""
     daemon.open_closed_streams()
     try:
         return _dispatch(list(arguments))
@@ -75,7 +75,7 @@ def run(arguments: Sequence[str]) -> int:
     except CymeError as exc:
         click.echo(f"{PROGRAM}: {exc}", err=True)
         if isinstance(exc, StorageUnavailable):
-            # It is a file of the directory, as a database has errors of its own at the start.
+            # This concerns a file of the directory; at the start, the database raises other errors.
             return DirectoryUnusable.exit_code
         return exc.exit_code if isinstance(exc, StartupError) else StartupError.exit_code
 
@@ -128,6 +128,6 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     # A module that is None cannot be imported (importlib, "import_module").
     sys.modules.update(dict.fromkeys(blocked))  # type: ignore[arg-type]  # None is allowed there
     defer("redis.asyncio")
-    from cyme.branch.serve import serve  # noqa: PLC0415 - all that is heavy comes with it
+    from cyme.branch.serve import serve  # noqa: PLC0415 - it imports all the heavy modules
 
     return serve(loaded, ready_fd=ready_fd)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 _HELP = {"help_option_names": ["-h", "--help"]}
 _ROLES = [role.label for role in Role]
 _STOP_TIMEOUT_S = 15.0
-_NOT_RUNNING = 3  # as "systemctl status" says of a service that does not run
+_NOT_RUNNING = 3  # the exit code of "systemctl status" for a stopped service
 
 _of_directory = options(["instance-dir"])
 _of_cluster = options(["cluster", "state-dir"])

@@ -7,12 +7,12 @@ from pathlib import Path
 
 from cyme.settings import Settings
 
-#: Programs that run as the first process of a container, only to start one other and reap.
+#: Minimal init programs for containers, which only start one process and reap zombies.
 _SMALL_INITS = frozenset({"tini", "docker-init", "dumb-init", "catatonit", "podman-init"})
 
 
 def stops_workers(settings: Settings) -> bool:
-    """Tell whether the workers of this branch stop with it, as it is set or cannot be otherwise.
+    """Return whether the workers stop with this branch, by its setting or by necessity.
 
     When the first process of a container ends, the kernel kills all others.
     """
@@ -22,7 +22,7 @@ def stops_workers(settings: Settings) -> bool:
 
 
 def is_first_of_container(pid: int, parent: int, first: str) -> bool:
-    """Tell whether a process is the first of a container, or what a small init runs there.
+    """Return whether a process is the first of a container, or the child of a minimal init.
 
     ``first`` is the name of process 1.
     """

@@ -1,9 +1,8 @@
-"""The process: going to the background, its pid file, its user and its limits.
+"""The branch's process: detaching, the pid file, the user and resource limits.
 
-The background process is a fresh one, not a fork of this: it is patched from its first
-statement as in the foreground, and inherits neither threads nor open files. It has a session
-of its own and keeps standard error until it is ready, so that whoever started it reads the
-banner or the error where the command was given.
+The background process is a new program, not a fork. So it is patched from its first statement, as
+in the foreground, and inherits no threads or open files. It has its own session. It keeps standard
+error until it is ready, so the user sees the banner or the error in the terminal.
 """
 
 from __future__ import annotations
@@ -24,10 +23,10 @@ from cyme.settings import take_home_of
 
 READY_FLAG = "--ready-fd"
 
-#: More open files than this need no branch, and make programs slow that close all of them.
+#: No branch needs more open files, and a higher limit slows programs that close all descriptors.
 OPEN_FILES_MAX = 65_536
 
-#: The number of an option of ``mallopt`` in glibc: how many heaps there may be.
+#: The option of glibc's ``mallopt`` that limits the number of heaps (arenas).
 M_ARENA_MAX = -8
 
 _PID_CHARS_MAX = 32
@@ -57,45 +56,45 @@ def detach(arguments: Sequence[str]) -> int:
         os.close(sender)
     with os.fdopen(receiver, "rb") as stream:
         try:
-            # It ends with the background process, or when that has said that it is ready.
+            # The read returns when the background process reports that it is ready, or ends.
             is_ready = stream.read(1) == _READY
-        except KeyboardInterrupt:  # which does not reach another session
+        except KeyboardInterrupt:  # Ctrl-C does not reach another session
             child.terminate()
             child.wait()
             raise
     if is_ready:
-        # The process goes on without this one, which therefore does not wait for it.
+        # The child outlives this process, so mark it as needing no wait.
         child.returncode = 0
         return 0
     return child.wait() or 1
 
 
 def tell_ready(descriptor: int) -> None:
-    """Tell the waiting command that the branch is ready, and leave its terminal."""
+    """Notify the waiting command that the branch is ready, and detach from its terminal."""
     sys.stdout.flush()
     sys.stderr.flush()
     nowhere = os.open(os.devnull, os.O_RDWR)
     for stream in (0, 1, 2):
         os.dup2(nowhere, stream)
     os.close(nowhere)
-    with suppress(OSError):  # nobody waits any more, which is no reason to stop
+    with suppress(OSError):  # the command may be gone, which is no reason to stop
         os.write(descriptor, _READY)
     os.close(descriptor)
 
 
 def open_closed_streams() -> None:
-    """Open what whoever started this process has closed, which sockets would take the place of."""
+    """Open closed standard streams on /dev/null, so that sockets cannot get their descriptors."""
     for name, mode in (("stdin", "r"), ("stdout", "w"), ("stderr", "w")):
         if getattr(sys, name) is None:
             setattr(sys, name, Path(os.devnull).open(mode))  # noqa: SIM115 - it stays open
 
 
 def take_pid_file(path: Path) -> Callable[[], None]:
-    """Write the process id into a file, and return what removes it.
+    """Write the process id into a file, and return a function that removes the file.
 
-    A lock on it, and not the number in it, says that the process lives; so one that was left
-    behind after a crash is taken over, whatever process has its number by now. Raises
-    ``DirectoryLocked`` if the process that wrote it lives.
+    A lock on the file, not the pid in it, shows that the process is alive. So a stale file from a
+    crash is reused, even if another process has that pid now. Raises ``DirectoryLocked`` if the
+    process that wrote the file is alive.
     """
     path = path.absolute()
     try:
@@ -115,7 +114,7 @@ def take_pid_file(path: Path) -> Callable[[], None]:
         try:
             if os.path.samestat(path.stat(), os.fstat(descriptor)):
                 path.unlink()
-        except OSError:  # the process may not do that any more
+        except OSError:  # the process may have lost the permission
             os.ftruncate(descriptor, 0)
         os.close(descriptor)
 
@@ -138,9 +137,9 @@ def _write_pid(path: Path, descriptor: int) -> None:
 
 
 def become(uid: int | None, gid: int | None) -> None:
-    """Take on another user and group for good; None is no change.
+    """Switch permanently to another user and group; None means no change.
 
-    Without a group it is the user's own.
+    The group defaults to the user's primary group.
     """
     if uid is None and gid is None:
         return
@@ -173,10 +172,10 @@ def become(uid: int | None, gid: int | None) -> None:
 
 
 def check_readable(uid: int, places: Sequence[str]) -> None:
-    """Make sure that the user that this process has become can read files of what it runs.
+    """Check that the process's new user can read the files of Python and Cyme.
 
-    Modules are loaded when they are needed, and workers run the same interpreter: where it stands
-    in a home that is closed to others, both would fail later, with a traceback.
+    Modules are imported on demand, and workers run the same interpreter. If it is in a private home
+    directory, both would fail later with a traceback.
     """
     for place in places:
         if not os.access(place, os.R_OK):
@@ -187,7 +186,7 @@ def check_readable(uid: int, places: Sequence[str]) -> None:
 
 
 def raise_open_files() -> int:
-    """Allow this process as many open files as it may have, and return how many."""
+    """Raise the limit of open files, up to ``OPEN_FILES_MAX``, and return the limit."""
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = OPEN_FILES_MAX if hard == resource.RLIM_INFINITY else min(hard, OPEN_FILES_MAX)
     if soft == resource.RLIM_INFINITY or soft >= wanted:
@@ -200,12 +199,12 @@ def raise_open_files() -> int:
 
 
 def release_free_memory() -> None:
-    """Return to the system what the start has used and freed."""
+    """Return the memory that the start has freed to the system."""
     with suppress(AttributeError, OSError):  # other C libraries have no such function
         ctypes.CDLL(None).malloc_trim(0)
 
 
 def share_one_heap() -> None:
-    """Have all threads use one heap: each of its own would keep what a search once took of it."""
+    """Make all threads share one heap; separate heaps would each keep a search's peak memory."""
     with suppress(AttributeError, OSError):  # other C libraries have no such option, or no need
         ctypes.CDLL(None).mallopt(M_ARENA_MAX, 1)

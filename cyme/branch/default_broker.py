@@ -1,7 +1,7 @@
-"""The broker of new apps: the one that was named, an embedded one, or the last resort.
+"""The default broker of new apps: the configured one, an embedded one, or the last resort.
 
-The embedded broker is started again where it ends while a branch depends on it. When the branch
-stops it runs on, as workers do.
+A branch that depends on the embedded broker restarts it if it ends. Like the workers, that broker
+keeps running when the branch stops.
 """
 
 from __future__ import annotations
@@ -28,16 +28,16 @@ from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
 
-#: The broker where none is named and none can be embedded, as in the reference.
+#: The broker if none is configured and none can be embedded. It is Celery's default.
 LAST_RESORT = Broker("amqp://guest:guest@localhost:5672//")
 
 START_TIMEOUT_S = 30.0
 POLL_TIMEOUT_S = 3.0
 
-#: So often it is looked whether the embedded broker runs, in seconds.
+#: The period of the check that the embedded broker runs, in seconds.
 MONITOR_PERIOD_S = 5.0
 
-#: A failure of the embedded broker that lasts is logged so often, in seconds.
+#: The least time between two log lines about a lasting failure of the embedded broker, in seconds.
 LOG_PERIOD_S = 60.0
 
 _RESTART_TIMEOUT_S = 20.0
@@ -53,13 +53,13 @@ class DefaultBroker:
     #: The URL of its result backend, where that is not the broker itself.
     result_backend: str | None = field(repr=False)
     kind: str  # how it was chosen, in a few words
-    warning: str = ""  # what to mind of it, or empty
+    warning: str = ""  # a warning for the banner, or empty
 
 
 def choose(
     loaded: Loaded, records: RecordStore, clock: Clock, lifetimes: ShutdownStack
 ) -> DefaultBroker:
-    """Return the default broker; the embedded one runs then, and is looked after."""
+    """Return the default broker. If that is the embedded one, start and monitor it."""
     settings = loaded.settings
     embedded = EmbeddedBroker(shared_dir(settings), settings.cluster, idle_s=settings.broker_idle_s)
     if settings.broker is not None:
@@ -90,7 +90,7 @@ def choose(
 def _keep_for_others(
     embedded: EmbeddedBroker, records: RecordStore, clock: Clock, lifetimes: ShutdownStack
 ) -> None:
-    """Run the embedded broker for apps that were created with it; new ones do without."""
+    """Run the embedded broker if existing apps still use it; new apps do not."""
     try:
         places = embedded.places()
         named: list[App | Instance] = [*records.apps(), *records.instances()]
@@ -103,7 +103,7 @@ def _keep_for_others(
 def _run(
     embedded: EmbeddedBroker, records: RecordStore, clock: Clock, lifetimes: ShutdownStack
 ) -> EmbeddedService | None:
-    """Have the embedded broker run as long as this branch does, if this machine has one."""
+    """Keep the embedded broker running while this branch runs; return None if not installed."""
     running = lifetimes.step(
         "finding or starting the embedded broker", partial(embedded.ensure, START_TIMEOUT_S)
     )
@@ -114,7 +114,7 @@ def _run(
 
 
 def follow(records: RecordStore, clock: Clock, former: Collection[Broker], broker: Broker) -> int:
-    """Have the apps and instances that name a former embedded broker name the present one.
+    """Point the apps and instances that use a former embedded broker at the current one.
 
     Returns how many records were changed; errors are those of ``RecordStore.commit``.
     """
@@ -141,9 +141,9 @@ def follow(records: RecordStore, clock: Clock, former: Collection[Broker], broke
 
 
 class EmbeddedBrokerMonitor(PeriodicTask):
-    """Looks every few seconds whether the embedded broker runs, and starts it again.
+    """Checks every few seconds that the embedded broker runs, and restarts it if necessary.
 
-    ``broker`` is where it was when the branch started.
+    ``broker`` is its address at the start of the branch.
     """
 
     def __init__(self, embedded: EmbeddedBroker, broker: Broker, clock: Clock) -> None:
@@ -153,7 +153,7 @@ class EmbeddedBrokerMonitor(PeriodicTask):
         self._log = RateLimitedLog(logger, clock, period_s=LOG_PERIOD_S)
 
     def look(self) -> None:
-        """Look once, and start it if it has ended."""
+        """Check the broker once, and start it if it has ended."""
         try:
             running = self._embedded.ensure(_RESTART_TIMEOUT_S)
         except EmbeddedBrokerFailed as exc:
@@ -172,7 +172,7 @@ class EmbeddedBrokerMonitor(PeriodicTask):
 
 
 def why_silent(brokers: Brokers, broker: Broker, clock: Clock) -> str:
-    """Watch a broker from now on; return why it does not answer, empty if it does."""
+    """Start watching a broker; return why it does not answer, or an empty string."""
     watch = brokers.keep(broker)
     deadline = clock.monotonic() + POLL_TIMEOUT_S
     while watch.view.up is None and clock.monotonic() < deadline:

@@ -1,8 +1,8 @@
-"""A branch's directory: what lies where in it, private, locked against a second branch.
+"""A branch's directory: its layout, its permissions, and the lock against a second branch.
 
-What lies in it decides what code runs on this machine, so nobody else may write to it or read the
-secrets in it. A directory that others can read is made private where it is empty or a branch's
-already, and refused otherwise: it may be somebody's home.
+Its files decide what code runs on this machine, so other users must not write to it or read its
+secrets. A directory that is open to others is made private if it is empty or already a branch's.
+Otherwise it is refused, because it may be a user's home directory.
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ ALERT_TARGETS_FILE = "alert-targets.json"
 DATABASE_FILE = "cyme.sqlite"
 TASKS_FILE = "tasks.sqlite"
 BACKUPS_DIR = "backups"
-WORKERS_DIR = "workers"  # apart from the branch's own files, whose names an instance may have
+WORKERS_DIR = "workers"  # a subdirectory, so instance names cannot clash with these files
 DETACHED_LOG_FILE = "cyme-branch.log"
-APPLICATIONS_DIR = "applications"  # what applications said of themselves, and printed
+APPLICATIONS_DIR = "applications"  # the settings and output of loaded applications
 CANCELLED_TASKS_FILE = "cancelled-tasks"  # read by workers
 LIMITS_DIR = "limits"  # a file for each app with limits, read by its workers
 
@@ -40,9 +40,9 @@ _PID_CHARS_MAX = 20
 
 
 class BranchDirectory:
-    """The directory that a branch lives in.
+    """The directory of a branch.
 
-    Its ``path`` is absolute and without links once it is open.
+    After ``open``, ``path`` is absolute and has no symbolic links.
     """
 
     def __init__(self, path: Path) -> None:
@@ -51,13 +51,13 @@ class BranchDirectory:
         self._has_new_id = False
 
     def open(self) -> None:
-        """Make the directory where it is not there yet, and lock it until ``close``.
+        """Create the directory if necessary, and lock it until ``close``.
 
         Raises ``DirectoryLocked`` if another branch runs on it, else ``DirectoryUnusable``.
         """
         try:
             self.path = self.path.resolve()
-            # By itself mkdir would leave the modes of parents to the umask.
+            # mkdir(parents=True) would create the parents with the modes of the umask.
             for directory in (*reversed(self.path.parents), self.path):
                 directory.mkdir(mode=0o700, exist_ok=True)
             self._make_private()
@@ -72,10 +72,10 @@ class BranchDirectory:
             self._lock = None
 
     def branch_id(self, wanted: str | None) -> str:
-        """Return the id of the branch that lives here, and remember it.
+        """Return the id of this directory's branch, and save it.
 
-        That is the one that is wanted, or what is remembered, or a new one made of the host's name
-        and a little chance. Raises ``DirectoryUnusable`` if another branch lives here.
+        That is ``wanted``, or the saved id, or a new one made of the host's name and a random
+        suffix. Raises ``DirectoryUnusable`` if the directory belongs to another branch.
         """
         assert self._lock is not None, "the directory is open"
         if wanted is not None:
@@ -101,7 +101,7 @@ class BranchDirectory:
         return remembered
 
     def forget_new_id(self) -> None:
-        """Let the next start choose another id, where this one was refused what it chose."""
+        """Remove an id that this start saved and was refused, so the next can choose another."""
         if self._has_new_id:
             (self.path / ID_FILE).unlink()
 
@@ -162,14 +162,14 @@ def database_url(directory: Path) -> str:
 
 
 def _new_id(hostname: str) -> str:
-    """Return a new id that says which machine it is, and differs between branches of one."""
+    """Return a new id made of the host's name and a random suffix."""
     chance = secrets.token_hex(_ID_CHANCE_BYTES)
     host = re.sub(r"[^A-Za-z0-9._-]+", "-", hostname).strip(".-")
     return f"{host[: NAME_CHARS_MAX - len(chance) - 1] or 'branch'}-{chance}"
 
 
 def _in_words(error: OSError | RuntimeError) -> str:
-    """Return what went wrong, and with which file where that is known."""
+    """Describe an error, with the name of its file if that is known."""
     match error:
         case FileExistsError() | NotADirectoryError():
             return f"{error.filename} is not a directory"

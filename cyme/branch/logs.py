@@ -1,7 +1,7 @@
 """Logs: one line a record, on standard error or in a file that logrotate may move.
 
-A password should never reach a log call. The formatter masks what looks like one all the same,
-because a foreign library's message or traceback may hold a URL that nobody here wrote.
+A password should never reach a log call. The formatter still masks anything that looks like one,
+because a library's message or traceback may contain a URL.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from cyme.urls import MASK, masked_in
 
 logger = logging.getLogger(__name__)
 
-#: Libraries that tell of every connection they open.
+#: Libraries that log every connection they open.
 _CHATTY = ("amqp", "celery", "kombu", "peewee", "redis", "urllib3")
 
-#: Where standard error is read more slowly than is logged, so many tries wait so long, in seconds.
+#: If standard error is full, a write is tried this many times, with this pause in seconds.
 WRITES_MAX = 10
 WRITE_PERIOD_S = 0.01
 
-#: gevent's own would let others run while a line is half written.
+#: The unpatched sleep. gevent's would run other greenlets while a line is half written.
 _sleep: Any = get_original("time", "sleep")
 
 _TOKEN = re.compile(r"\b(cyme_[a-z]_)[A-Za-z0-9_-]{20,}")
@@ -71,7 +71,7 @@ def _second(since_epoch: int) -> str:
 
 
 class StandardError(logging.StreamHandler[TextIO]):
-    """Drops what nobody reads, as after Ctrl-S: to wait for that would hold up the whole branch."""
+    """Drops records while standard error is blocked, as after Ctrl-S, so the branch keeps going."""
 
     def __init__(self) -> None:
         super().__init__(sys.stderr)
@@ -79,7 +79,7 @@ class StandardError(logging.StreamHandler[TextIO]):
         self._dropped = 0
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Write a record, if that can be done now."""
+        """Write a record, or drop it if the stream stays blocked."""
         if self._descriptor is None:
             super().emit(record)
             return
@@ -91,7 +91,7 @@ class StandardError(logging.StreamHandler[TextIO]):
                 left = left[os.write(self._descriptor, left) :]
             except BlockingIOError:
                 pass
-            except OSError:  # nobody is there any more
+            except OSError:  # the reader is gone
                 return
             if not left or self._dropped:
                 break
@@ -99,7 +99,7 @@ class StandardError(logging.StreamHandler[TextIO]):
         self._dropped = self._dropped + 1 if left else 0
 
     def close(self) -> None:
-        """Let go of the terminal, or of the pipe, whose reader may wait for its end."""
+        """Close the terminal or pipe, because its reader may be waiting for the end of file."""
         super().close()
         if self._descriptor is not None:
             os.close(self._descriptor)
@@ -107,9 +107,9 @@ class StandardError(logging.StreamHandler[TextIO]):
 
 
 def _opened_without_waiting(stream: TextIO) -> int | None:
-    """Return a terminal or a pipe, opened so that no write waits; None for anything else.
+    """Reopen a terminal or a pipe as non-blocking; return None for other streams.
 
-    That cannot be changed of the stream itself, which other programs write to as well.
+    The stream itself must stay blocking, because other programs share it.
     """
     try:
         number = stream.fileno()
@@ -121,10 +121,10 @@ def _opened_without_waiting(stream: TextIO) -> int | None:
 
 
 class BranchLogFile(WatchedFileHandler):
-    """Follows a file that was moved, and writes to standard error what the file does not take.
+    """Reopens a log file that was moved, and falls back to standard error if a write fails.
 
-    Where no other can be opened the base class raises out of every call that logs, which would end
-    the greenlet.
+    If the file cannot be reopened, the base class raises from every log call, which would end the
+    calling greenlet.
     """
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -135,16 +135,16 @@ class BranchLogFile(WatchedFileHandler):
             self.handleError(record)
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - the base class names it
-        """Write a record elsewhere, unless it is what is wrong."""
+        """Write the record to standard error, unless the record itself caused the error."""
         if not isinstance(sys.exc_info()[1], OSError):
             super().handleError(record)
             return
-        with suppress(OSError):  # nobody reads that either
+        with suppress(OSError):  # standard error is closed too
             sys.stderr.write(f"{self.format(record)}\n")
 
 
 def _printable(text: str) -> str:
-    """Return ``text`` with escapes for what would end a line or order a terminal about."""
+    """Return ``text`` with line breaks and terminal control characters escaped."""
     if text.isprintable():
         return text
     return "".join(
@@ -165,14 +165,14 @@ def log_to_stderr(level: str) -> None:
     logging.getLogger().setLevel(level)
     for name in _CHATTY:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLogger().level))
-    # No line shows where it was made, so logging need not find out ("Optimization" in its HOWTO).
+    # No line shows its source location, so skip that lookup ("Optimization" in the logging HOWTO).
     logging._srcfile = None  # noqa: SLF001 - the documented switch
     logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging.captureWarnings(capture=True)
 
 
 def log_to_file(path: Path) -> None:
-    """Send what goes to standard error so far to a file, readable for its owner alone."""
+    """Send the log to a file instead of standard error. A new file is private."""
     try:
         path.touch(mode=0o600, exist_ok=True)
         handler = BranchLogFile(path, encoding="utf-8", errors="backslashreplace")
@@ -185,7 +185,7 @@ def log_to_file(path: Path) -> None:
 
 
 def reopen() -> bool:
-    """Open the log file anew if it was moved; tell whether the log goes to a file at all."""
+    """Reopen the log file if it was moved; return whether the log goes to a file."""
     for handler in _files():
         handler.acquire()
         try:
@@ -197,7 +197,7 @@ def reopen() -> bool:
 
 
 def rotate(bytes_max: int, kept: int) -> None:
-    """Begin another log file if this one is larger; ``<name>.1`` is the latest of those kept."""
+    """Rotate the log file if it exceeds ``bytes_max``; ``<name>.1`` is the newest old file."""
     for handler in _files():
         path = Path(handler.baseFilename)
         try:
@@ -222,7 +222,7 @@ def goes_to_file() -> bool:
 
 
 def log_failures_of_greenlets(hub: Any) -> None:
-    """Have the tracebacks of greenlets that nobody waits for logged instead of printed."""
+    """Log the unhandled errors of greenlets, instead of printing them."""
 
     def log(
         context: object,
@@ -230,7 +230,7 @@ def log_failures_of_greenlets(hub: Any) -> None:
         error: BaseException | None,
         traceback: TracebackType | None,
     ) -> None:
-        # Of a thread, gevent tells the hub what it also raises where the result is waited for.
+        # gevent reports a thread's error here, but also raises it in the waiting greenlet.
         level = logging.DEBUG if isinstance(context, tuple) else logging.ERROR
         exc_info = None if kind is None or error is None else (kind, error, traceback)
         logger.log(level, "%r failed", context, exc_info=exc_info)

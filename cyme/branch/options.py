@@ -38,7 +38,7 @@ class SectionedCommand(click.Command):
         ctx: click.Context,  # noqa: ARG002 - click's signature
         formatter: click.HelpFormatter,
     ) -> None:
-        """Write the text after the options as it stands, examples and all."""
+        """Write the epilog without rewrapping it, to preserve the examples."""
         if self.epilog:
             formatter.write_paragraph()
             formatter.write(self.epilog)
@@ -65,7 +65,7 @@ def options(keys: Iterable[str] | None = None) -> Callable[[Any], Any]:
 
 
 def split(given: dict[str, Any]) -> tuple[Flags, str | None]:
-    """Return the flags by their keys, and the settings file, of what click gathered."""
+    """Split click's values into the flags, by key, and the name of the settings file."""
     return {row.key: given[row.field] for row in TABLE if row.field in given}, given[CONFIG]
 
 

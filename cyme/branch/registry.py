@@ -1,10 +1,10 @@
 """Which branches run on this machine: one small file for each, in the state directory.
 
-A branch that is ready writes ``<state-dir>/branches/<id>.json`` and removes it at its end. A file
-says whose it is by pid and start time, so that one that was left behind by a crash counts for
-nothing, whatever process has its pid by now.
+A branch writes ``<state-dir>/branches/<id>.json`` when it is ready, and removes it when it ends.
+The file identifies the process by pid and start time. So a stale file from a crash is ignored, even
+if another process has that pid now.
 
-It loads the standard library alone: the ``cyme`` command reads it before it does anything else.
+This module needs only the standard library, because the ``cyme`` command reads it at its start.
 """
 
 from __future__ import annotations
@@ -23,12 +23,12 @@ from cyme.store.files import replace_file, usual_state_dir
 BRANCHES_DIR = "branches"
 ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file
 
-#: So many files are read at most, and so much of each.
+#: The most files that are read, and the most bytes of each.
 FILES_MAX = 1_000
 FILE_BYTES_MAX = 16_384
 
 _SUFFIX = ".json"
-_START_TIME_FIELD = 19  # of what follows the name of a process in proc(5), from 0
+_START_TIME_FIELD = 19  # index among the fields after the process's name in proc(5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -39,7 +39,7 @@ class RunningBranch:
     url: str | None  # where it serves HTTP, or None
     directory: str  # its directory; absolute
     pid: int
-    started: str  # what tells its process from others of that pid; empty where that is not known
+    started: str  # distinguishes its process from others with that pid; empty if unknown
     cluster: str
 
     @property
@@ -63,7 +63,7 @@ def state_dir(environ: Mapping[str, str]) -> Path | None:
 
 
 def running(state: Path) -> list[RunningBranch]:
-    """Return the branches that run now, sorted by id; what is stale or illegible is left out."""
+    """Return the running branches, sorted by id; skip stale and unreadable files."""
     try:
         entries = sorted((state / BRANCHES_DIR).glob(f"*{_SUFFIX}"))[:FILES_MAX]
     except OSError:
@@ -73,7 +73,7 @@ def running(state: Path) -> list[RunningBranch]:
 
 
 def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
-    """Write the file of a branch, readable for this user alone; return what removes it."""
+    """Write a branch's private file; return a function that removes it."""
     directory = state / BRANCHES_DIR
     for each in (state, directory):
         each.mkdir(mode=0o700, parents=True, exist_ok=True)
@@ -84,7 +84,7 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
     replace_file(path, json.dumps(asdict(branch)))
 
     def unregister() -> None:
-        if _read(path) == branch:  # and not a successor
+        if _read(path) == branch:  # a successor may have replaced the file
             with contextlib.suppress(OSError):
                 path.unlink()
 
@@ -92,14 +92,14 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
 
 
 def start_mark(pid: int) -> str:
-    """Return what tells a process from others that had or will have its pid.
+    """Return a mark that distinguishes a process from others that reuse its pid.
 
-    Empty where the system does not tell, or there is no such process.
+    It is empty if the system does not provide one, or the process does not exist.
     """
     try:
         stat = Path(f"/proc/{pid}/stat").read_bytes()
         boot = Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
-        # The command's name stands in parentheses and may hold anything, parentheses included.
+        # The command's name is in parentheses and may contain anything, even parentheses.
         return f"{boot}:{int(stat[stat.rindex(b')') + 2 :].split()[_START_TIME_FIELD])}"
     except (OSError, ValueError, IndexError):
         return ""
@@ -122,7 +122,7 @@ def _read(path: Path) -> RunningBranch | None:
         with path.open("rb") as file:
             told = json.loads(file.read(FILE_BYTES_MAX))
         branch = RunningBranch(**{each.name: told[each.name] for each in fields(RunningBranch)})
-        is_process = branch.pid > 0  # others would name whole groups of processes
+        is_process = branch.pid > 0  # other values would address groups of processes
     except (OSError, ValueError, KeyError, TypeError):
         return None
     return branch if is_process else None

@@ -26,16 +26,16 @@ from cyme.settings import Loaded, Settings, describe, forget_secrets, shared_dir
 
 logger = logging.getLogger(__name__)
 
-#: Native threads write the database and scan processes; the hub, which serves everybody, gets the
-#: interpreter back from them after so long, in seconds. Python's own 5 ms add up under load.
+#: The hub gets the GIL back from the native threads, which write the database and scan processes,
+#: after this many seconds. Python's default of 5 ms adds up under load.
 SWITCH_INTERVAL_S = 0.0005
 
 
 def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     """Run a branch until it is asked to stop; raise ``StartupError`` if it cannot start.
 
-    Returns 0 when it stopped as it was asked to, 1 after a bug, which is in the log. What runs in
-    the background tells ``ready_fd`` that it is ready.
+    Returns 0 after a requested stop, and 1 after a bug, which is logged. A detached branch reports
+    on ``ready_fd`` that it is ready.
     """
     gc.freeze()  # the modules stay, so the collector need not visit them
     gc.enable()
@@ -50,9 +50,9 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
     lifetimes = ShutdownStack(signals.is_stop_asked)
     try:
         facts = _start(loaded, lifetimes, lambda why: signals.stop_because(DuplicateBranch(why)))
-        # At once, for who asks by HTTP before has no token.
+        # Register at once, because the command finds its token through the registry.
         _register(loaded.settings, facts, lifetimes)
-        # The parts stay too. A full collection serves nobody while it visits them.
+        # The parts are long-lived too, and a full collection would block while it visits them.
         gc.collect()
         gc.freeze()
         daemon.release_free_memory()
@@ -69,10 +69,10 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         lifetimes.is_for_good = signals.is_for_good  # an earlier run may have left workers
         logger.info("stopped before the branch was ready")
     except CymeError as exc:
-        if logs.goes_to_file():  # the caller tells it on standard error
-            logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - it says enough
+        if logs.goes_to_file():  # the caller prints it on standard error
+            logger.error("the branch cannot run: %s", exc)  # noqa: TRY400 - an expected error
         raise
-    except Exception as exc:  # noqa: BLE001 - the last stand of the program
+    except Exception as exc:  # noqa: BLE001 - the program's last handler
         return _report_bug(exc)
     finally:
         manager.stopping(_fate_of_workers(lifetimes.is_for_good))
@@ -88,7 +88,7 @@ def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], No
         take = partial(daemon.take_pid_file, settings.pidfile)
         lifetimes.at_end(lifetimes.step("writing the pid file", take))
     daemon.raise_open_files()
-    # Before the process becomes another user, who may read no private key.
+    # Load the key before switching users, because the new user may not be able to read it.
     tls = None if settings.without_http else tls_of(settings)
     listening = lifetimes.step("binding the address", lambda: bind(settings))
     if listening is not None:
@@ -100,7 +100,7 @@ def _start(loaded: Loaded, lifetimes: ShutdownStack, on_halt: Callable[[str], No
 
 
 def _register(settings: Settings, facts: BranchFacts, lifetimes: ShutdownStack) -> None:
-    """Let the ``cyme`` command of this user find the branch; it can be told of it as well."""
+    """Let this user's ``cyme`` command find the branch; without this, it needs the URL."""
     try:
         lifetimes.at_end(register(shared_dir(settings), facts.branch))
     except (OSError, SettingsError) as exc:
@@ -127,7 +127,7 @@ def _fate_of_workers(stop_with_it: bool) -> str:
 
 
 def _announce(loaded: Loaded, facts: BranchFacts, fate: str) -> None:
-    """Tell a person at a terminal what runs where, and the log the same in short."""
+    """Print the banner on a terminal, and log a summary unless the log is on that terminal."""
     if sys.stdout.isatty():
         sys.stdout.write(banner(facts, fate, shutil.get_terminal_size().columns) + "\n")
         sys.stdout.flush()

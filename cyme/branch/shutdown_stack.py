@@ -1,4 +1,4 @@
-"""What a program started, in its order, so that it is stopped in reverse."""
+"""Records what a program has started, to stop it in reverse order."""
 
 from __future__ import annotations
 
@@ -14,21 +14,21 @@ from cyme.greenlets.part import Part
 
 logger = logging.getLogger(__name__)
 
-#: A part of a branch that stops has so long to end, in seconds.
+#: The default timeout for stopping a part of a branch, in seconds.
 PART_STOP_TIMEOUT_S = 5.0
 
 T = TypeVar("T")
 
 
 class StopAsked(Exception):
-    """The program was asked to stop while it was still starting; nothing more is begun."""
+    """The program was asked to stop during its start, so no further step begins."""
 
 
 class ShutdownStack:
-    """Starts things one after the other and stops them in reverse.
+    """Starts things in order, and stops them in reverse order.
 
-    A person at a terminal is told of every step that has a title, as it reads after '...'. Before
-    each step it is asked whether the program is to stop, and ``StopAsked`` raised then.
+    On a terminal, the title of each step is printed after '...'. Each step first checks whether the
+    program was asked to stop, and raises ``StopAsked`` if so.
     """
 
     def __init__(self, is_stop_asked: Callable[[], bool]) -> None:
@@ -44,7 +44,7 @@ class ShutdownStack:
         end: Callable[[], object] | None = None,
         end_title: str = "",
     ) -> T:
-        """Do a step of the start, and have ``end`` undo it, which has its own deadline."""
+        """Run a step of the start, and register ``end``, which must limit its own duration."""
         if self._is_stop_asked():
             raise StopAsked
         tell(title)
@@ -61,32 +61,32 @@ class ShutdownStack:
         end_title: str = "",
         stop_timeout_s: float = PART_STOP_TIMEOUT_S,
     ) -> None:
-        """Start a part, and have it stopped when the program stops."""
+        """Start a part, and register it to be stopped."""
         self.step(title, part.start, end=partial(part.stop, stop_timeout_s), end_title=end_title)
 
     def at_end(self, end: Callable[[], object], title: str = "") -> None:
-        """Have something done when the program stops, also if it was asked to just now."""
+        """Register a function for the stop, even if a stop was already requested."""
         self._ends.append((title, end))
 
     def stop(self) -> None:
-        """Undo all steps, the latest first; one that fails does not keep the others."""
+        """Undo all steps, the latest first. A failure does not prevent the remaining steps."""
         while self._ends:
             title, end = self._ends.pop()
             tell(title)
             try:
                 end()
             except CymeError as exc:
-                logger.error("%s failed: %s", title or end, exc)  # noqa: TRY400 - it says enough
+                logger.error("%s failed: %s", title or end, exc)  # noqa: TRY400 - an expected error
             except Exception:  # the rest must be stopped too
                 logger.exception("%s failed", title or end)
 
 
 def tell(step: str) -> None:
-    """Tell a person at a terminal what begins now, and anybody else the log."""
+    """Log a step at debug level, and print it if standard error is a terminal."""
     if not step:
         return
     logger.debug("%s", step)
     if sys.stderr.isatty():
-        with suppress(OSError):  # it was closed, and what begins is no less to be done
+        with suppress(OSError):  # a closed terminal must not prevent the step
             sys.stderr.write(f"... {step}\n")
             sys.stderr.flush()

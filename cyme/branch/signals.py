@@ -1,4 +1,4 @@
-"""What a branch does at signals."""
+"""The signal handlers of a branch."""
 
 from __future__ import annotations
 
@@ -15,16 +15,16 @@ from cyme.errors import StartupError
 
 logger = logging.getLogger(__name__)
 
-_FORCED = 1  # the exit code of a branch that was not let finish
+_FORCED = 1  # the exit code of a branch that a second signal ended
 
 
 class Signals:
     """Turns signals into a request to stop.
 
-    TERM and INT ask to stop, the second one ends the process at once: what was acknowledged is
-    durable, and the workers do not depend on their branch. QUIT asks to stop for good: the workers
-    finish their tasks and end first. HUP opens the log file anew; with no log file it is what a
-    closed terminal sends, and asks to stop, unless ``nohup`` started the process.
+    TERM and INT request a stop. A second signal ends the process at once, which is safe because
+    acknowledged writes are durable and workers do not depend on their branch. QUIT also stops the
+    workers, after they finish their tasks. HUP reopens the log file. Without a log file, HUP means
+    that the terminal was closed, and requests a stop unless ``nohup`` started the process.
 
     Attributes:
         is_for_good: Whether the workers are to stop, too.
@@ -39,17 +39,17 @@ class Signals:
     def install(self) -> None:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT):
             self._watchers.append(gevent.signal_handler(number, self._stop, number))
-        is_ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN  # as nohup has it
+        is_ignored = signal.getsignal(signal.SIGHUP) is signal.SIG_IGN  # nohup ignores it
         hang_up = logs.reopen if is_ignored else self._hang_up
         self._watchers.append(gevent.signal_handler(signal.SIGHUP, hang_up))
 
     def stop_because(self, error: StartupError) -> None:
-        """Stop as a signal would have it, and have the error raised where that is noticed."""
+        """Request a stop, and make ``is_stop_asked`` and ``wait`` raise the error."""
         self._error = error
         self._asked.set()
 
     def is_stop_asked(self) -> bool:
-        """Whether the process was asked to stop; raises the error that it is to stop because of."""
+        """Return whether a stop was requested; raise the error of ``stop_because``, if any."""
         if self._error is not None:
             raise self._error
         return bool(self._asked.is_set())

@@ -1,4 +1,4 @@
-"""What keeps the workers of a branch, built of its parts and started."""
+"""Builds and starts the parts that supervise the workers of a branch."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ logger = logging.getLogger(__name__)
 
 LOGS_PERIOD_S = 2.0
 
-#: While workers finish their tasks it is told so often which do, in seconds.
+#: The period of the log line that lists the workers still finishing their tasks, in seconds.
 WAITING_TOLD_S = 60.0
 
-#: A worker that starts waits for its broker and for the supervisor's next question about half of
-#: the time, so more of them than processors keep the processors busy.
+#: A starting worker spends about half of its time waiting for its broker and for the supervisor's
+#: next poll. So it takes more starts than processors to keep the processors busy.
 STARTS_PER_PROCESSOR = 4
 
 
 def start_applications(base: Base) -> KnownApplications:
-    """Start what loads the Celery applications of apps, and watches their code."""
+    """Start the parts that load the Celery applications of apps and watch their code."""
     directory = base.directory / APPLICATIONS_DIR
     loader = ApplicationLoader(directory, worker_environment())
     base.lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
@@ -64,7 +64,7 @@ def start_applications(base: Base) -> KnownApplications:
 def start_supervisor(
     base: Base, cluster: ClusterSetup, brokers: Brokers, applications: KnownApplications
 ) -> Supervisor:
-    """Start what keeps the workers, and what looks after their logs."""
+    """Start the supervisor, its monitors and the rotation of logs."""
     settings, lifetimes, records = base.settings, base.lifetimes, base.records
     defaults = WorkerDefaults(
         branch=base.branch_id,
@@ -168,7 +168,7 @@ def _stop(supervisor: Supervisor, settings: Settings, *, with_workers: bool) -> 
 
 
 def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
-    """Stop all workers and wait for them; say from time to time for which."""
+    """Stop all workers and wait for them; periodically log those that still run."""
     logger.info("stopping all workers")
     limit_s = inf
     if settings.stop_timeout_s is not None:

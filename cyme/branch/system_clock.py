@@ -6,7 +6,7 @@ import time
 
 
 class SystemClock:
-    """Time as the operating system tells it."""
+    """The clocks of the operating system."""
 
     monotonic = staticmethod(time.monotonic)
     wall = staticmethod(time.time)

@@ -1,7 +1,7 @@
-"""Tells a service manager how the branch is doing, as sd_notify(3) describes it.
+"""Notifies a service manager of the branch's state, as sd_notify(3) describes.
 
-The protocol is a datagram of ``NAME=value`` lines. Nobody answers, and a failure to send one
-is no reason to end a branch.
+Each notification is a datagram of ``NAME=value`` lines, and has no reply. A failure to send one
+does not end the branch.
 """
 
 from __future__ import annotations
@@ -20,8 +20,8 @@ _SEND_TIMEOUT_S = 1.0
 class ServiceManager:
     """The service manager that started this process, if one did.
 
-    Its address is that in ``NOTIFY_SOCKET``, or empty. It may want a sign of life within
-    ``watchdog_s``.
+    ``address`` is the value of ``NOTIFY_SOCKET``, or empty. If ``watchdog_s`` is set, the manager
+    expects a keep-alive within that period.
     """
 
     def __init__(self, address: str, watchdog_s: float | None) -> None:
@@ -30,9 +30,9 @@ class ServiceManager:
         self._watchdog_s = watchdog_s
 
     def ready(self) -> None:
-        """Say that the branch serves, and give signs of life until the process ends.
+        """Report that the branch is ready, and send keep-alives until the process ends.
 
-        They come from the loop that serves requests, so that they end when it hangs.
+        The event loop that serves requests sends them, so they stop if it hangs.
         """
         self._send(f"READY=1\nMAINPID={os.getpid()}\nSTATUS=Serving")
         if self._address and self._watchdog_s:

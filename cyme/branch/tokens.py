@@ -1,8 +1,8 @@
-"""The tokens of a branch: a file that holds their hashes, names and roles.
+"""The tokens of a branch: a file with their hashes, names and roles.
 
-A token carries 256 bits of chance, so its plain SHA-256 cannot be turned back, and looking the hash
-up in a table is safe: the time that this takes depends on the hash, which nobody can steer towards
-one that is stored. A slow password hash would protect nothing and cost every request its time.
+A token has 256 random bits, so its plain SHA-256 cannot be reversed. A table lookup of the hash is
+safe against timing attacks, because an attacker cannot steer a hash towards a stored one. A slow
+password hash would add no protection, and would delay every request.
 
 The file is replaced as a whole, under a lock, so that a command may change it beside a running
 branch. The branch reads it again when it has changed.
@@ -47,45 +47,44 @@ FIRST_ADMIN = "admin"
 _CHANCE_BYTES = 32
 _TOKEN_CHARS_MAX = 128
 _SECRET = re.compile(r"cyme_[voa]_[A-Za-z0-9_-]{43}", re.ASCII)
-#: A token made by chance has fewer different characters in less than one of a billion cases.
+#: A random token has fewer distinct characters in less than one of a billion cases.
 _DISTINCT_MIN = 14
 _FILE_BYTES_MAX = 1024 * 1024
 _LOCK_POLL_S = 0.05
 _FORMAT = 1
 
-#: What tells one state of the file from another; None where there is no file.
+#: The inode, modification time and size of the file; None if there is no file.
 _Look = tuple[int, int, int] | None
 _NEVER_SEEN = (0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
 class _Content:
-    """The file, read."""
+    """The parsed content of the file."""
 
     tokens: Mapping[str, TokenInfo]  # by the token's SHA-256, in hexadecimal
-    #: Whether the first administrator's token was made once; if it was revoked since, it stays
-    #: revoked.
+    #: Whether the first administrator's token was ever created. A revoked one is not created again.
     had_admin: bool = False
 
 
 class TokenFile:
     """The tokens in one file, which need not exist.
 
-    Whatever reads it raises ``DirectoryUnusable`` if that fails; whatever changes it raises
-    ``StorageUnavailable``, too, if it cannot be written, and nothing was changed then.
+    Every method that reads the file raises ``DirectoryUnusable`` if that fails. A method that
+    changes it also raises ``StorageUnavailable``, and changes nothing, if the write fails.
     """
 
     def __init__(self, path: Path) -> None:
         self.path = path
         self._tokens: Mapping[str, TokenInfo] = {}
         self._known: _Look = _NEVER_SEEN  # the file that was read
-        self._faulty: _Look = _NEVER_SEEN  # the file that could not be
+        self._faulty: _Look = _NEVER_SEEN  # the file that could not be read
         self._next_poll_at = 0.0
 
     def authenticate(self, token: str) -> Caller | None:
-        """Return whose token it is, or None; takes a few microseconds.
+        """Return the caller that a token belongs to, or None. This takes a few microseconds.
 
-        A file that cannot be read leaves valid what was valid before.
+        If the file cannot be read, the tokens that were read earlier stay valid.
         """
         if time.monotonic() >= self._next_poll_at:
             self._look_again()
@@ -99,17 +98,17 @@ class TokenFile:
         return sorted(self._read().tokens.values(), key=lambda info: info.name)
 
     def create(self, name: str, role: Role) -> str:
-        """Make a token and return it; it cannot be shown again. Errors are those of ``put``."""
+        """Create and return a token, which cannot be shown again; raise the errors of ``put``."""
         return self.put(name, role, None).token
 
     def put(self, name: str, role: Role, secret: str | None) -> TokenMade:
-        """Make a token, or take one that another branch has made.
+        """Create a token, or import one that another branch has created.
 
         Args:
-            secret: The token itself, None to make one. The same one twice is no conflict.
+            secret: The token itself, or None to generate one. Repeating an import is no conflict.
 
         Raises:
-            InvalidRequest: The name cannot be one, or the secret is none of a token of that role.
+            InvalidRequest: The name is invalid, or the secret is not a valid token of that role.
             Conflict: There is another token of that name, or this one under another name.
             TooLarge: There are ``TOKENS_MAX`` tokens already.
         """
@@ -127,7 +126,7 @@ class TokenFile:
         return TokenMade(name=name, role=role, token=token, created=known is None)
 
     def revoke(self, name: str) -> None:
-        """Make a token worthless; running branches see it within ``POLL_PERIOD_S``."""
+        """Revoke a token. Running branches notice that within ``POLL_PERIOD_S``."""
         with self._locked():
             content = self._read()
             kept = {key: info for key, info in content.tokens.items() if info.name != name}
@@ -136,10 +135,10 @@ class TokenFile:
             self._write(replace(content, tokens=kept))
 
     def ensure_admin(self, secret_path: Path) -> bool:
-        """At a first start, write an administrator's token into a file; tell whether one was made.
+        """Create the first administrator's token in a file; return whether it was created.
 
-        It is made once in the life of the token file: a revoked one does not come back, and
-        where the user has named a token ``admin`` already, that one is left alone.
+        This happens once for each token file, so a revoked token does not come back. A token that
+        the user has already named ``admin`` is left alone.
         """
         with self._locked():
             content = self._read()
@@ -147,13 +146,13 @@ class TokenFile:
                 return False
             token = _new_token(Role.ADMIN)
             changed = _with_token(content, token, FIRST_ADMIN, Role.ADMIN)
-            # The secret first: where only one of the two writes succeeds, it is made anew.
+            # Write the secret first: if the second write fails, the next start repeats both.
             _replace(secret_path, token + "\n")
             self._write(replace(changed, had_admin=True))
         return True
 
     def _look_again(self) -> None:
-        """Read the file if it is not what it was at the last look."""
+        """Read the file again if it has changed."""
         self._next_poll_at = time.monotonic() + POLL_PERIOD_S
         try:
             status = self.path.stat()
@@ -189,7 +188,7 @@ class TokenFile:
 
     @contextmanager
     def _locked(self) -> Iterator[None]:
-        """Keep other commands and the branch from changing the file meanwhile."""
+        """Lock the file against changes by other commands and the branch."""
         lock_path = self.path.with_suffix(".lock")
         deadline = time.monotonic() + LOCK_TIMEOUT_S
         while True:
@@ -219,7 +218,7 @@ def _new_token(role: Role) -> str:
 
 
 def _check_secret(secret: str, role: Role) -> None:
-    """Check that a token is of our form, and not one that somebody made up."""
+    """Check that a token has Cyme's format and looks random."""
     letter, chance = secret[5:6], secret[7:]
     if _SECRET.fullmatch(secret) is None or letter != role.label[0]:
         detail = f"is not a token of the role {role.label}; leave it out to generate one"
@@ -243,7 +242,7 @@ def _with_token(content: _Content, token: str, name: str, role: Role) -> _Conten
 
 
 def _parsed(data: bytes) -> _Content:
-    """Take the file apart; what is wrong with it raises one of Python's own errors."""
+    """Parse the file. Invalid content raises a built-in error or ``InvalidRequest``."""
     stored = json.loads(data)
     if stored["format"] != _FORMAT:
         raise ValueError(f"it has format {stored['format']}, not {_FORMAT}")

@@ -81,24 +81,24 @@ from cyme.supervisor.supervisor import Supervisor
 
 logger = logging.getLogger(__name__)
 
-#: Other branches are asked so often for applications that this one does not know, in seconds.
+#: The period for asking other branches about applications that this one does not know, in seconds.
 LEARN_S = 5.0
 
-#: Another branch is asked so often for the cancelled tasks that this one has missed, in seconds.
+#: The period for asking another branch about missed cancellations of tasks, in seconds.
 CANCELLED_S = 60.0
 #: The branch checks this often whether a broker is due for a survey of its workers, in seconds.
 UNMANAGED_S = 5.0
 
-#: Alerts that wait have so long to arrive, in seconds.
+#: The time that pending alerts have to be delivered at a stop, in seconds.
 ALERTS_STOP_TIMEOUT_S = 2.0
 
-#: Handing all instances over may take so long, in seconds; the rest stays with this branch.
+#: The timeout for handing all instances over, in seconds. The rest stay with this branch.
 DRAIN_TIMEOUT_S = 600.0
 
 
 @dataclass(frozen=True, slots=True)
 class _Parts:
-    """Those who do something, and who watches."""
+    """The parts that the later steps of the start need."""
 
     brokers: Brokers
     supervisor: Supervisor
@@ -117,13 +117,13 @@ def start_branch(
     lifetimes: ShutdownStack,
     on_halt: Callable[[str], None],
 ) -> BranchFacts:
-    """Start all parts of a branch in order, and return what there is to say of them.
+    """Start all parts of a branch in order, and return the facts for its banner.
 
     Raises ``StartupError`` if it cannot start, and ``StopAsked`` if it was asked to stop meanwhile.
 
     Args:
-        listening: Where it is to serve HTTP, or None.
-        on_halt: Ends the branch, if another one of its id has its place.
+        listening: The HTTP socket, or None.
+        on_halt: Ends the branch when another branch has its id.
     """
     check(loaded.settings)
     secret = alert_secret(loaded.settings)
@@ -145,7 +145,7 @@ def start_branch(
     parts.controller.draining.resume()
     if listening is not None:
         _serve(base, parts, cluster, listening, tls)
-    # The branch takes its leave before its parts are stopped.
+    # The branch announces that it is leaving before its parts stop.
     lifetimes.at_end(partial(cluster.driver.leave, PART_STOP_TIMEOUT_S))
     if loaded.settings.drain:
         lifetimes.at_end(
@@ -393,7 +393,7 @@ def _measures(base: Base, parts: _Parts, cluster: ClusterSetup) -> BranchMeasure
 
 
 def _drain(controller: Controller) -> None:
-    """Hand all instances over to other branches, and say which stay."""
+    """Hand all instances over to other branches, and log those that stay."""
     left = controller.draining.drain_and_wait(DRAIN_TIMEOUT_S)
     if left:
         logger.warning(

@@ -1,14 +1,14 @@
-"""A branch's directory without its HTTP server: what ``-L`` works on.
+"""Access to a branch through its directory, for ``-L``.
 
     with open_directory(Path("instances")) as client:
         client.add("foo")
 
-The same client, whatever the branch does:
+The client is the same in every state of the branch:
 
-* it serves HTTP: it is asked over HTTP, with the administrator's token of the directory;
-* it does not run: its records are read and written in its directory, under its lock, by the code
-  that serves them otherwise; it takes them up when it starts;
-* it runs without HTTP: a copy of its records is read, and nothing is written.
+* If the branch serves HTTP, the client uses that, with the directory's administrator token.
+* If the branch does not run, the client takes its lock, and reads and writes its records with the
+  branch's own code. The branch applies them at its next start.
+* If the branch runs without HTTP, the client reads a copy of its records, and cannot write.
 """
 
 from __future__ import annotations
@@ -68,20 +68,20 @@ def open_directory(
     ca: str | Path | None = None,
     timeout_s: float = 30.0,
 ) -> Client:
-    """Return a client of the branch that lives in a directory; close it when done.
+    """Return a client for the branch of a directory; close it when done.
 
     Args:
-        directory: The branch's directory; the one that ``cyme-branch`` would take if None, which
-            the settings file and ``CYME_INSTANCE_DIR`` can name.
-        broker: The URL of the broker of new apps, where the branch does not run; what the branch
-            would take if None.
-        ca: Certificates to trust where the branch runs and serves TLS.
+        directory: The branch's directory. The default is that of ``cyme-branch``, which the
+            settings file and ``CYME_INSTANCE_DIR`` can set.
+        broker: The URL of the broker of new apps, if the branch does not run. The default is the
+            broker that the branch would choose.
+        ca: The certificates to trust if the branch runs and serves TLS.
         timeout_s: How long a call may take, in seconds.
 
     Raises:
-        DirectoryUnusable: No branch lives there, or its files cannot be used.
+        DirectoryUnusable: The directory is not a branch's, or its files cannot be used.
         DatabaseUnusable: Its records cannot be read.
-        SettingsError: The environment or the settings file says something impossible.
+        SettingsError: The environment or the settings file has an invalid setting.
     """
     settings = read_settings({}, None).settings
     path = (directory or settings.instance_dir).absolute().resolve()
@@ -95,7 +95,7 @@ def open_directory(
             return Client(branch.url, token=branch.token, ca=ca, timeout_s=timeout_s)
     with ExitStack() as opened:
         transport = _transport(path, settings, broker, opened)
-    # What cannot be done now cannot be done in a moment either: nobody else works on it.
+    # Retries would not help, because no other process works on these records.
     return Client(transport=transport, timeout_s=timeout_s, retries=0)
 
 
@@ -121,7 +121,7 @@ def _transport(path: Path, settings: Settings, broker: str | None, opened: ExitS
 
 
 def _copied(path: Path, settings: Settings, opened: ExitStack) -> InProcess:
-    """Return what reads a copy of the records of a branch that runs without HTTP."""
+    """Return a read-only transport on a copy of the records of a branch without HTTP."""
     file = path / DATABASE_FILE
     if settings.database is not None or not file.is_file():
         raise DirectoryLocked(
@@ -155,13 +155,13 @@ def _served(
     *,
     may_write: bool,
 ) -> InProcess:
-    """Return what answers the client's requests from the records in a database."""
+    """Return a transport that serves the API from the records in a database."""
     database.open()
     opened.callback(database.close, CLOSE_TIMEOUT_S)
     clock = SystemClock()
     records = RecordStore(database, clock, branch)
     records.load()
-    # Whoever may write holds the branch's lock, so that it does not run.
+    # With may_write, this process holds the branch's lock, so the branch does not run.
     workers = CeleryMulti(path / WORKERS_DIR, environment={}) if may_write else None
     supervisor = OfflineSupervisor(workers, records, clock)
     records.listen(supervisor.end_deleted)
@@ -182,12 +182,12 @@ def _served(
         default_result_backend=settings.result_backend,
         logs=WorkerLogFiles(path / WORKERS_DIR),
         cancelled_tasks=cancelled_tasks,
-        # What is created here is for this branch, though it has left.
+        # New instances go to this branch, although it has left.
         takes=lambda each: each.id == branch,
     )
     controller = Controller(parts)
     opened.callback(controller.stop, CLOSE_TIMEOUT_S)
-    # Whoever can read and write the directory could read its administrator's token, too.
+    # A user who can read and write the directory could also read its administrator's token.
     owner = Caller(Role.ADMIN, "local")
     return InProcess(
         create_app(controller, authenticate=lambda _token: owner, open_access=False),

@@ -1,4 +1,4 @@
-"""What a branch that does not run has in the place of its supervisor, brokers and cluster."""
+"""Stand-ins for the supervisor, brokers and cluster of a branch that does not run."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.supervisor.rules.rollout import WorkerProgress
 
-#: Workers are looked for anew after so long, in seconds: a look goes through all processes.
+#: The least time between two searches for workers, in seconds. A search scans all processes.
 _POLL_S = 1.0
 
 _AWAKE = InstanceStatus(
@@ -30,7 +30,7 @@ _GONE = InstanceStatus(
 
 
 class OnlyOnline:
-    """Refuses whatever is asked of it that a subclass does not answer."""
+    """Raises ``Unavailable`` for every attribute that a subclass does not define."""
 
     def __getattr__(self, name: str) -> NoReturn:
         raise Unavailable(
@@ -39,10 +39,10 @@ class OnlyOnline:
 
 
 class OfflineSupervisor(OnlyOnline):
-    """Starts and asks no worker, looks whether they are there, and ends those of deleted instances.
+    """Finds workers and ends those of deleted instances, but never starts or polls one.
 
-    The branch may never start again, and nobody else would end them. ``workers`` finds them; it is
-    None if the branch runs, and knows more of them.
+    It must end them, because the branch may never start again. ``workers`` finds the processes. It
+    is None if the branch runs, because the branch then manages them.
     """
 
     def __init__(self, workers: CeleryMulti | None, records: RecordStore, clock: Clock) -> None:
@@ -53,7 +53,7 @@ class OfflineSupervisor(OnlyOnline):
         self._observed_at = -_POLL_S
 
     def status(self, instance: str) -> InstanceStatus:
-        """Return whether its worker is there; how that fares nobody knows."""
+        """Return whether the instance's worker exists. Its health is unknown."""
         if self._workers is None:
             return _AWAKE
         now = self._clock.monotonic()
@@ -72,7 +72,7 @@ class OfflineSupervisor(OnlyOnline):
         )
 
     def end_deleted(self, records: Sequence[Record], here: bool) -> None:  # noqa: ARG002 - a listener
-        """Have the workers of instances that were deleted finish their tasks and end."""
+        """Stop the workers of deleted instances gracefully."""
         names = [each.name for each in records if isinstance(each, Instance) and each.deleted]
         if self._workers is not None and names:
             for name in names:
@@ -80,11 +80,11 @@ class OfflineSupervisor(OnlyOnline):
                     self._workers.signal(name, process, "TERM")
 
     def wait_for(self, instance: str, *_: object, **__: object) -> InstanceStatus:
-        """Return at once how it is: nothing comes of waiting."""
+        """Return the status at once, because waiting would not change it."""
         return self.status(instance)
 
     def wait_left(self, _timeout_s: float, *, staying: Collection[str] = ()) -> Sequence[str]:
-        """Return what the branch owns: nobody looks whether it ends."""
+        """Return the branch's instances at once, because no supervisor watches them end."""
         names = {each.name for each in self._records.instances_owned()}
         return sorted(names.difference(staying))
 
@@ -114,7 +114,7 @@ class OfflineSupervisor(OnlyOnline):
 
 
 class OfflineMembers(OnlyOnline):
-    """A cluster of the one branch whose directory it is, which has left it if it does not run."""
+    """A cluster of only this directory's branch, whose state is ``left`` if it does not run."""
 
     def __init__(self, branch: BranchId, settings: Settings, state: BranchState) -> None:
         self._info = BranchInfo(
@@ -131,7 +131,7 @@ class OfflineMembers(OnlyOnline):
         return [self._info.id]
 
     def gone(self) -> Sequence[BranchId]:
-        """Return nothing: nobody looks after the others from here."""
+        """Return no branches, because other branches are not tracked offline."""
         return []
 
     def info(self, branch: str) -> BranchInfo | None:

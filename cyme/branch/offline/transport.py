@@ -1,4 +1,4 @@
-"""The HTTP API within this process, in the place of a connection (PEP 3333)."""
+"""A transport that calls the HTTP API in this process, through WSGI (PEP 3333)."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ Application = Callable[[dict[str, Any], Callable[..., Any]], Iterable[bytes]]
 
 
 class InProcess:
-    """Has a WSGI application answer a client's requests.
+    """Sends a client's requests directly to a WSGI application.
 
     Args:
-        token: What the application asks for.
-        name: What errors call it.
+        token: The token that the application expects.
+        name: The transport's name in error messages.
         may_write: Whether requests that change something are let through.
-        on_close: Lets go of what the application works on.
+        on_close: Releases the application's resources.
     """
 
     def __init__(
@@ -56,7 +56,7 @@ class InProcess:
         self._on_close()
 
     def _within(self, request: Request, deadline: Deadline) -> gevent.Timeout:
-        """Return what raises ``Timeout`` where the answer takes too long."""
+        """Return a context manager that raises ``Timeout`` at the deadline."""
         late = Timeout(
             f"{self.url} did not answer {request} within {deadline.timeout_s or 0:g} s.",
             request=str(request),
@@ -118,5 +118,5 @@ def _environ(request: Request, token: str) -> dict[str, Any]:
     for name, value in request.headers.items():
         key = name.upper().replace("-", "_")
         environ[key if key == "CONTENT_TYPE" else f"HTTP_{key}"] = value
-    setup_testing_defaults(environ)  # all else that an application may ask for
+    setup_testing_defaults(environ)  # fills in the other required keys
     return environ
