@@ -1,6 +1,6 @@
-"""What a branch can be told: one table of settings, and the sources that they come from.
+"""The settings of a branch: one table of settings, and their sources.
 
-Programs alone import this; everybody else receives plain values.
+Only the programs import this package. Other packages receive plain values.
 """
 
 from cyme.settings.environment import (

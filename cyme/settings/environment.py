@@ -16,30 +16,30 @@ _MICROSECOND_S = 1e-6
 
 
 def read_settings(flags: Flags, file: str | None) -> Loaded:
-    """Put the settings together from flags, this process's environment and files."""
+    """Load the settings from flags, this process's environment and the settings file."""
     return load(flags, os.environ, file=file, here=Path())
 
 
 def forget_secrets() -> None:
-    """Remove the variables that may hold a password, which no worker should inherit."""
+    """Remove the variables that may contain a password, so that no worker inherits them."""
     for each in TABLE:
         if each.kind.is_secret:
             os.environ.pop(each.env, None)
 
 
 def take_alert_secret() -> bytes | None:
-    """Return the secret that alerts are signed with, and forget it; None if there is none."""
+    """Remove the secret that signs alerts from the environment, and return it or None."""
     secret = os.environ.pop(ALERT_SECRET_ENV, "").strip()
     return secret.encode() if secret else None
 
 
 def worker_environment() -> Mapping[str, str]:
-    """Return what workers inherit of this process's environment."""
+    """Return the environment that workers inherit from this process."""
     return dict(os.environ)
 
 
 def shared_dir(settings: Settings) -> Path:
-    """Return the directory for what the branches of one user share; absolute."""
+    """Return the absolute path of the directory that the branches of one user share."""
     if settings.state_dir is not None:
         return settings.state_dir.absolute()
     if (usual := usual_state_dir(os.environ)) is None:
@@ -51,7 +51,7 @@ def shared_dir(settings: Settings) -> Path:
 
 
 def take_home_of(uid: int) -> None:
-    """Point the variables that speak of a person at the user that the process has become."""
+    """Set HOME and the other per-user variables for the user that the process has become."""
     for name in ("STATE_HOME", "CACHE_HOME", "CONFIG_HOME", "DATA_HOME", "RUNTIME_DIR"):
         os.environ.pop(f"XDG_{name}", None)
     try:
@@ -64,10 +64,10 @@ def take_home_of(uid: int) -> None:
 
 
 def take_notify_socket() -> tuple[str, float | None]:
-    """Return where a service manager wants to be told, and how often, and forget both.
+    """Return the service manager's address and watchdog period, and unset their variables.
 
-    They are for this process alone: a worker that inherited them could speak in its name. The
-    address is empty if there is none, the period None (sd_notify(3), sd_watchdog_enabled(3)).
+    A worker that inherited them could send notifications in the branch's name. If they are not set,
+    the address is empty and the period is None (sd_notify(3), sd_watchdog_enabled(3)).
     """
     address = os.environ.pop("NOTIFY_SOCKET", "")
     period = os.environ.pop("WATCHDOG_USEC", "")

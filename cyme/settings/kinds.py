@@ -1,9 +1,9 @@
 """The kinds of values that a setting can have, and how each is read from text.
 
-Flags and environment variables are text; a settings file has types of its own, which each kind
-either takes or refuses. All three end in the same parser, so a value means the same wherever
-it stands. White space around it counts for nothing; a parser sees none. It raises ``ValueError``
-with a message that says what would be right, and that never repeats a secret.
+Flags and environment variables are text. A settings file has its own types, which each kind accepts
+or refuses. All three sources use the same parser, so a value means the same in each. Surrounding
+white space is removed before parsing. A parser raises ``ValueError`` with a message that describes
+a valid value and never repeats a secret.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ from cyme.models.records import Broker
 from cyme.urls import check, check_target, normal
 
 LOOPBACK = "127.0.0.1"
-#: The port of the cluster's calls where none is named; its heartbeats have the next one.
+#: The default port for the cluster's calls. Heartbeats use the next one.
 CLUSTER_PORT = 7700
 DAY_S = 86_400.0
 _PORT_MAX = 65535
 _DEPTH_MAX = 10**12
-#: Linux keeps the numbers of users and groups in 32 bits, of which the last is none.
+#: Linux has 32-bit user and group ids, and the highest value is reserved.
 _ACCOUNT_MAX = 2**32 - 2
 
 _TRUE = frozenset({"1", "true", "yes", "on"})
@@ -46,16 +46,16 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class SettingKind(Generic[T]):
-    metavar: str  # how a value is called in the help; empty for a switch, which takes none
+    metavar: str  # the value's name in the help; empty for a switch
     parse: Callable[[str], T]
     file_types: tuple[type, ...]  # the types of TOML that a settings file may use for it
-    is_secret: bool  # whether it may carry a password, so that it is never shown
+    is_secret: bool  # whether it may contain a password, and so must not be shown
 
 
 def kind(
     metavar: str, *file_types: type, is_secret: bool = False
 ) -> Callable[[Callable[[str], T]], SettingKind[T]]:
-    """Make a kind of the function that reads a value of it; in a file it is text if no type is."""
+    """Return a decorator that makes a kind of a parser; ``file_types`` defaults to ``str``."""
     return lambda parse: SettingKind(metavar, parse, file_types or (str,), is_secret)
 
 
@@ -174,7 +174,7 @@ def name(text: str) -> str:
 
 @kind("LEVEL")
 def level(text: str) -> str:
-    # Some letters outside ASCII become letters of ASCII when they are written large.
+    # Some non-ASCII letters become ASCII in upper case.
     if not text.isascii() or text.upper() not in _LEVELS:
         raise ValueError(f"{text!r} is not a log level; use one of {', '.join(_LEVELS).lower()}")
     return text.upper()
@@ -194,7 +194,7 @@ def result_backend(text: str) -> str:
 
 
 def _check_parameter(name: str, value: object) -> None:
-    """Check a default of apps as their own parameter is checked."""
+    """Check a default for apps with the rules of the app's own parameter."""
     try:
         check_changes({name: value})
     except InvalidRequest as exc:
@@ -203,7 +203,7 @@ def _check_parameter(name: str, value: object) -> None:
 
 @kind("URL", is_secret=True)
 def target(text: str) -> str:
-    """Read where something is sent to by POST."""
+    """Read a URL that receives POST requests."""
     return check_target(text)
 
 
@@ -223,7 +223,7 @@ def database(text: str) -> str:
 
 @kind("[QUEUE=]N")
 def depth(text: str) -> tuple[str | None, int]:
-    """Read how many messages a queue may hold: ``N`` for any, ``QUEUE=N`` for one of a name."""
+    """Read a limit on a queue's messages: ``N`` for all queues, ``QUEUE=N`` for one name."""
     queue, equals, number = text.rpartition("=")
     is_number = number.isascii() and number.isdigit() and int(number) <= _DEPTH_MAX
     if not is_number or (equals and not queue):
@@ -280,7 +280,7 @@ def _account(text: str, what: str, find: Callable[[], int]) -> int:
 
 @kind("SIZE", str, int)
 def size(text: str) -> int:
-    """Read a number of bytes, in thousands of 1024 where a letter follows."""
+    """Read a number of bytes; the suffixes K, M and G are powers of 1024."""
     found = _SIZE.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a size; write it as 10M, 512K, 1G or a number of bytes")

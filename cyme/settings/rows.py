@@ -1,4 +1,4 @@
-"""What a row of the table of settings is."""
+"""The type of a row in the table of settings."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class Setting:
     field: str
     key: str  # in a settings file; the long flag without its dashes
     section: SettingsSection
-    kind: SettingKind[Any]  # where the default is a tuple, of each of several values
+    kind: SettingKind[Any]  # if the default is a tuple, the kind of each element
     default: object
     help: str
     short: str = ""  # a one-letter flag
     aliases: tuple[str, ...] = ()  # other long flags, with their dashes
-    default_text: str = ""  # what the help calls the default, where its value does not say it
+    default_text: str = ""  # describes the default in the help, if its value is unclear
 
     @property
     def env(self) -> str:
@@ -59,10 +59,10 @@ class Setting:
 
 
 def setting(kind: SettingKind[Any], text: str, *, default: object = ..., **more: object) -> Any:
-    """Return the field that is a row; ``more`` is further attributes of ``Setting``.
+    """Return a dataclass field that defines a row; ``more`` sets other attributes of ``Setting``.
 
-    Where no default is given, a switch is off and anything else None. What may hold a password is
-    left out where settings are printed.
+    The default is False for a switch and None for other kinds, unless one is given. A value that
+    may contain a password is left out of ``repr``.
     """
     if default is ...:
         default = False if kind is kinds.switch else None

@@ -1,7 +1,7 @@
-"""Where settings come from: flags before the environment before the file before the default.
+"""The sources of settings, by precedence: flags, the environment, the file, the defaults.
 
-Every complaint names the source and the key that it stands under, so that it can be found and
-mended; none shows a value that may hold a password.
+Every error names the source and the key, so that the user can find and fix it. No error shows a
+value that may contain a password.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ FILE_BYTES_MAX = 1 << 20
 #: The variable that names the settings file.
 CONFIG_ENV = ENV_PREFIX + "CONFIG"
 
-#: The secret that alerts are signed with, which stands in no file of settings and no flag.
+#: The variable with the secret that signs alerts. No flag or settings file can contain it.
 ALERT_SECRET_ENV = ENV_PREFIX + "ALERT_SECRET"
 
-#: Variables that are no settings: the two above, those of ``cyme``, and those of workers.
+#: Variables that are not settings: the two above, those of ``cyme``, and those of workers.
 _FOREIGN = (
     *(CONFIG_ENV, ALERT_SECRET_ENV),
     *("CYME_URL", "CYME_TOKEN", "CYME_CA", "CYME_CONTEXT", "CYME_APP", "CYME_DEBUG"),
@@ -41,16 +41,16 @@ _FOREIGN = (
 )
 _LIKENESS_MIN = 0.8
 
-#: Digits in groups of three, as people write great numbers, where a comma separates values.
+#: A number with thousands separators, which is ambiguous where commas separate values.
 _GROUPED_DIGITS = re.compile(r"(?<![0-9,])[0-9]{1,3}(?:,[0-9]{3})+(?![0-9])")
 
-#: What the flags of a command line gave: text, several texts, or True for a switch.
+#: The values of a command line's flags: a string, several strings, or True for a switch.
 Flags = Mapping[str, str | bool | tuple[str, ...] | None]
 
 
 @dataclass(frozen=True, slots=True)
 class Loaded:
-    """Settings, and how they came about."""
+    """Settings, and their sources."""
 
     settings: Settings
     sources: Mapping[str, str] = field(default_factory=dict)  # by key; defaults have none
@@ -61,10 +61,10 @@ class Loaded:
 def load(
     flags: Flags, environ: Mapping[str, str], *, file: str | None = None, here: Path
 ) -> Loaded:
-    """Put the settings together.
+    """Combine the settings of all sources.
 
     Args:
-        flags: What the command line gave, by key; what it did not give is None, False or empty.
+        flags: The command line's values, by key. An absent flag is None, False or empty.
         here: The directory whose ``cyme.toml`` is read when none is named.
     """
     path = _find_file(file, environ, here)
@@ -95,7 +95,7 @@ def load(
 
 
 def _split(row: Setting, texts: Sequence[str], source: str) -> Sequence[str]:
-    """Return the values in texts, which a comma separates where there may be several."""
+    """Split the texts at commas if the setting is a list."""
     if not row.is_list:
         return texts
     if grouped := _GROUPED_DIGITS.search("\n".join(texts)):
@@ -107,13 +107,13 @@ def _split(row: Setting, texts: Sequence[str], source: str) -> Sequence[str]:
 
 
 def _texts_of(row: Setting, value: object, source: str) -> Sequence[str]:
-    """Return what a settings file says, as text, if it has a type that the setting takes."""
+    """Return a value of the settings file as texts, if the setting accepts its type."""
     if row.is_list:
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
             raise SettingsError(f'{source}: it takes a list of strings, as in ["one", "two"].')
         return value
     types = row.kind.file_types
-    # To Python a bool is an int, to the person who wrote it in a file it is not.
+    # Compare exact types, because Python's bool is an int and TOML's is not.
     if type(value) not in types:
         names = {str: 'text in quotes, as in "..."', bool: "true or false", int: "a whole number"}
         wanted = "a number" if float in types else " or ".join(names[each] for each in types)
@@ -134,7 +134,7 @@ def _find_file(file: str | None, environ: Mapping[str, str], here: Path) -> Path
     path = here / DEFAULT_FILE
     if not os.path.isfile(path):  # noqa: PTH113 - Path.is_file raises in a closed directory
         return None
-    # A file that nobody named is taken only from somebody who could change the branch anyway.
+    # Trust an implicit file only if its owner could change the branch anyway.
     if path.stat().st_uid not in {0, os.getuid()}:
         raise SettingsError(
             f"{path} belongs to another user. To use it anyway, pass --config {DEFAULT_FILE}."
@@ -171,7 +171,7 @@ def _known_key(written: str, path: Path) -> str:
     )
 
 
-# --- what to warn of, and what to log ------------------------------------------------------------
+# --- warnings and logging ------------------------------------------------------------------------
 
 
 def _warnings(
@@ -207,7 +207,10 @@ def _readable_by_others(path: Path) -> bool:
 
 
 def describe(loaded: Loaded) -> Mapping[str, str]:
-    """Return what was set, by key, fit to be logged; of secret URLs how many, as paths tell too."""
+    """Return the settings that were set, by key, in a form that is safe to log.
+
+    A list of secret URLs shows only its length, because their paths can be secret too.
+    """
     shown = {}
     for row in TABLE:
         if row.key in loaded.sources:

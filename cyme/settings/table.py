@@ -1,9 +1,9 @@
 """The table of settings.
 
 A setting ``stop_timeout_s`` is the flag ``--stop-timeout``, the variable ``CYME_STOP_TIMEOUT`` and
-the key ``stop-timeout`` of the settings file, unless its row names another ``key``. Its type is the
-annotation, what is accepted is its kind, and the help is what ``cyme-branch --help`` and the
-documentation print. A row that names a section begins it.
+the key ``stop-timeout`` of the settings file, unless its row names another ``key``. The annotation
+gives its type, and the kind decides which values are accepted. ``cyme-branch --help`` and the
+documentation print the help. A row that names a section starts that section.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from cyme.settings.rows import Setting, SettingsSection, setting
 
 @dataclass(frozen=True, kw_only=True)
 class Settings:
-    """What a branch was told, from whichever source."""
+    """The settings of a branch, combined from all sources."""
 
     address: Address = setting(
         kinds.address,
