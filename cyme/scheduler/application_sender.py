@@ -1,10 +1,10 @@
-"""Hands runs to the applications that have to send them, after the broker has committed them.
+"""Passes committed runs to the applications that must send them.
 
 Laws:
 
-* a run is handed over once at most, and only by the branch whose commit moved the moment past it;
+* a run is handed over at most once, and only by the branch whose commit moved the moment past it;
 * each app has its own greenlet, so an application that loads or hangs delays no other;
-* of the runs of a schedule that have waited for longer than ``LATE_S_MAX`` only the latest is sent.
+* if several runs of a schedule have waited longer than ``LATE_S_MAX``, only the latest is sent.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from cyme.scheduler.unsent import UnsentRuns
 
 logger = logging.getLogger(__name__)
 
-#: Runs of one app that wait for its application; as many as it may have schedules.
+#: Maximum number of runs that wait for one application. An app may have as many schedules.
 WAITING_MAX: Final = 10_000
 
 
@@ -35,10 +35,10 @@ class Applications(Protocol):
     """The applications of all apps, wherever their code is."""
 
     def send(self, run: Run) -> Sending:
-        """Have a run sent once; return in bounded time, or raise ``CymeError``."""
+        """Send a run once. Returns in bounded time, or raises ``CymeError``."""
 
     def keep_loaded(self, apps: Iterable[str]) -> None:
-        """Keep those of some apps loaded that will have to send runs; never waits."""
+        """Keep these apps' applications loaded if they will have to send runs. Never waits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,15 +47,15 @@ class HandedRun:
 
     run: Run
     broker: Broker
-    key: str  # of its app's moment
+    key: str  # the key of its app's moment
 
 
 class ApplicationSender:
-    """Has applications send runs, in the order in which they were due.
+    """Sends runs through their applications, in the order in which they were due.
 
     Args:
-        send: As of ``Applications``.
-        on_sent: Is called with a run that was published under its own id.
+        send: See ``Applications.send``.
+        on_sent: Called with a run that was published under its own id.
     """
 
     def __init__(
@@ -75,10 +75,11 @@ class ApplicationSender:
         self._greenlets = Group()
 
     def expect(self, runs: Sequence[HandedRun], until: float) -> None:
-        """Remember runs that are about to be committed with a moment; its answer may get lost."""
+        """Remember runs before their commit, because the broker's answer may get lost."""
         for each in runs:
             self._unconfirmed.pop(each.key, None)
-        # A reading of this branch's clock proves whose commit it was. When a run is due does not.
+        # A reading of this branch's clock identifies the commit as its own. A due time does not,
+        # because all branches compute the same one.
         if all(each.run.due != until for each in runs):
             for each in runs:
                 self._unconfirmed.setdefault(each.key, (until, []))[1].append(each)
@@ -88,11 +89,11 @@ class ApplicationSender:
         for key, (until, runs) in list(self._unconfirmed.items()):
             if moments.of(key) == until:
                 self.hand_over(runs)
-            elif moments.of(key) > until:  # another holder has gone on from an unknown moment
+            elif moments.of(key) > until:  # another holder continued from an unknown moment
                 del self._unconfirmed[key]
 
     def hand_over(self, runs: Sequence[HandedRun]) -> None:
-        """Have committed runs sent; never waits."""
+        """Queue committed runs for sending. Never waits."""
         for each in runs:
             self._unconfirmed.pop(each.key, None)
             app = each.run.schedule.app
@@ -134,7 +135,7 @@ class ApplicationSender:
             sending = self._send(run)
         except CymeError as exc:
             sending = Sending(why=exc.detail[:1].lower() + exc.detail[1:].rstrip("."))
-        except Exception:  # the top of a greenlet; the next run must be sent
+        except Exception:  # top level of a greenlet; the next run must still be sent
             logger.exception("handing a run to its application failed")
             sending = Sending(why="internal error in the branch; its log has the traceback")
         if not sending.id and not sending.is_declined:

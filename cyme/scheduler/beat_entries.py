@@ -1,8 +1,8 @@
-"""Entries of Celery's beat as schedules.
+"""Converts entries of Celery beat to schedules.
 
-- What was due after beat had stopped is sent, and intervals go on as they were.
-- Since an application is followed, Cyme has sent what was due.
-- What runs once is sent though its time be over, unless that was done.
+- A run that became due after beat stopped is sent, and intervals keep their phase.
+- Runs that were due while Cyme followed the application count as sent.
+- A one-off entry is sent even if its time has passed, unless it was sent already.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from cyme.scheduler.stored_messages import with_message
 from cyme.scheduler.timetable import is_past_deadline, last_run, recurrence
 from cyme.scheduler.zones import zone_named
 
-#: What an entry says of a schedule.
+#: The fields of a schedule that come from the entry.
 _SAID: Final = ("task", "arguments", "queue", "priority", "timezone", *TIMES)
 
 _NOT_NAMES: Final = re.compile(r"[^A-Za-z0-9._-]+")
@@ -34,11 +34,11 @@ _NOT_NAMES: Final = re.compile(r"[^A-Za-z0-9._-]+")
 def schedule_of(
     entry: BeatEntry, before: Schedule, *, source: str, is_followed: bool, now: float
 ) -> Schedule:
-    """Return a schedule as an entry says it; ``before`` itself where that is the same.
+    """Return the schedule that an entry describes, or ``before`` itself if nothing changed.
 
     Args:
-        before: The schedule as it is; one without a task is new.
-        source: Where the entry stands.
+        before: The current schedule. A schedule without a task is new.
+        source: Where the entry is defined.
         is_followed: Whether the application was followed until now.
         now: Seconds since 1970 UTC.
 
@@ -51,7 +51,7 @@ def schedule_of(
         raise InvalidRequest(f"the app already has a schedule {before.name!r}")
     entry = _dated(entry) if entry.once else entry
     said: dict[str, Any] = {each: getattr(entry, each) for each in _SAID}
-    # Who pauses here what stands in the code is heeded.
+    # An entry that is defined in code stays paused if a user paused it in Cyme.
     is_heeded = before.task and source != "django"
     is_enabled = before.is_enabled if is_heeded else entry.is_enabled
     is_enabled = is_enabled and not _expires_first(entry, before, now)
@@ -67,10 +67,10 @@ def schedule_of(
 def _timed(
     after: Schedule, before: Schedule, entry: BeatEntry, *, is_followed: bool, now: float
 ) -> Schedule:
-    """Return a schedule with the moment from which its runs count."""
+    """Return the schedule with ``since`` set to the time from which its runs count."""
     if after.at is not None and after.is_enabled:
         at = recurrence(after).after(0.0) or now
-        return replace(after, since=at - 1.0, created_at=now, earlier=())  # nobody has sent it
+        return replace(after, since=at - 1.0, created_at=now, earlier=())  # it is not sent yet
     earlier = earlier_runs(before, now)
     since = now if entry.since is None else max(entry.since, *earlier[:1], 0.0)
     after = replace(after, since=since, earlier=earlier)
@@ -79,7 +79,7 @@ def _timed(
 
 
 def _starts_anew(timed: Schedule, before: Schedule, now: float) -> bool:
-    """Tell whether a schedule that has yet to start does so at another time than before."""
+    """Return whether the start time of a schedule that has not started yet has changed."""
     if timed.at is not None:
         return False
     one, other = (recurrence(each).after(max(now, each.since)) for each in (timed, before))
@@ -87,7 +87,7 @@ def _starts_anew(timed: Schedule, before: Schedule, now: float) -> bool:
 
 
 def _expires_first(entry: BeatEntry, before: Schedule, now: float) -> bool:
-    """Tell whether an entry expires before its next run: nobody may look at it in between."""
+    """Return whether an entry expires before its next run; it may not be read again until then."""
     if entry.expires_at is None:
         return False
     is_known = before.every_s == entry.every_s
@@ -108,7 +108,7 @@ def _times_of(entry: BeatEntry, anchor: float) -> Recurrence:
 
 
 def _dated(entry: BeatEntry) -> BeatEntry:
-    """Return an entry that runs once, though its times would come again, with the first of them."""
+    """Convert a one-off entry with recurring times to an entry at the first of those times."""
     since = entry.since or 0.0
     at = _times_of(entry, since).after(since)
     if at is None:
@@ -118,7 +118,7 @@ def _dated(entry: BeatEntry) -> BeatEntry:
 
 
 def missed_run(schedule: Schedule, now: float) -> float | None:
-    """Return when the run was due that beat did not send and Cyme makes up for; None for none."""
+    """Return the due time of the run that beat missed and Cyme will send, or None."""
     due = _last_unsent(schedule, now)
     return None if due is None or is_past_deadline(schedule, due, now) else due
 
@@ -130,7 +130,7 @@ def _last_unsent(schedule: Schedule, now: float) -> float | None:
 
 
 def names_of(entries: Sequence[str]) -> Mapping[str, ScheduleName]:
-    """Return the names that schedules have for entries of beat, which may have any characters."""
+    """Return a schedule name for each entry name of beat, which may contain any characters."""
     plain = {entry: _NOT_NAMES.sub("-", entry).strip("-.")[:NAME_CHARS_MAX] for entry in entries}
     often = Counter(plain.values())
     return {

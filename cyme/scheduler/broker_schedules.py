@@ -1,16 +1,16 @@
-"""Asks for the lease of one broker, and has runs sent while it holds the lease.
+"""Asks for the lease of one broker, and sends runs while it holds the lease.
 
 A branch has one *candidate* for each way to reach a broker: a host name and a set of options. One
 greenlet takes the lease, reads the moments, and sends runs until anything fails. Then it starts
-again and believes only the moments that the broker has. If the broker has lost them, the last
-holder remembers them, and the other candidates leave it time to take the lease again.
+again and trusts only the moments that the broker has. If the broker has lost them, the last holder
+remembers them, and the other candidates give it time to take the lease again.
 
 A candidate that does not get the lease leaves a request that names its apps. The holder reads it:
 
 * If the candidate is in the same branch, both reach the same place. The holder sends the runs of
   that candidate's apps as well.
-* If the request names an app that the holder does not send, the place is *shared*, mostly with
-  another cluster of the same name. The holder then takes the lease only for as long as it sends.
+* If the request names an app that the holder does not send, the place is *shared*, usually with
+  another cluster of the same name. The holder then keeps the lease only while it sends.
 """
 
 from __future__ import annotations
@@ -37,30 +37,29 @@ from cyme.scheduler.unsent import UnsentSchedule
 
 logger = logging.getLogger(__name__)
 
-#: A candidate that may not have the lease asks again after this time, in seconds. Brokers log each
-#: refusal.
+#: Seconds before a candidate asks again after the broker refused it. Brokers log each refusal.
 REFUSED_S: Final = 60.0
 
-#: The lease is renewed so often, in seconds.
+#: Seconds between renewals of the lease.
 RENEW_S: Final = 1.0
 
-#: A holder that loses the lease after this time asks again almost at once, in seconds: mostly a
+#: A holder that loses the lease after this many seconds asks again almost at once. Usually only a
 #: connection was closed, and runs are due.
 STEADY_S: Final = 5.0
 AGAIN_S: Final = 0.1
 
-#: The last holder has so long to take the lease again, in seconds.
+#: Seconds that the last holder has to take the lease again.
 RETURN_S: Final = 8.0
 
-#: Another candidate counts as the holder once it has had the lease for so long, in seconds. It may
-#: only have looked at the moments.
+#: Another candidate counts as the holder once it has had the lease for this many seconds. Before
+#: that, it may only be reading the moments.
 DISPLACED_S: Final = 1.0
 
-#: A place is shared once an app has been asked for during so long, in seconds. Until then a
-#: candidate of this branch may come with that app.
+#: A place is shared once others have asked for an app for this many seconds. Until then, a
+#: candidate of this branch may turn out to have that app.
 WANTED_S: Final = 1.0
 
-#: A place stays shared for so long after the last request, in seconds.
+#: Seconds that a place stays shared after the last request.
 SHARED_S: Final = 60.0
 
 _HELD_ELSEWHERE: Final = (
@@ -84,7 +83,7 @@ class BrokerSchedules:
     Args:
         siblings: Returns all candidates of this branch.
         pause_s: Returns how long to wait before the lease is asked for again, in seconds.
-        is_up_to_date: Returns whether this branch has learned what happened while it was away.
+        is_up_to_date: Returns whether this branch has synced with the cluster since it was away.
             Until then it leaves the lease to others.
 
     Attributes:
@@ -119,7 +118,7 @@ class BrokerSchedules:
         self._changed: deque[Schedule] = deque()
         self._woken = Signalled()
         self._obstacle: _Obstacle | None = None
-        # The following moments are of the monotonic clock.
+        # The following times are readings of the monotonic clock.
         self._served_until = float("-inf")  # this branch counts as the last holder until then
         self._others_until = float("-inf")  # another holder may take the lease again until then
         self._shared_until = float("-inf")
@@ -130,7 +129,7 @@ class BrokerSchedules:
         self._greenlet = gevent.spawn(self._run)
 
     def stop(self, timeout_s: float) -> None:
-        """Give the lease back, so that another branch can take it at once."""
+        """Release the lease, so that another branch can take it at once."""
         self.carry({})
         if self._greenlet is not None:
             self._greenlet.kill(timeout=timeout_s)
@@ -145,7 +144,7 @@ class BrokerSchedules:
             (self.host or self).wake()
 
     def note(self, schedule: Schedule) -> None:
-        """Take in a schedule that was changed."""
+        """Apply a change of a schedule."""
         if self.host is not None:
             self.host.note(schedule)
         elif self.is_held:
@@ -153,11 +152,14 @@ class BrokerSchedules:
             self.wake()
 
     def wake(self) -> None:
-        """Have the next step come at once."""
+        """Start the next step at once."""
         self._woken.set()
 
     def blocked(self, *, is_alone: bool) -> Iterator[UnsentSchedule]:
-        """Return the apps whose runs no branch can send; ``is_alone`` if there is no other one."""
+        """Return the apps whose runs no branch can send.
+
+        ``is_alone`` means that no other branch is present.
+        """
         obstacle = self._obstacle
         if obstacle is None or self.host is not None:
             return
@@ -184,9 +186,9 @@ class BrokerSchedules:
                 self._log.warn("this branch does not send scheduled runs", exc.detail)
                 is_first = self._obstacle is None or self._obstacle.reason == _HELD_ELSEWHERE
                 if is_first and not self.is_held:
-                    pause_s = AGAIN_S  # mostly the broker has closed a connection that waited
+                    pause_s = AGAIN_S  # usually the broker has closed an idle connection
                 self._note_obstacle(exc.detail)
-            except Exception:  # the top of a greenlet; it must go on
+            except Exception:  # top level of a greenlet; the loop must continue
                 logger.exception("sending scheduled runs failed")
             if turn_s is None:
                 was_steady = self.is_held and self._clock.monotonic() > began + STEADY_S
@@ -241,14 +243,14 @@ class BrokerSchedules:
     # --- holding the lease ------------------------------------------------------------------------
 
     def _hold(self, sender: RunSender) -> float | None:
-        """Send runs until the lease is lost, or given back for the turn of another candidate."""
+        """Send runs until the lease is lost, or released for the turn of another candidate."""
         self._changed.clear()
         if not self._is_shared():
             for sibling in self._siblings():
                 if not sibling.is_held:
                     sibling.wake()  # it may reach the same place, and its runs are due
         served: Mapping[AppName, ScheduledApp] | None = None
-        step_s = AGAIN_S  # short at first, for the requests of the siblings
+        step_s = AGAIN_S  # short at first, to serve the siblings' requests quickly
         while True:
             apps = {
                 name: app for each in (self, *self._guests()) for name, app in each.apps.items()
@@ -283,7 +285,7 @@ class BrokerSchedules:
         ]
         for guest in new:
             guest.host = self
-            guest._obstacle = None  # noqa: SLF001 - of the same class
+            guest._obstacle = None  # noqa: SLF001 - an instance of the same class
         now = self._clock.monotonic()
         served = {app.key for each in (self, *self._guests()) for app in each.apps.values()}
         wanted = {key for request in requests for key in request.apps} - served

@@ -1,7 +1,7 @@
-"""Schedules as users change them.
+"""Applies a user's changes to a schedule.
 
-Runs count anew from the moment at which it is changed when a schedule runs, and from that at which
-it is resumed. Those before stay known by when they were due.
+When a schedule's timing changes, or the schedule is resumed, its runs count from that moment. The
+schedule keeps the due times of its last runs before the change.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from cyme.errors import InvalidRequest
 from cyme.models.records import Schedule
 from cyme.scheduler.timetable import last_due, recurrence
 
-#: What says when a schedule runs, one at a time.
+#: The fields that set when a schedule runs. A schedule has exactly one of them.
 TIMES: Final = ("cron", "every_s", "solar", "at")
-#: What decides about its runs from now on.
+#: The fields that determine a schedule's future runs.
 _TIMING: Final = (*TIMES, "timezone", "is_enabled")
 
-#: Characters of a schedule's arguments.
+#: Maximum length of a schedule's arguments, in characters.
 ARGUMENTS_CHARS_MAX: Final = 32_768
 
-#: So many runs are known of before the last change of when a schedule runs.
+#: Number of runs that a schedule remembers from before the last change of its timing.
 EARLIER_RUNS: Final = 5
 
 _DEFAULTS: Final = {each.name: each.default for each in fields(Schedule)}
@@ -32,17 +32,17 @@ _DEFAULTS: Final = {each.name: each.default for each in fields(Schedule)}
 def changed_schedule(
     before: Schedule, changes: Mapping[str, Any], *, timezone: str, now: float
 ) -> Schedule:
-    """Return a schedule with changes.
+    """Return the schedule with the changes applied.
 
     Args:
-        before: The schedule; one without a task is new.
+        before: The current schedule. A schedule without a task is new.
         changes: Fields of ``Schedule``, with ``args`` and ``kwargs`` in place of ``arguments``;
-            what is not given stays, None resets.
-        timezone: The zone that it means if nobody names one.
+            a missing field keeps its value, and None resets it.
+        timezone: The default time zone.
         now: Seconds since 1970 UTC.
 
     Raises:
-        InvalidRequest: Something is missing, or does not go together.
+        InvalidRequest: A field is missing, or fields conflict.
     """
     defaults = {**_DEFAULTS, "timezone": timezone}
     given: dict[str, Any] = {
@@ -78,10 +78,10 @@ def changed_schedule(
 
 
 def is_retimed(before: Schedule, after: Schedule) -> bool:
-    """Tell whether a schedule runs at other times than before."""
+    """Return whether a schedule runs at other times than before."""
     return any(getattr(after, name) != getattr(before, name) for name in _TIMING)
 
 
 def earlier_runs(before: Schedule, now: float) -> tuple[float, ...]:
-    """Return the last runs of a schedule that is retimed; a new one has none."""
+    """Return the last due times of a schedule whose timing changes. A new schedule has none."""
     return tuple(last_due(before, now, EARLIER_RUNS)) if before.task else ()

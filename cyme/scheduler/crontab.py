@@ -1,8 +1,8 @@
-"""Cron expressions: which times of a clock they name.
+"""Parses cron expressions and finds the local times that match them.
 
-The five fields are read as Celery's ``crontab`` reads them: a day is named if its day of the month,
-its month and its day of the week all are. Two forms of cron are taken besides: 7 is Sunday, too,
-and there are ``@daily`` and its likes.
+The five fields mean the same as in Celery's ``crontab``: a day matches if its day of the month, its
+month and its day of the week all match. Two more forms of cron are accepted: 7 for Sunday, and
+short forms such as ``@daily``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from cyme.errors import InvalidRequest
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.worker_options import suggestion
 
-#: Characters of an expression at most; one that lists every minute has about 200.
+#: Maximum length of an expression. An expression that lists every minute has about 200 characters.
 CRON_CHARS_MAX: Final = 1000
 
 SHORT_FORMS: Final = {
@@ -31,8 +31,8 @@ SHORT_FORMS: Final = {
     "@annually": "0 0 1 1 *",
 }
 
-#: No day that exists at all stays away longer: 29 February may fall on a given day of the week
-#: only after 40 years, when one like 2100 lies in between.
+#: The longest possible gap between matching days. 29 February can take 40 years to fall on the same
+#: day of the week again, if a year like 2100 lies in between.
 _MONTHS_MAX: Final = 40 * 12
 
 _MINUTE: Final = timedelta(minutes=1)
@@ -42,7 +42,7 @@ _PART: Final = re.compile(r"(?:\*|([0-9]+|[a-z]+)(?:-([0-9]+|[a-z]+))?)(?:/([0-9
 
 @dataclass(frozen=True, slots=True)
 class Crontab:
-    """The times that an expression names. Its fields are in order, and Sunday is 0."""
+    """The times that match an expression. Each field is sorted, and Sunday is 0."""
 
     minutes: Sequence[int]
     hours: Sequence[int]
@@ -51,7 +51,7 @@ class Crontab:
     weekdays: Sequence[int]
 
     def after(self, local: datetime) -> datetime | None:
-        """Return the first time that is named and later than ``local``; None if there is none."""
+        """Return the first matching time after ``local``, or None if there is none."""
         start = local + _MINUTE
         if self._names_day(start):
             at = self._time_from(start.hour, start.minute)
@@ -70,7 +70,7 @@ class Crontab:
         )
 
     def _time_from(self, hour: int, minute: int) -> time | None:
-        """Return the first time of a day that is named and not earlier."""
+        """Return the first matching time of day at or after the given one."""
         if hour in self.hours and minute <= self.minutes[-1]:
             return time(hour, self.minutes[bisect_left(self.minutes, minute)])
         if hour < self.hours[-1]:
@@ -93,16 +93,16 @@ class Crontab:
 
 @dataclass(frozen=True, slots=True)
 class _Field:
-    """What one of the five fields takes."""
+    """The values that one of the five fields accepts."""
 
     name: str
     first: int
     last: int
-    names: tuple[str, ...] = ()  # what may be written in place of the numbers from the first on
-    highest: int = 0  # the highest number that may be written, where that is not the last
+    names: tuple[str, ...] = ()  # aliases for the numbers, starting at ``first``
+    highest: int = 0  # the highest accepted number, if it differs from ``last``
 
     def read(self, text: str) -> tuple[int, ...]:
-        """Return the numbers that a field names, in order."""
+        """Return the sorted numbers that a field matches."""
         numbers = {number for part in text.split(",") for number in self._part(part)}
         return tuple(sorted(numbers))
 
@@ -125,13 +125,13 @@ class _Field:
         return numbers[:: int(step or 1)]
 
     def _range(self, first: int, last: int) -> Sequence[int]:
-        """Return the numbers from one to another; ``22-2`` goes on from the lowest."""
+        """Return an inclusive range of numbers. A range such as ``22-2`` wraps around."""
         if first <= last:
             return range(first, last + 1)
         return [*range(first, self.last + 1), *range(self.first, last + 1)]
 
     def _number(self, word: str) -> int:
-        """Return the number that a word stands for; of a name its first three letters count."""
+        """Return the number that a word stands for. Only a name's first three letters count."""
         if word[:3] in self.names:
             return self.first + self.names.index(word[:3])
         if word.isdigit() and self.first <= int(word) <= (self.highest or self.last):

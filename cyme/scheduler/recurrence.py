@@ -1,12 +1,12 @@
 """When a periodic task runs.
 
-- Every time that a cron expression names runs once, on the days when the clock changes, too
-  (``zones`` has the law of it).
+- Every time that matches a cron expression runs once, even on days when the clock changes.
+  ``zones`` has the rule for those days.
 - ``at`` is one run.
-- Runs of ``every`` lie at whole multiples after the anchor, so no error adds up, and all branches
-  come to the same moments.
-- A *relative* interval of beat is rounded down to the minute, the hour or midnight: to the largest
-  of these units that it lasts. So are its runs.
+- Runs of ``every`` are whole multiples of the interval after the anchor. So errors do not
+  accumulate, and all branches compute the same times.
+- A *relative* interval of beat is rounded down to whole minutes, hours or days, whichever is the
+  largest unit that fits. Its runs are rounded down to the minute, the hour or midnight.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ _DAY_S: Final = 86400
 
 
 class Recurrence(ABC):
-    """Tells when something runs; moments are seconds since 1970 UTC."""
+    """Computes when a task runs. Moments are seconds since 1970 UTC."""
 
     @abstractmethod
     def after(self, moment: float) -> float | None:
-        """Return the first run later than a moment, None if it never runs again."""
+        """Return the first run after a moment, or None if there is none."""
 
-    def note(self, moment: float) -> str:  # noqa: ARG002 - for those that have something to say
-        """Say what is special about the run at a moment; empty if nothing is."""
+    def note(self, moment: float) -> str:  # noqa: ARG002 - subclasses use the argument
+        """Return a remark on the run at a moment if it is unusual, or an empty string."""
         return ""
 
 
@@ -54,14 +54,16 @@ def recurrence_of(
     anchor: float = 0.0,
     is_relative: bool = False,
 ) -> Recurrence:
-    """Return when a task runs, or raise ``InvalidRequest``; one object for the same arguments.
+    """Return when a task runs, or raise ``InvalidRequest``.
+
+    The result is cached, so the same arguments return the same object.
 
     Args:
         cron: Five fields: minute, hour, day of the month, month and day of the week.
         every: Seconds between two runs.
-        solar: An event of the sun, latitude and longitude: ``sunset 48.2 16.4``.
-        at: A time, for one run: ``2026-12-24 18:00``; with a zone of its own or without.
-        timezone: The name of the zone that ``cron`` and ``at`` mean.
+        solar: A solar event, latitude and longitude: ``sunset 48.2 16.4``.
+        at: The time of a single run, with or without a zone: ``2026-12-24 18:00``.
+        timezone: The name of the time zone for ``cron`` and ``at``.
         anchor: Runs of ``every`` are counted from this moment, seconds since 1970 UTC.
         is_relative: Whether ``every`` is rounded to the clock of the zone.
     """
@@ -118,7 +120,7 @@ class _EveryDays(Recurrence):
     """Runs at midnight, which is 23 or 25 hours after the last one when the clock changes."""
 
     days: int
-    first: datetime  # by the clock of the zone
+    first: datetime  # local time in ``zone``
     zone: tzinfo
 
     def after(self, moment: float) -> float | None:
@@ -127,7 +129,7 @@ class _EveryDays(Recurrence):
 
 
 def _rounded(seconds: float, anchor: float, zone: tzinfo) -> Recurrence:
-    """Return the runs of a relative interval, of which the one before the first was at a moment."""
+    """Return the runs of a relative interval. ``anchor`` is the run before the first one."""
     if seconds < _MINUTE_S:
         return _Every(seconds, anchor)
     if seconds >= _DAY_S:
@@ -160,7 +162,7 @@ def _moment_told(text: str, zone: tzinfo) -> float:
     try:
         told = datetime.fromisoformat(text.strip())
         moment = told.timestamp() if told.tzinfo else moment_of(zone, told)
-        datetime.fromtimestamp(moment, UTC)  # a time of the last year may have no date elsewhere
+        datetime.fromtimestamp(moment, UTC)  # a time in the year 9999 may be out of range in UTC
     except (ValueError, OverflowError):
         raise InvalidRequest.of(
             "at", f"{text!r} is not a time; write it like 2026-12-24 18:00"

@@ -1,4 +1,4 @@
-"""Sends the runs that are due, from the moment a lease is taken until it is given back or lost."""
+"""Sends the runs that are due, from when a lease is taken until it is released or lost."""
 
 from __future__ import annotations
 
@@ -21,18 +21,18 @@ from cyme.scheduler.application_sender import ApplicationSender, HandedRun
 from cyme.scheduler.timetable import LATE_S_MAX, Run, Timetable
 from cyme.scheduler.unsent import UnsentRuns
 
-#: The moments are moved forward so often though nothing was due, in seconds.
+#: Seconds after which the moments are advanced even if no run was due.
 MOVE_S: Final = 60.0
 
-#: So many runs are sent together; other greenlets run between two parts.
+#: Number of runs that are sent in one batch. Other greenlets run between batches.
 SENT_MAX: Final = 200
 PAUSE_S: Final = 0.001
 
-#: Schedules that are taken in without a pause, and runs that are made ready.
+#: Yield to other greenlets after loading this many schedules or preparing this many runs.
 A_TURN: Final = 100
 
-#: Runs that are due together go in at most so many transactions, if the broker does not say which
-#: run of a transaction a queue has rejected.
+#: Maximum number of transactions for runs that are due together. It applies if the broker does not
+#: report which run of a transaction a queue rejected.
 TRANSACTIONS_MAX: Final = 16
 
 
@@ -40,10 +40,10 @@ TRANSACTIONS_MAX: Final = 16
 class ScheduledApp:
     """An app that has schedules. Moments are seconds since 1970 UTC."""
 
-    key: str  # of its moment
+    key: str  # the key of its moment
     broker: Broker
-    updated_at: float = field(default=0.0, compare=False)  # it may have had another broker before
-    moved_at: float = 0.0  # it is known to have had another broker before
+    updated_at: float = field(default=0.0, compare=False)  # its broker may have changed then
+    moved_at: float = 0.0  # its broker is known to have changed at this time
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,8 +51,8 @@ class SenderParts:
     """The parts that all senders of a branch share.
 
     Attributes:
-        overlapping: Returns the ids of the runs whose previous run is known to go on.
-        on_sent: Is called with the runs that were sent.
+        overlapping: Returns the ids of the runs whose previous run is known to be unfinished.
+        on_sent: Called with the runs that were sent.
         applications: Takes the committed runs that only their applications can send.
         sent_until: The moments that this branch has stored last, on any broker, by key.
     """
@@ -75,7 +75,7 @@ class _Ready:
 
 
 class RunSender:
-    """Sends runs under a lease that is held.
+    """Sends runs while the branch holds a lease.
 
     Args:
         moments: The moments that came with the lease.
@@ -119,7 +119,7 @@ class RunSender:
         return is_stored or self._commit((), starts)
 
     def put(self, schedule: Schedule) -> None:
-        """Take in a schedule as it is now."""
+        """Add or update a schedule."""
         app = self._apps.get(schedule.app)
         if app is None:
             self._timetable.put(replace(schedule, is_enabled=False))
@@ -161,7 +161,7 @@ class RunSender:
                 handed.append(HandedRun(run, app.broker, app.key))
             elif (task := self._message(run)) is not None:
                 ready.append(_Ready(run, task))
-            if number % A_TURN == 0 and not self._lease.renew():  # which lets others run, too
+            if number % A_TURN == 0 and not self._lease.renew():  # renewing also yields
                 return False
         *first, last = [ready] if self._lease.names_rejected_runs else _transactions(ready)
         for some in first:
@@ -174,7 +174,7 @@ class RunSender:
     def _commit(
         self, ready: Sequence[_Ready], moved: Mapping[str, float], handed: Sequence[HandedRun] = ()
     ) -> bool:
-        """Have the broker accept runs and moments; return whether the lease is still held."""
+        """Commit runs and moments to the broker; return whether the lease is still held."""
         moments = self._moments.advanced(moved)
         outgoing = [Outgoing(each.task, self._broker_of(each.run).options) for each in ready]
         refused = self._lease.send(outgoing, moments)
@@ -214,7 +214,7 @@ class RunSender:
                     expires_s=schedule.expires_s,
                     now=self._parts.clock.wall(),
                 )
-            except (TypeError, ValueError) as exc:  # a later version may write it in another way
+            except (TypeError, ValueError) as exc:  # a later version may use another format
                 why = f"its message cannot be read: {exc}"
         self._parts.unsent.refused(run, why)
         return None
@@ -230,7 +230,7 @@ class RunSender:
 
 
 def _parts(runs: Sequence[Run]) -> Iterable[list[Run]]:
-    """Split runs into parts; runs that are due at one moment stay together."""
+    """Split runs into batches. Runs that are due at the same moment stay together."""
     part: list[Run] = []
     for _, together in groupby(runs, attrgetter("due")):
         if len(part) >= SENT_MAX:

@@ -1,7 +1,7 @@
-"""Notices runs of schedules that come late, and schedules whose runs fail.
+"""Detects late runs of schedules, and schedules whose runs fail.
 
-The branch that leads the events of a broker knows its tasks, so it looks at the runs that the
-broker carries, and judges each a while after it was due. While nothing is due this costs nothing.
+The event leader of a broker knows the broker's tasks, so it watches the runs on that broker. It
+checks each run a while after the run was due. This costs nothing while no run is due.
 """
 
 from __future__ import annotations
@@ -26,51 +26,52 @@ from cyme.monitoring.vitals import QueueVitals
 from cyme.scheduler.timetable import Key, Run, Timetable, key_of, last_due, recurrence
 from cyme.store.records import RecordStore
 
-#: A run that no worker has taken so long after it was due is late, in seconds.
+#: A run is late if no worker has received it this many seconds after it was due.
 LATE_S: Final = 60.0
-#: What waits in a queue for so much less was sent later, in seconds, whatever clocks say.
+#: Margin for clock differences, in seconds. A message that has waited this much less than a run was
+#: sent after the run.
 MARGIN_S: Final = 5.0
-#: Runs that fail one after the other are told of from this many on.
+#: Report a schedule after this many consecutive failed runs.
 FAILURES_MIN: Final = 3
-#: Runs that were due within that time; of more the oldest are not judged.
+#: Maximum number of runs that wait for their check. Beyond it, the oldest are not checked.
 DUE_MAX: Final = 10_000
 
-#: What began before a branch looked counts for so long, in seconds: a run that holds up others, and
-#: trouble that was told before a restart.
+#: For this many seconds after it starts watching, a branch allows for things that began earlier: a
+#: run that blocks later runs, and a problem that was reported before a restart.
 UNSEEN_S: Final = 3600.0
 
 PERIOD_S: Final = 5.0
-#: Schedules that have metrics of their own.
+#: Maximum number of schedules that have their own metrics.
 MEASURED_MAX: Final = 1_000
-#: Schedules that are taken in without a pause.
+#: Yield to other greenlets after loading this many schedules.
 TAKEN_IN_MAX: Final = 100
 PAUSE_S: Final = 0.001
 
 
 @dataclass(slots=True)
 class WatchedRun:
-    """A run, and what is known of it."""
+    """A run and its observed state."""
 
     run: Run
     uuid: str
-    #: When a worker may begin it at the earliest, seconds since 1970 UTC. Until then RabbitMQ keeps
-    #: what goes to a quorum queue.
+    #: The earliest time at which a worker may start it, in seconds since 1970 UTC. Until then,
+    #: RabbitMQ holds back a message for a quorum queue.
     begins_at: float
-    #: Its task; None if nobody has heard of one. A busy broker has tasks forgotten within a minute,
-    #: so this is kept from the start.
+    #: Its task, or None if no event was seen. On a busy broker, tasks are forgotten within a
+    #: minute, so the run keeps this reference from the start.
     task: SeenTask | None = None
-    #: How long after the run was due a worker took it; None if none did.
+    #: Seconds from the due time until a worker received the run, or None if no worker did.
     delay_s: float | None = None
     is_declined: bool = False  # whether a hook of the application decided to send nothing
-    is_waited_for: bool = False  # whether another run was left out since, as this one had not ended
+    is_waited_for: bool = False  # whether a later run was skipped because this one had not ended
 
     @property
     def queue(self) -> str:
-        """Where it was sent; empty if that is not known, or if it was not."""
+        """The queue that it was sent to. Empty if that is unknown or the run was not sent."""
         return "" if self.task is None else self.task.queue or self.run.schedule.queue or ""
 
     def look(self, find: Callable[[str], SeenTask | None]) -> None:
-        """Take in what is known by now."""
+        """Update the run from the latest task events."""
         self.task = task = find(self.uuid) or self.task
         taken_at = None if task is None else task.received_at or task.started_at
         if self.delay_s is None and taken_at is not None:
@@ -78,14 +79,14 @@ class WatchedRun:
 
 
 class RunWatch(PeriodicTask):
-    """Looks at the runs of the brokers whose events this branch leads.
+    """Watches the runs on the brokers for which this branch is the event leader.
 
     Args:
-        leads: Tells whether it leads the events of the broker of an app.
-        find: Returns what is known of a task.
-        task_of: Returns the id of a run's task, which its application may choose; empty where the
+        leads: Returns whether this branch is the event leader of an app's broker.
+        find: Returns a task by its id, if it was seen.
+        task_of: Returns the id of a run's task, which its application may choose; empty if the
             application declined to send it.
-        queues: Returns how the queues do on these brokers.
+        queues: Returns the vitals of the queues on these brokers.
     """
 
     def __init__(
@@ -108,8 +109,8 @@ class RunWatch(PeriodicTask):
         self._apps: frozenset[str] = frozenset()
         self._began_at = 0.0
         self._timetable = Timetable(0.0)
-        self._due: deque[WatchedRun] = deque(maxlen=DUE_MAX)  # those that are not judged yet
-        self._judged: dict[Key, deque[WatchedRun]] = {}  # the last ones before them
+        self._due: deque[WatchedRun] = deque(maxlen=DUE_MAX)  # runs that are not judged yet
+        self._judged: dict[Key, deque[WatchedRun]] = {}  # the latest judged runs of each schedule
 
     def start(self) -> None:
         self._records.listen(self._on_records)
@@ -123,7 +124,7 @@ class RunWatch(PeriodicTask):
                     self._judged.pop(key_of(record), None)
 
     def look(self) -> None:
-        """Look at the runs that were due lately, and judge those that were due a while ago."""
+        """Update the runs that were due recently, and judge those that are old enough."""
         now = self._clock.wall()
         apps = frozenset(
             app.name
@@ -145,7 +146,7 @@ class RunWatch(PeriodicTask):
                 self._judge(each)
 
     def _begin(self, apps: frozenset[str], now: float) -> None:
-        """Look at the schedules of other apps from now on."""
+        """Start watching the schedules of a new set of apps."""
         self._apps = apps
         self._began_at = now
         self._timetable = Timetable(now)
@@ -153,7 +154,7 @@ class RunWatch(PeriodicTask):
         schedules = (each for app in apps for each in self._records.schedules_of(app))
         for number, schedule in enumerate(schedules, 1):
             latest = self._records.schedule_or_tombstone(schedule.app, schedule.name)
-            self._timetable.put(latest or schedule)  # it may have been changed in a pause
+            self._timetable.put(latest or schedule)  # it may have changed while this greenlet slept
             if number % TAKEN_IN_MAX == 0:
                 gevent.sleep(PAUSE_S)
 
@@ -161,25 +162,25 @@ class RunWatch(PeriodicTask):
         schedule, due = watched.run.schedule, watched.run.due
         latest = self._records.schedule(schedule.app, schedule.name)
         if latest is None or latest.since != schedule.since or schedule.app not in self._apps:
-            return  # it was deleted, paused or timed anew, or another branch looks at it
+            return  # it was deleted, paused or retimed, or another branch watches it
         runs = self._judged.get(key_of(schedule), ())
         watched.is_declined = not self._task_of(watched.uuid)
         if watched.is_declined:
             if runs and _was_running(runs[-1].task, due):
-                return  # its lock does what it is there for
+                return  # the task's lock works as intended
         elif watched.task is None and schedule.overlap == "skip":
             if runs and _was_running(runs[-1].task, due):
                 runs[-1].is_waited_for = True
                 return
             is_soon = due < self._began_at + UNSEEN_S
             if not runs and is_soon and last_due(schedule, due - 0.001, 1):
-                return  # one may go on that began before this branch looked
+                return  # a run from before this branch watched may still be running
         self._judged.setdefault(key_of(schedule), deque(maxlen=FAILURES_MIN)).append(watched)
 
-    # --- what is known --------------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def measures(self) -> Sequence[ScheduleMeasures]:
-        """Return when the schedules ran last that this branch looks at, and when they run next."""
+        """Return the last and the next run of each schedule that this branch watches."""
         now = self._clock.wall()
         return [
             ScheduleMeasures(
@@ -194,9 +195,9 @@ class RunWatch(PeriodicTask):
         ]
 
     def is_known(self, kind: AlertKind, schedule: Schedule) -> bool:
-        """Tell whether a schedule has no such trouble if it is not among those that there are.
+        """Return whether a schedule's absence from ``troubles`` means that it has no such problem.
 
-        After a restart that takes a run, or a few; those that come seldom are not waited for.
+        After a restart, that takes one or a few runs. Schedules that run rarely are not waited for.
         """
         judged = self._judged.get(key_of(schedule), ())
         states = [each.task.state for each in judged if each.task is not None]
@@ -226,14 +227,14 @@ def _was_running(task: SeenTask | None, moment: float) -> bool:
 
 
 def _why_declined(runs: Sequence[WatchedRun]) -> str:
-    """Name a schedule whose application sends no run though none goes on; else return nothing."""
+    """Return a reason if the application declines all runs though none is running, else ""."""
     if len(runs) < FAILURES_MIN or not all(each.is_declined for each in runs):
         return ""
     return f"its application sent none of the last {len(runs)} runs; a stale lock may be the cause"
 
 
 def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str:
-    """Say why a run is late, or holds others up; nothing if neither is known."""
+    """Return why a run is late or blocks later runs, or an empty string."""
     if watched.delay_s is not None or watched.is_declined:
         return ""
     if watched.task is None:
@@ -247,9 +248,9 @@ def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str
 
 
 def _is_gone(queue: QueueVitals | None, after_s: float) -> bool:
-    """Tell whether the message of a run has left its queue, as far as is known.
+    """Return whether the message of a run is known to have left its queue.
 
-    Some workers take tasks and do not tell (``worker_send_task_events``).
+    Some workers receive tasks without sending events (``worker_send_task_events``).
     """
     if queue is None or queue.depth is None:
         return False

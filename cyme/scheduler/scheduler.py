@@ -31,16 +31,17 @@ from cyme.scheduler.timetable import LATE_S_MAX, Run
 from cyme.scheduler.unsent import UnsentRuns, UnsentSchedule
 from cyme.store.records import RecordStore
 
-#: It is judged so often which brokers carry runs, in seconds.
+#: Seconds between checks of which brokers carry runs.
 JUDGE_S: Final = 5.0
 SETTLE_S: Final = 0.05
 
-#: The first branch asks for a lease so often, the second half as often, and so on, in seconds. The
-#: last one may be the only one that is left, and has to come before a run is missed.
+#: Seconds between the first branch's requests for a lease. The second branch asks half as often,
+#: and so on. The interval has a maximum, because the last branch may be the only one left and must
+#: take the lease before a run is missed.
 ASK_S: Final = 1.5
 ASK_S_MAX: Final = 3.0
 
-#: Brokers whose lease one branch asks for.
+#: Maximum number of brokers whose lease one branch asks for.
 BROKERS_MAX: Final = 64
 
 STOP_S: Final = 2.0
@@ -140,20 +141,20 @@ class Scheduler(PeriodicTask):
                     self.wake()
 
     def judge(self) -> None:
-        """Ask for the leases of the brokers that carry runs, and for no others."""
+        """Ask for the leases of the brokers that carry runs, and release the others."""
         default, said = self._default_broker, self._records.said
         apps = [
             app
             for app in self._records.apps()
             if self._records.has_schedules(app.name)
-            # Its application may say which broker it is, and may not have been read yet.
+            # The application may name the broker, and its settings may not have been read yet.
             and (app.spec.broker or not app.spec.celery_app or said(app.spec) is not None)
         ]
         brokers, _ = brokers_in_use(apps, (), default, said)
         carried = self._assign(
             {app.name: (app, broker_of(None, app, default, said)) for app in apps}
         )
-        # A broker whose login was changed is reached anew.
+        # Reconnect to a broker whose credentials have changed.
         left = [key for key, each in self._brokers.items() if each.broker != brokers.get(key)]
         _stop([self._brokers.pop(access) for access in left], 2 * STOP_S)
         without_lease = []
@@ -216,5 +217,5 @@ class Scheduler(PeriodicTask):
 
 
 def _stop(schedules: Iterable[BrokerSchedules], timeout_s: float) -> None:
-    """Give leases back side by side, as a broker may hang."""
+    """Release leases concurrently, because a broker may hang."""
     gevent.joinall([gevent.spawn(each.stop, STOP_S) for each in schedules], timeout=timeout_s)

@@ -1,8 +1,8 @@
-"""The sun: when it rises, sets or stands highest at a place.
+"""Computes solar events, such as sunrise, noon and sunset, for a location.
 
-The events are those of Celery's ``solar``, with the same heights of the sun, and ephem finds them.
-What it finds varies by a fraction of a second with the moment from which it searches. So each day
-is searched from its beginning, and all branches come to the same second.
+The events and the sun's altitudes are those of Celery's ``solar``, and ephem computes them. Its
+result varies by a fraction of a second with the start of the search. So each day is searched from
+its beginning, and all branches get the same second.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from cyme.models.worker_options import suggestion
 
 _DAY_S: Final = 86400.0
 
-#: Two events of a kind are about a day apart, and in the far north and south a little less.
+#: Two events of one kind are about a day apart, and a little less near the poles.
 _APART_S: Final = 20 * 3600.0
 
 _LATITUDE_MAX: Final = 90
 _LONGITUDE_MAX: Final = 180
 
-#: Near the poles an event may stay away for months.
+#: Near the poles, an event may not occur for months.
 _DAYS_MAX: Final = 366
 
-#: ephem counts days, from the noon of 31 December 1899 on.
+#: ephem counts days from noon on 31 December 1899.
 _DAYS_BEFORE_1970: Final = 25567.5
 
-#: The sun's edge is seen from this height on, in degrees, as the air bends its light.
+#: The altitude in degrees at which the sun's edge becomes visible, because of refraction.
 _EDGE_SEEN: Final = -34 / 60
 
-#: For each event: the method of ephem that finds it, how high the sun is then, in degrees, and
-#: whether that is the height of its center, not of its upper edge.
+#: For each event: the method of ephem that finds it, the sun's altitude in degrees, and whether
+#: that is the altitude of its center instead of its upper edge.
 EVENTS: Final = {
     "dawn_astronomical": ("next_rising", -18.0, True),
     "dawn_nautical": ("next_rising", -12.0, True),
@@ -52,22 +52,22 @@ EVENTS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class SunEvent:
-    """An event of the sun at a place; degrees are negative in the south and in the west."""
+    """A solar event at a location. Degrees are negative in the south and in the west."""
 
     event: str
     latitude: float
     longitude: float
 
     def after(self, moment: float) -> float | None:
-        """Return when it happens next, None if that is not within a year."""
+        """Return the next occurrence, or None if there is none within a year."""
         today = floor((moment - self.begin(0)) / _DAY_S)
         days = range(today, today + _DAYS_MAX + 1)
         return next((at for day in days for at in _during(self, day) if at > moment), None)
 
     def begin(self, day: int) -> float:
-        """Return when a day begins: at noon by the sun, but at midnight for the noon itself.
+        """Return the start of a search day: solar noon, or midnight for the event ``solar_noon``.
 
-        No event is near to it, so each is found in one day.
+        No event is close to this boundary, so each event is found in exactly one day.
         """
         begin = 0.0 if self.event == "solar_noon" else 0.5
         return (day + begin - self.longitude / 360) * _DAY_S
@@ -75,7 +75,7 @@ class SunEvent:
 
 @lru_cache(maxsize=16_384)
 def _during(sun: SunEvent, day: int) -> Sequence[float]:
-    """Find an event in a day: mostly once, near the poles also never or twice."""
+    """Return the occurrences of an event in a day: usually one, near the poles also none or two."""
     ephem = _ephem()
     method, height, of_center = EVENTS[sun.event]
     observer = ephem.Observer()
@@ -90,7 +90,7 @@ def _during(sun: SunEvent, day: int) -> Sequence[float]:
         try:
             next_at = find(ephem.Sun(), start=date, **options)
         except ephem.CircumpolarError:
-            start += _DAY_S / 2  # it judges by the height of the sun at the start
+            start += _DAY_S / 2  # ephem decides by the sun's altitude at the start
             continue
         at = (float(next_at) - _DAYS_BEFORE_1970) * _DAY_S
         if at < end:
@@ -100,7 +100,7 @@ def _during(sun: SunEvent, day: int) -> Sequence[float]:
 
 
 def read_sun_event(text: str) -> SunEvent:
-    """Read an event and a place, such as ``sunset 48.2 16.4``."""
+    """Parse an event and a location, such as ``sunset 48.2 16.4``."""
     words = re.split(r"[\s,]+", text.strip().lower())
     try:
         event, latitude, longitude = words[0], *map(float, words[1:])
@@ -120,7 +120,7 @@ def read_sun_event(text: str) -> SunEvent:
 
 
 def _ephem() -> Any:
-    """Load ephem, which only the sun needs."""
+    """Import ephem, which only solar schedules need."""
     try:
         return import_module("ephem")
     except ImportError as exc:

@@ -1,9 +1,9 @@
 """Which message a schedule keeps when its application has written a new one.
 
-Earlier versions wrote a message down by really sending the task. A task class that takes a lock
-(celery-once, celery-singleton) may thus have one that no waiting task will release, and would
-refuse all runs. So the next run of such a schedule is sent from the stored message: it releases the
-lock as it ends.
+Earlier versions recorded a message by really sending the task. A task class that takes a lock
+(celery-once, celery-singleton) may therefore hold a lock that no queued task will release, and
+would refuse all runs. So the next run of such a schedule is sent from the stored message, and
+releases the lock when it ends.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from cyme.scheduler.timetable import recurrence
 
 
 def with_message(schedule: Schedule, message: str | None, now: float) -> Schedule:
-    """Return a schedule with a new message; the schedule itself where that is the same."""
+    """Return the schedule with a new message, or the same object if the message is unchanged."""
     if message is not None and (until := _stored_until(schedule, message, now)):
         message = with_plan(message, replace(plan_of(message), stored_until=until))
     return schedule if is_same(schedule.message, message) else replace(schedule, message=message)

@@ -2,12 +2,12 @@
 
 Laws:
 
-* a run is named by its schedule and the moment when it is due, and it is returned once;
-* runs are returned in the order in which they are due. Where all up to a moment were sent, another
-  timetable can begin at that moment: no run comes twice, and none is left out;
-* what is more than ``LATE_S_MAX`` late was missed. The latest missed run of a schedule is made up
-  for, if the schedule says so and no later one is due anyway;
-* a run that is past its application's starting deadline is left out, as by beat.
+* a run is identified by its schedule and its due time, and it is returned once;
+* runs are returned in the order in which they are due. If all runs up to a moment were sent,
+  another timetable can begin at that moment without repeating or omitting a run;
+* a run that is more than ``LATE_S_MAX`` late was missed. The latest missed run of a schedule is
+  still returned if the schedule asks for that and no later run is due anyway;
+* a run that is past its application's starting deadline is skipped, as in beat.
 """
 
 from __future__ import annotations
@@ -23,13 +23,13 @@ from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
 from cyme.scheduler.recurrence import EVERY_S_MIN, Recurrence, recurrence_of
 
-#: No two runs of a schedule are further apart, in seconds.
+#: Upper bound for the time between two runs of a schedule, in seconds.
 _LONGEST_S: Final = 2.0**31
 
-#: A run that is not sent within so many seconds was missed.
+#: A run that is not sent within this many seconds was missed.
 LATE_S_MAX: Final = 15.0
 
-#: A shorter starting deadline would leave out runs that are sent on time, in seconds.
+#: Minimum starting deadline, in seconds. A shorter one would skip runs that are on time.
 DEADLINE_S_MIN: Final = 1.0
 
 _RUNS: Final = UUID("6ad1b8f4-3f6e-4f38-9e0c-6d0a4a1f27c5")
@@ -54,13 +54,13 @@ def recurrence(schedule: Schedule) -> Recurrence:
 
 
 def is_past_deadline(schedule: Schedule, due: float, now: float) -> bool:
-    """Tell whether a run is later than ``beat_cron_starting_deadline`` allows."""
+    """Return whether a run is later than ``beat_cron_starting_deadline`` allows."""
     deadline_s = plan_of(schedule.message).deadline_s
     return deadline_s is not None and now - due > max(deadline_s, DEADLINE_S_MIN)
 
 
 def run_id(schedule: Schedule, due: float) -> str:
-    """Return the id of the task that is sent for a run: the same, whoever sends it."""
+    """Return the task id of a run. Every branch computes the same id."""
     name = f"{schedule.app}/{schedule.name}/{schedule.created_at:.3f}/{due:.3f}"
     return str(uuid5(_RUNS, name))
 
@@ -70,7 +70,7 @@ class Run:
     """A run that is due."""
 
     schedule: Schedule
-    due: float  # when, seconds since 1970 UTC
+    due: float  # seconds since 1970 UTC
 
     @property
     def id(self) -> str:
@@ -78,14 +78,14 @@ class Run:
 
     @property
     def needs_application(self) -> bool:
-        """Whether the application has to send it; else the stored message is published."""
+        """Whether the application must send it. Otherwise the stored message is published."""
         plan = plan_of(self.schedule.message)
         return bool(plan.hook) and self.due > plan.stored_until
 
 
 @dataclass(slots=True)
 class _Entry:
-    """A schedule that is to run, and its next run."""
+    """An active schedule and its next run."""
 
     schedule: Schedule
     recurrence: Recurrence
@@ -102,10 +102,10 @@ class Timetable:
     _heap: list[tuple[float, Key]] = field(default_factory=list)
 
     def put(self, schedule: Schedule, since: float = 0.0) -> str:
-        """Take in a schedule as it is now; one that is deleted or paused does not run.
+        """Add or update a schedule. A deleted or paused schedule does not run.
 
-        Runs that were due until ``since`` are the matter of others. Returns why it cannot run here,
-        mostly nothing: a machine may lack a timezone, or ephem.
+        Runs that were due up to ``since`` are left to other senders. Returns an empty string, or
+        why the schedule cannot run here: a machine may lack a time zone, or ephem.
         """
         key = key_of(schedule)
         known = self._entries.pop(key, None)
@@ -123,7 +123,7 @@ class Timetable:
             known.schedule = schedule
             self._entries[key] = known
             return ""
-        # Nobody has sent runs of a schedule before it was made.
+        # No runs of a schedule were sent before it was created.
         sent = (each for each in (since, self.since) if each > schedule.created_at)
         due = runs.after(max(schedule.since, self._last.get(key, 0.0), *sent))
         if due is not None:
@@ -164,7 +164,7 @@ class Timetable:
 def _sent_now(entry: _Entry, now: float) -> tuple[list[float], float | None]:
     """Return the runs of a schedule that are not too late, and the next one.
 
-    Where all are too late it is the one that is made up for.
+    If all are too late, return the latest missed run if the schedule asks for that.
     """
     in_time, runs = now - LATE_S_MAX, entry.recurrence
     sent: list[float] = []
@@ -180,7 +180,7 @@ def _sent_now(entry: _Entry, now: float) -> tuple[list[float], float | None]:
 def last_due(schedule: Schedule, moment: float, count: int) -> list[float]:
     """Return when the last runs of a schedule up to a moment were due, the latest first."""
     found: list[float] = []
-    if schedule.is_enabled:  # else none were since
+    if schedule.is_enabled:  # a paused schedule has had no runs after ``since``
         times = recurrence(schedule)
         first = times.after(schedule.since)
         while first is not None and first <= moment and len(found) < count:
@@ -190,7 +190,7 @@ def last_due(schedule: Schedule, moment: float, count: int) -> list[float]:
 
 
 def last_run(runs: Recurrence, moment: float) -> float:
-    """Return the last run up to a moment; there must be one."""
+    """Return the last run up to a moment. Such a run must exist."""
     step_s = _LONGEST_S
     run, before = moment, moment - step_s
     while step_s > EVERY_S_MIN / 4:

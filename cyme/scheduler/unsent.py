@@ -12,11 +12,11 @@ from cyme.models.clock import Clock
 from cyme.models.records import Schedule
 from cyme.scheduler.timetable import Key, Run, key_of
 
-#: Runs that were not sent have an event of their own, so many at once, and then so many a second.
+#: Rate limit for the events about unsent runs: the burst size and the events per second.
 EVENTS_AT_ONCE: Final = 50
 EVENTS_PER_S: Final = 0.1
 
-#: Schedules that are remembered as not sent.
+#: Maximum number of schedules that are remembered as not sent.
 UNSENT_MAX: Final = 1_000
 
 #: A refused run is reported for this long, in seconds: the next run may be far off, or never come.
@@ -60,13 +60,13 @@ class UnsentRuns:
         )
 
     def skipped(self, run: Run, reason: str) -> None:
-        """Record a run that was left out on purpose."""
+        """Record a run that was skipped on purpose."""
         self._record(
             run.schedule, "schedule.skipped", f"was not sent: {reason}", due=run.due, why=reason
         )
 
     def unusable(self, schedule: Schedule, reason: str) -> None:
-        """Record a schedule whose times this branch cannot work out."""
+        """Record a schedule whose times this branch cannot compute."""
         self._remember(schedule, reason, self._clock.wall())
         self._refused_at.pop(key_of(schedule), None)
         self._record(schedule, "schedule.refused", f"is not sent from this branch: {reason}")
@@ -76,7 +76,7 @@ class UnsentRuns:
         self._unsent.pop(key_of(schedule), None)
 
     def forget_refusal(self, key: Key) -> None:
-        """Forget a refused run. A schedule whose times cannot be worked out stays unsent."""
+        """Forget a refused run. A schedule whose times cannot be computed stays unsent."""
         if self._refused_at.pop(key, None) is not None:
             self._unsent.pop(key, None)
 

@@ -1,8 +1,8 @@
-"""Time zones: when the clock of one shows a time.
+"""Converts between the local times of a time zone and timestamps.
 
-One law holds for summer time and for every other change of a clock: a time comes at the first
-moment at which the clock has reached it. So a time that the clock skips comes as it jumps, and one
-that it shows twice comes the first time only.
+One rule covers daylight saving time and every other clock change: a local time occurs at the first
+moment at which the clock has reached it. So a skipped time occurs when the clock jumps, and a
+repeated time occurs only the first time.
 """
 
 from __future__ import annotations
@@ -20,17 +20,17 @@ from cyme.models.worker_options import suggestion
 
 @lru_cache(maxsize=1024)
 def zone_named(name: str) -> tzinfo:
-    """Return the zone of a name, however its letters are written."""
+    """Return the time zone with a name, ignoring case."""
     wanted = name.strip().casefold().replace(" ", "_")
     if wanted == "utc":
-        return UTC  # which is there on a machine without data of zones, too
+        return UTC  # available even on a machine without time zone data
     known = _zone_names()
     for each in known:
         if each.casefold() == wanted:
             return ZoneInfo(each)
     if not known:
         raise _fault("this machine has no time zone data; install it: pip install tzdata")
-    # Etc/GMT+2 is none of them: it is two hours behind UTC, where people mean two hours ahead.
+    # Do not suggest zones like Etc/GMT+2: it is two hours behind UTC, but people mean ahead.
     places = sorted(each for each in known if "/" in each and not each.startswith("Etc/"))
     city = next((each for each in places if each.casefold().endswith(f"/{wanted}")), name)
     hint = suggestion(city, places) or "; write it like Europe/Vienna or UTC"
@@ -39,7 +39,7 @@ def zone_named(name: str) -> tzinfo:
 
 @lru_cache(maxsize=1)
 def _zone_names() -> AbstractSet[str]:
-    return available_timezones() - {"localtime"}  # which is another one on each machine
+    return available_timezones() - {"localtime"}  # "localtime" differs between machines
 
 
 def latest_shown(zone: tzinfo, moment: float) -> datetime:
@@ -52,7 +52,7 @@ def latest_shown(zone: tzinfo, moment: float) -> datetime:
 
 
 def moment_of(zone: tzinfo, local: datetime) -> float:
-    """Return the first moment at which the clock has reached a time, seconds since 1970 UTC."""
+    """Return the first moment at which the clock reaches a time, in seconds since 1970 UTC."""
     by_clock_before, by_clock_after = _readings(zone, local)
     if by_clock_after < by_clock_before:  # the clock skips this time
         return _change_between(zone, by_clock_after, by_clock_before)
@@ -60,19 +60,19 @@ def moment_of(zone: tzinfo, local: datetime) -> float:
 
 
 def comes_twice(zone: tzinfo, local: datetime) -> bool:
-    """Tell whether the clock shows a time, is set back and shows it again."""
+    """Return whether a local time occurs twice because the clock is set back."""
     first, second = _readings(zone, local)
     return first < second
 
 
 def _readings(zone: tzinfo, local: datetime) -> tuple[float, float]:
-    """Return the moment of a time as the clock goes before a change near it, and after."""
+    """Return the timestamps of a local time with the offsets before and after a clock change."""
     aware = local.replace(tzinfo=zone)
     return aware.timestamp(), aware.replace(fold=1).timestamp()
 
 
 def _change_between(zone: tzinfo, before: float, after: float) -> float:
-    """Return the first second from which on the clock goes as it does at ``after``."""
+    """Return the first second at which the zone has the same UTC offset as at ``after``."""
     seconds = range(floor(before), floor(after) + 1)
     offset = _offset(zone, seconds[-1])
     change = bisect_left(seconds, True, key=lambda second: _offset(zone, second) == offset)
