@@ -1,4 +1,4 @@
-"""Who may do what: three roles, and the parameters that only an administrator may set."""
+"""Authorization: three roles, and the parameters that only an administrator may set."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cyme.lazy_dataclasses import dataclass
 
 
 class Role(IntEnum):
-    """What a caller may do; each role includes those below it."""
+    """A caller's permissions. Each role includes the roles below it."""
 
     VIEWER = 1
     OPERATOR = 2
@@ -47,7 +47,7 @@ class Caller:
 
 @dataclass(frozen=True, slots=True)
 class TokenInfo:
-    """What may be shown of a token."""
+    """The parts of a token that may be shown."""
 
     name: str
     role: Role
@@ -56,16 +56,16 @@ class TokenInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TokenMade:
-    """A token that was asked for."""
+    """The result of a request to create a token."""
 
     name: str
     role: Role
     token: str = field(repr=False)
-    created: bool = True  # whether it was not known before
+    created: bool = True  # false if the token existed already
 
 
 def require(caller: Caller, role: Role, action: str) -> None:
-    """Let the caller pass if it has the role; the action reads after 'to'."""
+    """Raise ``Forbidden`` unless the caller has the role. ``action`` completes "To ..."."""
     if caller.role < role:
         remedy = Remedy("create-token")
         raise Forbidden(

@@ -2,7 +2,7 @@
 
 Laws:
 
-* The old worker gets no signal before its twin has answered at two looks in a row.
+* The old worker gets no signal before its twin has answered two consecutive checks.
 * It gets one kind of signal, for a warm shutdown. Nothing ever kills it.
 * The twin runs beat only while no old worker does.
 """
@@ -51,7 +51,7 @@ class ForeignWorker:
     ``python``, ``workdir`` and ``env`` are None if the branch cannot read or use them.
 
     Attributes:
-        reported_pid: The pid that the worker knows; in a container it is not ``process.pid``.
+        reported_pid: The pid that the worker reports; in a container it is not ``process.pid``.
         difference: Why a worker of the branch cannot run in its place as it is; empty if it can.
     """
 
@@ -131,7 +131,7 @@ class Adoption:
         parameters: The twin's parameters as texts; ``variables`` are the names in its ``env``.
         beat_arguments: The options that the twin gets once the old worker's beat has ended.
         new_queues: The queues that were declared for the twin.
-        is_term_cold: Whether the old worker takes TERM for a cold shutdown, so that it gets INT.
+        is_term_cold: Whether the old worker treats TERM as a cold shutdown, so that it gets INT.
         others: The foreign workers that ran when it got its signal.
     """
 
@@ -153,11 +153,11 @@ class Adoption:
     new_queues: tuple[str, ...] = ()
     is_term_cold: bool = False
     has_answered: bool = False
-    restarts: int = 0  # the twin's at the last look; an earlier twin may have left some
+    restarts: int = 0  # the twin's count at the last check; an earlier twin may have added to it
     others: tuple[Process, ...] = ()
 
     def is_return(self, worker: ForeignWorker) -> bool:
-        """Return whether a worker was started in the place of the old one."""
+        """Return whether a worker was started to replace the old one."""
         return (
             worker.process not in (self.process, *self.others)
             and (worker.celery_app, worker.manager) == (self.celery_app, self.manager)
@@ -169,7 +169,7 @@ class Adoption:
 
 
 def after_start(adoption: Adoption, twin: InstanceStatus | None, now: float) -> Adoption:
-    """Return an adoption after a look at its twin, which is None if it has no instance."""
+    """Return the adoption after a check of its twin. ``twin`` is None if its instance is gone."""
     if twin is None:
         why = "the twin's instance is gone"
     elif twin.state in _HOPELESS:
@@ -187,7 +187,7 @@ def after_start(adoption: Adoption, twin: InstanceStatus | None, now: float) -> 
 
 
 def after_end(adoption: Adoption, workers: Sequence[ForeignWorker], now: float) -> Adoption:
-    """Return an adoption whose old worker has ended, after a look at the machine's workers."""
+    """Return an adoption whose old worker has ended, after a check of the machine's workers."""
     state, manager = adoption.state, adoption.manager
     if returned := next(filter(adoption.is_return, workers), None):
         who = manager.name or "somebody"

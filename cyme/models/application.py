@@ -19,21 +19,21 @@ from typing import Any
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import PLAIN, Broker, BrokerOptions, Queue, WorkerSpec
 
-#: Stands for the name of a queue in the declaration of one that the application does not name.
+#: Placeholder for the name in the declaration of a queue that the application does not list.
 ANY_QUEUE = "<queue>"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApplicationSource:
-    """What takes part in loading an application: where this differs, so may what it says."""
+    """The inputs for loading an application. Different inputs may give different settings."""
 
     celery_app: str
     python: str
-    #: Absolute path of the directory that it runs in, None for one of Cyme's.
+    #: Absolute path of the working directory, or None for a directory of Cyme's.
     workdir: str | None = None
     env: tuple[tuple[str, str], ...] = field(default=(), repr=False)
-    settings: tuple[str, ...] = ()  # Celery settings that Cyme was told, ``name=value``
-    #: Those options of the worker that take part in loading, as the words of a command line.
+    settings: tuple[str, ...] = ()  # Celery settings given to Cyme, as ``name=value``
+    #: The worker options that affect loading, as the words of a command line.
     options: tuple[str, ...] = field(default=(), repr=False)
 
     @property
@@ -44,7 +44,7 @@ class ApplicationSource:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Declaration:
-    """How an application declares one of its queues; fields as of ``Queue``."""
+    """An application's declaration of a queue. The fields are those of ``Queue``."""
 
     name: str
     exchange: str
@@ -54,12 +54,12 @@ class Declaration:
 
     @property
     def is_broadcast(self) -> bool:
-        """Whether each worker has a queue of its own in its place, as with ``Broadcast``."""
+        """Whether each worker gets its own queue instead of this one, as with ``Broadcast``."""
         options = json.loads(self.options or "{}")
         return self.exchange_type == "fanout" and bool(options.get("queue_auto_delete"))
 
     def of(self, queue: Queue) -> Queue:
-        """Return a queue that is known by its name alone as it is declared here."""
+        """Apply this declaration to a queue that is known only by its name."""
         told = replace(
             queue,
             exchange=self.exchange.replace(ANY_QUEUE, queue.name),
@@ -72,17 +72,17 @@ class Declaration:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Application:
-    """What an application says."""
+    """The settings that an application reports."""
 
     celery: str = ""
     broker_url: str | None = field(default=None, repr=False)
     broker_options: BrokerOptions = PLAIN
-    #: Options of the broker that Cyme cannot take over, since they are objects of Python.
+    #: Broker options that Cyme cannot use, because they are Python objects.
     left_out: tuple[str, ...] = ()
     queues: tuple[Declaration, ...] = ()
-    #: Those of the queues that its workers consume from unless they are told others.
+    #: The queues that its workers consume from by default.
     consumed: tuple[str, ...] = ()
-    #: How it declares a queue that it does not name; None if it refuses to.
+    #: Its declaration for queues that it does not list, or None if it refuses to create them.
     missing_queue: Declaration | None = None
     pool: str | None = None
     concurrency: int | None = None
@@ -90,20 +90,20 @@ class Application:
     process_start_timeout_s: float | None = None
     result_backend: str | None = field(default=None, repr=False)
     timezone: str = ""
-    #: Whether its tasks are acknowledged after they ran, unless one says otherwise.
+    #: Whether its tasks are acknowledged after they have run, unless a task overrides that.
     acks_late: bool = False
     #: Whether each of its workers has a queue of its own (``worker_direct``).
     is_direct: bool = False
-    #: Of the settings that Cyme has an opinion on or shows, those that the application sets.
+    #: The settings that the application sets, among those that Cyme sets or shows.
     said: tuple[str, ...] = ()
     worker_options: tuple[str, ...] = ()
     #: Its own code that runs when a worker starts or ends: signal handlers, boot steps, ...
     lifecycle_hooks: tuple[str, ...] = ()
     tasks: tuple[str, ...] = ()
     has_own_tasks: bool = True  # whether ``cyme.tasks`` can be imported beside it
-    #: Its source files and when they changed, in nanoseconds since 1970.
+    #: Its source files and their modification times, in nanoseconds since 1970.
     files: tuple[tuple[str, int], ...] = field(default=(), repr=False, compare=False)
-    #: Whether it was loaded with the broker of the parameter; ``broker_url`` is its own even so.
+    #: Whether it was loaded with the parameter ``broker``. ``broker_url`` is still its own.
     is_broker_overridden: bool = False
     #: The options of ``celery worker`` that its environment sets, such as ``loglevel``.
     option_variables: tuple[str, ...] = ()
@@ -118,7 +118,7 @@ class Application:
         return any(each.name == name for each in self.queues)
 
     def declared(self, queue: Queue) -> Queue:
-        """Return a queue as it is declared: as Cyme was told, else as the application says."""
+        """Return a queue with its declaration in Cyme if it has one, else the application's."""
         if not queue.is_plain:
             return queue
         found = next((each for each in self.queues if each.name == queue.name), self.missing_queue)
@@ -126,7 +126,7 @@ class Application:
 
 
 def application_of(told: Mapping[str, Any]) -> Application:
-    """Return what the reader told as a value, or raise one of Python's errors."""
+    """Convert the reader's report. A malformed report raises a built-in exception."""
     options = BrokerOptions(
         transport=told["transport"],
         ssl=told["ssl"],
@@ -174,10 +174,10 @@ def _declaration(told: Mapping[str, Any]) -> Declaration:
     return Declaration(**texts, options=options)
 
 
-#: Returns what the application says of which a spec tells; None if there is none, or it is not
-#: known.
+#: Returns the settings of the application that a spec names, or None if the spec names none or the
+#: settings are not known.
 Said = Callable[[WorkerSpec], Application | None]
 
 
 def nothing_said(_told: WorkerSpec) -> None:
-    """Know of no application."""
+    """A ``Said`` that knows no application."""

@@ -8,12 +8,12 @@ from enum import StrEnum
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId
 
-#: How many instances one branch runs at most, unless its settings say otherwise.
+#: Default maximum number of instances on one branch.
 INSTANCES_MAX = 1000
 
 
 class BranchState(StrEnum):
-    """What the other branches hold a branch to be."""
+    """The state of a branch as the other branches see it."""
 
     ALIVE = "alive"
     SUSPECT = "suspect"
@@ -22,13 +22,13 @@ class BranchState(StrEnum):
     LEFT = "left"
 
 
-#: States in which a branch cannot be asked, as they read after 'has'.
+#: States in which a branch cannot be called, with the word that completes "it has ...".
 ABSENT = {BranchState.FAILED: "failed", BranchState.LEFT: "left"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchInfo:
-    """A branch as everybody may see it."""
+    """The public description of a branch."""
 
     id: BranchId
     state: BranchState = BranchState.ALIVE
@@ -44,10 +44,10 @@ class BranchInfo:
     drained: bool = False
     #: The endpoint where other branches reach it, or None if it is in no cluster.
     address: str | None = None
-    boot: int = 1  # how often it was started
-    incarnation: int = 0  # how often it has spoken of itself since its start
+    boot: int = 1  # how many times it was started
+    incarnation: int = 0  # counts its statements about itself since its start
     since: float = 0.0
-    heard_s: float = 0.0  # seconds since anything was heard of it; 0 for this branch itself
+    heard_s: float = 0.0  # seconds since its last message; 0 for this branch itself
     accused_by: BranchId | None = None
 
     @property
@@ -57,15 +57,15 @@ class BranchInfo:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchVitals:
-    """How a branch does at this moment, as only itself can tell."""
+    """The current figures of a branch, which only that branch can measure."""
 
-    load: float  # the average number of processes that want a processor, over a minute
+    load: float  # the machine's load average over one minute
     hub_lag_s: float
     instances: int
     as_of: float
     memory_bytes: int = 0  # the resident memory of its own process, without its workers
-    #: While it is drained, the instances of which a worker process is left on it, whoever owns
-    #: them; None if it is not drained, or does not tell.
+    #: While it is drained, the instances that still have a worker process on it, regardless of
+    #: their owner. None if it is not drained or does not report this.
     leaving: tuple[str, ...] | None = None
 
 
@@ -75,8 +75,8 @@ class ClusterView:
 
     name: str
     branch: BranchId
-    #: Of all that this branch knows, 16 hexadecimal digits; branches that know the same have the
-    #: same.
+    #: A hash of this branch's shared state, as 16 hexadecimal digits. Branches that are in sync
+    #: have the same digest.
     digest: str
     fenced: bool
     branches: tuple[BranchInfo, ...]

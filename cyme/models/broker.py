@@ -1,4 +1,4 @@
-"""A message broker, and the options that reach it: plain values."""
+"""A message broker and its connection options: plain values."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ _SOCKET = "+socket"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BrokerOptions:
-    """What it takes to reach a broker, and the workers on it, beside its URL.
+    """The options, besides the URL, that are needed to reach a broker and its workers.
 
-    The application says it (``cyme.models.application``), and no record holds it. Maps are written
-    as literals of Python, since Celery's options have keys and values that JSON has not.
+    They come from the application (``cyme.models.application``), and no record stores them. Maps
+    are Python literals, because Celery's options have keys and values that JSON cannot express.
     """
 
     transport: str = field(default="{}", repr=False)  # ``broker_transport_options``
-    #: ``broker_use_ssl``; it may hold the password of a key.
+    #: ``broker_use_ssl``; it may contain the password of a key.
     ssl: str = field(default="False", repr=False)
-    login_method: str | None = None  # ``broker_login_method``, None for the transport's own
-    serializer: str = "json"  # how remote control is written (``task_serializer``)
+    login_method: str | None = None  # ``broker_login_method``; None for the transport's default
+    serializer: str = "json"  # for remote control messages (``task_serializer``)
     accepts: tuple[str, ...] = ("json",)  # what workers and Cyme read (``accept_content``)
     control_exchange: str = "celery"
     event_exchange: str = "celeryev"
@@ -42,15 +42,15 @@ PLAIN = BrokerOptions()
 
 @dataclass(frozen=True, slots=True)
 class Broker:
-    """What it takes to reach one message broker.
+    """The URL and the options of one message broker.
 
-    Its properties are those of the first URL, where there are several.
+    If there are several URLs, the properties describe the first.
     """
 
-    #: The whole URL, password included, or several, separated by ``;``, of which one that works is
-    #: taken. Never log it: use ``masked_url``.
+    #: The full URL with its password, or several failover URLs separated by ``;``. Never log it:
+    #: use ``masked_url``.
     url: str
-    #: What an application says of it beside that; records hold the URL alone.
+    #: The application's options for this broker. Records store only the URL.
     options: BrokerOptions = PLAIN
 
     @classmethod
@@ -65,7 +65,7 @@ class Broker:
     ) -> Broker:
         """Build an AMQP broker from the five fields of the reference.
 
-        What is None takes RabbitMQ's default: port 5672, guest/guest, virtual host ``/``.
+        A field that is None gets RabbitMQ's default: port 5672, guest/guest, virtual host ``/``.
         """
         login = f"{quote(userid or 'guest', safe='')}:{quote(password or 'guest', safe='')}"
         host = f"[{hostname}]" if ":" in hostname else hostname
@@ -104,7 +104,7 @@ class Broker:
 
     @property
     def virtual_host(self) -> str:
-        """The virtual host of AMQP (``/`` when none is named), the database of Redis."""
+        """The AMQP virtual host (``/`` by default), or the Redis database."""
         parts = parts_of(self.url)
         if parts.scheme.endswith(_SOCKET):  # the path is that of the socket
             return dict(parse_qsl(parts.query)).get("virtual_host", "0")
@@ -113,7 +113,7 @@ class Broker:
 
     @property
     def masked_url(self) -> str:
-        """The URL with its password replaced, fit for replies and logs."""
+        """The URL with its password masked, safe for replies and logs."""
         return masked(self.url)
 
     def __repr__(self) -> str:

@@ -20,7 +20,7 @@ from cyme.models.records import (
 )
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
-#: What a tombstone has in place of what may hold secrets.
+#: The values that a tombstone has for the fields that may contain secrets.
 _EMPTIED: Mapping[str, object] = {
     "spec": WorkerSpec(),
     "queues": (),
@@ -33,14 +33,14 @@ _EMPTIED: Mapping[str, object] = {
 
 
 def spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
-    """Return a spec with checked changes applied; what is not a field of it is left out."""
+    """Return a spec with validated changes applied. Names that are not its fields are ignored."""
     known = {field.name for field in fields(WorkerSpec)}
     normal = {name: _normal(name, value) for name, value in changes.items() if name in known}
     return replace(spec, **normal)  # type: ignore[arg-type]  # checked by cyme.models.parameters
 
 
 def _normal(name: str, value: object) -> object:
-    """Return the form in which a value is kept: equal things must be equal."""
+    """Return the stored form of a value, so that equivalent values compare equal."""
     match name, value:
         case "env", Mapping():
             return tuple(sorted(value.items()))
@@ -61,10 +61,10 @@ def what_changed(before: WorkerSpec, after: WorkerSpec) -> list[str]:
 
 def next_version(record: R, stamp: Stamp, now: float, **changes: object) -> R:
     changes |= {"stamp": stamp, "version": record.version + 1, "updated_at": now}
-    return replace(record, **changes)  # type: ignore[arg-type]  # as its fields have them
+    return replace(record, **changes)  # type: ignore[arg-type]  # callers pass field types
 
 
 def tombstone(record: R, stamp: Stamp, now: float) -> R:
-    """Return what is left of a deleted record."""
+    """Return the tombstone of a record, without the fields that may contain secrets."""
     emptied = {name: value for name, value in _EMPTIED.items() if hasattr(record, name)}
     return next_version(record, stamp, now, deleted=True, **emptied)

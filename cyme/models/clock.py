@@ -6,10 +6,10 @@ from typing import Protocol
 
 
 class Clock(Protocol):
-    """Time."""
+    """A source of time."""
 
     def monotonic(self) -> float:
-        """Return seconds that never fall, for measuring."""
+        """Return seconds that never decrease, for measuring durations."""
 
     def wall(self) -> float:
-        """Return seconds since 1970 UTC, for showing and for stamps."""
+        """Return seconds since 1970 UTC, for display and for stamps."""

@@ -11,54 +11,54 @@ from cyme.models.status import InstanceStatus
 
 
 class Members(Protocol):
-    """The branches of the cluster, this one among them."""
+    """The branches of the cluster, including this one."""
 
     def ids(self) -> Sequence[BranchId]:
-        """Return the ids of all branches that are known, sorted."""
+        """Return the ids of all known branches, sorted."""
 
     def gone(self) -> Sequence[BranchId]:
         """Return the branches that have failed or left, and those that were deleted, sorted."""
 
     def info(self, branch: str) -> BranchInfo | None:
-        """Return what is known of a branch, None if it is not known."""
+        """Return the description of a branch, or None if the branch is unknown."""
 
     def view(self) -> ClusterView:
         """Return the cluster as this branch sees it."""
 
     def status(self, instance: Instance) -> tuple[InstanceStatus, float]:
-        """Return how an instance of another branch is, and how old that knowledge is in seconds.
+        """Return the status of another branch's instance, and the age of that status in seconds.
 
-        Its state is unknown where its owner is not there, or has not told yet.
+        The state is ``unknown`` if the owner is absent or has not reported it yet.
         """
 
     def pids(self, instance: Instance) -> tuple[int, ...]:
-        """Return the processes of an instance that its owner told of last, be it there or not."""
+        """Return an instance's pids as its owner last reported them, even if the owner is gone."""
 
     def is_unfenced(self) -> bool:
-        """Tell whether this branch may act on what it owns.
+        """Return whether this branch may act on the instances that it owns.
 
-        It may not while it has not learnt what became of it: at a start until others were asked,
-        and after it stood still until it has heard of them again.
+        It may not while its records may be outdated: after a start until it has asked other
+        branches, and after a stall until it has heard from them again.
         """
 
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float
     ) -> object:
-        """Have another branch perform a call, one of ``cyme.controller.controller.CALLS``.
+        """Run a call on another branch. ``call`` names a method that is marked ``@remote``.
 
-        Returns what it returned and raises what it raised, or ``OwnerUnreachable``.
+        Returns the call's result or raises its error. May also raise ``OwnerUnreachable``.
         """
 
     def take(self, instance: Instance, *, timeout_s: float) -> Instance:
-        """Take an instance over from its living owner, which asks for it.
+        """Move an instance to this branch, at the request of its living owner.
 
-        Its worker is started here first; when it runs this branch becomes its home and owner.
-        Raises ``WorkerStartFailed`` if it did not come to run, and nothing changed then, or
-        ``DeadlineExceeded`` if that takes longer; it goes on.
+        The worker starts here first. Once it runs, this branch becomes the home and the owner.
+        Raises ``WorkerStartFailed`` if the worker did not start; nothing has changed then. Raises
+        ``DeadlineExceeded`` after ``timeout_s``; the move then continues.
         """
 
     def delete(self, branch: BranchId) -> None:
-        """Say that a branch is gone for good; nothing happens to one that is there."""
+        """Declare that a branch is permanently gone. Has no effect on a branch that is present."""
 
     def drain(self, drained: bool, *, remembered: bool = True) -> None:
-        """Say whether this branch takes no instances, and if that holds over restarts."""
+        """Set whether this branch is drained. ``remembered`` keeps the setting across restarts."""

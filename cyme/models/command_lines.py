@@ -1,7 +1,7 @@
 """Reads a command line of Celery 4 or 5 that Cyme did not write: a worker, ``multi`` or beat.
 
-Celery 4 takes every option before or after the command, and takes any unique prefix of an option's
-name. Celery 5 takes a subset of that, so one reader serves both.
+Celery 4 accepts every option before or after the command, and any unique prefix of an option's
+name. Celery 5 accepts a subset of that, so one reader serves both.
 
 No note and no error repeats the value of an option, because a command line may contain a secret.
 """
@@ -57,7 +57,7 @@ _PARAMETERS: Final = {
 }
 #: Options of beat, and the settings that have the same effect.
 _BEAT_SETTINGS: Final = {"-s": "beat_schedule_filename", "--scheduler": "beat_scheduler"}
-#: Cyme sets these itself, and nobody misses the old values.
+#: Cyme sets these itself, so the old values are dropped without a note.
 _REPLACED: Final = frozenset({"--pidfile", "-D", "-C", "--max-interval", "--no-execv"})
 _AS_BRANCH: Final = "workers run as the user of their branch"
 _LEFT_OUT: Final = {
@@ -81,7 +81,7 @@ class CeleryCommand:
         action: Celery's command, such as ``worker``, ``beat`` or ``flower``; empty for none.
         node: The node name as it was given, with ``%h`` and the like; empty for the default.
         parameters: Parameters of an app or an instance. Their paths may be relative.
-        options: The options that belong into the parameter ``arguments``.
+        options: The options that belong in the parameter ``arguments``.
         added: The names of those options that Celery does not have.
         beat_options: ``-B`` and the options that go with it; empty if no beat runs.
         notes: A sentence for each part that is left out.
@@ -187,7 +187,7 @@ def _words(name: str, value: str | None) -> list[str]:
 def _options(
     words: deque[str], known: Mapping[str, Option], *, until_word: bool = False
 ) -> Iterator[tuple[str, str | None]]:
-    """Take options from the words, up to the first word that is none; yield Cyme's spellings."""
+    """Consume options up to the first word that is not one, and yield them in Cyme's spelling."""
     while words and words[0].startswith("-") and words[0] not in {"-", "--"}:
         word = words.popleft()
         name, equals, value = word.partition("=")
@@ -310,7 +310,7 @@ def _take_settings(command: CeleryCommand, words: Sequence[str]) -> None:
 def _multi(words: deque[str]) -> Iterator[list[str]]:
     """Yield the words of each worker, as ``celery.apps.multi`` distributes them."""
     names: list[str] = []
-    options: list[tuple[str, list[str]]] = []  # for which workers, and the option
+    options: list[tuple[str, list[str]]] = []  # the workers that it applies to, and the option
     while words and words[0] != "--":
         word = words.popleft()
         if not word.startswith("-"):
@@ -335,7 +335,7 @@ def _multi(words: deque[str]) -> Iterator[list[str]]:
 
 
 def _is_in(scope: str, name: str, number: int) -> bool:
-    """Return whether a list such as ``1-3,mails`` has a worker; an empty list has all."""
+    """Return whether a list such as ``1-3,mails`` includes a worker; an empty list always does."""
     for part in scope.split(","):
         first, _, last = part.partition("-")
         if part in {"", name, name.partition("@")[0]}:

@@ -14,23 +14,23 @@ from cyme.errors import Fault, InvalidRequest
 from cyme.models.records import Queue
 from cyme.models.worker_options import raise_faults, suggestion
 
-#: Bytes of a short string of AMQP 0-9-1: names of exchanges, routing keys.
+#: Maximum bytes of an AMQP 0-9-1 short string, such as an exchange name or a routing key.
 SHORT_STRING_BYTES_MAX = 255
 
-#: Characters of the options' JSON at most.
+#: Maximum length of the options' JSON, in characters.
 OPTIONS_CHARS_MAX = 16_384
 
-#: Exchange types that every broker of Kombu knows, or RabbitMQ with its plugins.
+#: The standard exchange types. RabbitMQ's plugins add others.
 EXCHANGE_TYPES = ("direct", "fanout", "headers", "topic")
 
-#: Exchange types of RabbitMQ's plugins begin so.
+#: The prefix of the exchange types of RabbitMQ's plugins.
 PLUGIN_EXCHANGE_PREFIX = "x-"
 
 _BOOLEANS = frozenset({
     "auto_delete", "durable", "exchange_auto_delete", "exchange_durable", "exclusive", "no_ack",
     "queue_auto_delete", "queue_durable",
 })  # fmt: skip
-#: Seconds and counts at most: a broker counts in milliseconds of 32 bits, and in 64 bits.
+#: Maximum durations and counts. Brokers store durations as 32-bit milliseconds, counts in 64 bits.
 _SECONDS_MAX = 4_294_967
 _COUNT_MAX = 2**63 - 1
 _DURATIONS = frozenset({"expires", "message_ttl"})
@@ -42,15 +42,15 @@ _OTHERS = frozenset({"binding_key", "delivery_mode"})
 _DELIVERY_MODES = (1, 2, "transient", "persistent")
 OPTIONS = _BOOLEANS | _DURATIONS | _COUNTS.keys() | _MAPS | _OTHERS
 
-#: Maps and lists within a map of arguments, each in the other.
+#: Maximum nesting depth of maps and lists in a map of arguments.
 _DEPTH_MAX = 8
 
-#: Options that are parameters of their own.
+#: Options that are separate parameters.
 _PARAMETERS = frozenset({"exchange", "exchange_type", "routing_key", "name"})
 
 
 def checked_declaration(queue: Queue) -> Queue:
-    """Return the declaration of a queue, its options written in one way; raise all its faults."""
+    """Return a queue with its options normalized, or raise one error with all its faults."""
     faults = []
     options = None
     for parameter in ("exchange", "routing_key"):
@@ -130,7 +130,7 @@ def _check_option(name: str, value: object) -> None:
 
 
 def _check_argument(name: str, value: object, depth: int = 0) -> None:
-    """Check that AMQP can carry a value of a map of arguments, and what is in it."""
+    """Check recursively that AMQP can encode a value in a map of arguments."""
     if depth > _DEPTH_MAX:
         raise _fault(f"{name} is nested deeper than {_DEPTH_MAX} levels")
     match value:

@@ -29,9 +29,9 @@ class Kind(StrEnum):
     TEXT = "text"
     CHOICE = "choice"
     FLAG = "flag"
-    NUMBER = "number"  # a whole one
+    NUMBER = "number"  # an integer
     DURATION = "duration"  # in seconds; the command, fleet files and the page also read ``5m``
-    SIZE = "size"  # in bytes; every face also reads ``1.5G``
+    SIZE = "size"  # in bytes; every interface also reads ``1.5G``
     PATH = "path"
     URL = "url"
     BROKER = "broker"
@@ -82,13 +82,13 @@ class Parameter:
     help: str = ""
     name: str = ""  # its name in requests and files, if that is not the name of its field
     least: int = 0
-    most: int | None = None  # of a number, a duration or a size, or the characters of a text
+    most: int | None = None  # the maximum value, or the maximum length of a text
     choices: tuple[str, ...] = ()
     form: str = ""  # completes "it must be ..." where the kind is too general
     usual: str = ""  # describes the value that applies while the parameter is not set
     group: str = ""  # its section in the page's form; the form omits a parameter without one
     effect: Effect = Effect.LIVE
-    #: The least role that may change it. Some values need more, see ``parameters.role_needed``.
+    #: The lowest role that may change it. Some values need more, see ``parameters.role_needed``.
     role: Role = Role.OPERATOR
     is_secret: bool = False  # whether it may contain a secret
 

@@ -8,7 +8,7 @@ from itertools import accumulate
 
 
 class Histogram:
-    """Counts what was observed by rising upper bounds; what is above all is counted by itself."""
+    """Counts observations in buckets with ascending upper bounds, plus an overflow bucket."""
 
     def __init__(self, bounds: Sequence[float]) -> None:
         self.bounds = tuple(bounds)
@@ -20,5 +20,5 @@ class Histogram:
         self.total += value
 
     def up_to(self) -> list[int]:
-        """Return for each bound how many were not above it, and at last how many there were."""
+        """Return the cumulative count for each bound, followed by the total count."""
         return list(accumulate(self._counts))

@@ -8,7 +8,7 @@ from enum import StrEnum
 
 from cyme.lazy_dataclasses import dataclass
 
-#: Tasks that are kept of one worker's answer; of more their number is known.
+#: Maximum number of tasks that are kept from one worker's answer. The rest are only counted.
 TASKS_MAX = 200
 
 
@@ -20,24 +20,24 @@ class Holding(StrEnum):
     SCHEDULED = "scheduled"
 
 
-#: Begins the error of a queue whose node of a RabbitMQ cluster is down.
+#: The prefix of the error for a queue whose RabbitMQ cluster node is down.
 UNREACHABLE = "it exists, but the broker cannot reach it"
 
-#: The fault of a result backend that is none if the application has a password in its settings.
+#: An error of a result backend. It does not apply if the application's settings have a password.
 NEEDS_PASSWORD = "it asks for a password, and the URL has none"  # noqa: S105 - a sentence
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HeldTask:
-    """A task that a worker has received and not ended, without its arguments."""
+    """A task that a worker has received and not finished, without its arguments."""
 
     uuid: str
     name: str
     holding: Holding = Holding.ACTIVE
-    began_at: float | None = None  # when it began to run, seconds since 1970 UTC; None before
-    #: When it may run at the earliest, seconds since 1970 UTC; None for at once.
+    began_at: float | None = None  # when it started, seconds since 1970 UTC; None until then
+    #: Its earliest start, in seconds since 1970 UTC; None if it may start at once.
     eta: float | None = None
-    #: The routing key that it came by, which is the queue's name unless it was routed.
+    #: Its routing key, which is the queue's name unless the task was routed.
     queue: str = ""
     is_acknowledged: bool = False  # whether the broker has forgotten it
     pid: int | None = None
@@ -45,20 +45,20 @@ class HeldTask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerAnswer:
-    """What a worker says of itself and its tasks."""
+    """A worker's report about itself and its tasks."""
 
     queues: tuple[str, ...] = ()
-    #: The tasks that it holds, those that run first; ``TASKS_MAX`` at most.
+    #: Its tasks, the running ones first; at most ``TASKS_MAX``.
     tasks: tuple[HeldTask, ...] = ()
     reserved: int = 0  # how many wait for a slot
     scheduled: int = 0  # how many wait for their ETA
-    slots: int | None = None  # how many it can run at a time; None if it does not tell
-    #: How many unacknowledged messages the broker gives it at most; None for any number.
+    slots: int | None = None  # how many it can run at a time; None if it does not report that
+    #: The maximum number of unacknowledged messages that it gets; None for no limit.
     prefetch: int | None = None
     registered: tuple[str, ...] = ()
     rate_limits: Mapping[str, str] = field(default_factory=dict)
-    #: After how long Redis delivers again what it has not acknowledged; None where it does not say
-    #: so.
+    #: Seconds until Redis redelivers an unacknowledged message; None if the worker does not report
+    #: it.
     visibility_timeout_s: float | None = None
 
     @property
@@ -71,8 +71,8 @@ class StraySearch:
     """Where to look for stray queues.
 
     Attributes:
-        known: The queues of the cluster on this broker; they are no strays.
-        queues: Those of them that are looked for in other places on the server.
+        known: The queues of the cluster on this broker; they are not strays.
+        queues: The known queues to look for in other places on the server.
         guesses: Other names to try on this broker, where it cannot list its queues.
         virtual_hosts: The other virtual hosts of the server that are known.
     """
@@ -85,7 +85,7 @@ class StraySearch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StrayQueue:
-    """A queue with messages, where the workers of the cluster do not look.
+    """A queue with messages in a place where the cluster's workers do not consume.
 
     Attributes:
         place: The virtual host, database or prefix in words; empty for the broker itself.
@@ -104,7 +104,7 @@ class StrayQueue:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeliveredTask:
-    """A task that the broker has given to a worker, and was not told to forget."""
+    """A task that the broker has delivered to a worker and that is not acknowledged."""
 
     uuid: str
     name: str
@@ -114,11 +114,11 @@ class DeliveredTask:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Inspection:
-    """What the workers on a broker answered."""
+    """The answers of the workers on a broker."""
 
-    #: Their answers, by node name; who did not answer in time is left out.
+    #: The answers by node name. Workers that did not answer in time are missing.
     workers: Mapping[str, WorkerAnswer] = field(default_factory=dict)
-    #: Tasks that Redis has given to workers, those of long ago first.
+    #: Tasks that Redis has delivered to workers, the oldest first.
     unacknowledged: tuple[DeliveredTask, ...] = ()
     failure: str = ""  # why the broker could not be asked, in words; empty if it could
     rabbitmq_version: tuple[int, ...] = ()  # major and minor; empty for other brokers

@@ -22,9 +22,9 @@ _WORD = re.compile(rf"[A-Za-z0-9_][A-Za-z0-9._-]{{0,{LABEL_CHARS_MAX - 1}}}\Z")
 
 
 def read_labels(value: object) -> Labels:
-    """Return labels in the form in which they are kept.
+    """Return labels in their stored form.
 
-    They come as ``zone=a,disk=ssd``, the same as a JSON object, a map, or pairs of key and value.
+    Accepts ``zone=a,disk=ssd``, a JSON object as text, a map, or pairs of key and value.
     """
     labels: dict[str, str] = {}
     for key, text in _pairs(value):
@@ -43,7 +43,7 @@ def read_labels(value: object) -> Labels:
 
 
 def labels_told(labels: Iterable[tuple[str, str]]) -> str:
-    """Return labels as people write them."""
+    """Format labels as ``zone=a,disk=ssd``."""
     return ",".join(f"{key}={value}" for key, value in labels)
 
 
@@ -78,7 +78,7 @@ def _from_text(text: str) -> list[tuple[str, str]]:
 
 def _from_json(text: str) -> object:
     try:
-        # As pairs, so that a key that is there twice is noticed.
+        # Read as pairs, to detect duplicate keys.
         return json.loads(text, object_pairs_hook=list)
     except (ValueError, RecursionError):
         raise _form() from None

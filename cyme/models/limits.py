@@ -19,7 +19,7 @@ from cyme.models.records import Policy
 
 KIND: Final = "limit"
 
-#: Each limit costs every worker of its app two questions a second.
+#: Each limit costs every worker of its app two queries a second.
 LIMITS_PER_APP_MAX: Final = 100
 AT_ONCE_MAX: Final = 10_000
 #: The broker stores each start for one period.
@@ -106,7 +106,7 @@ class LimitUsage:
         return sum(self.waiting.values())
 
     def ready_in(self, queues: Iterable[str]) -> int:
-        """Return how many tasks of some queues at most could start now."""
+        """Return the maximum number of tasks from the given queues that could start now."""
         return min(self.ready, sum(self.waiting.get(queue, 0) for queue in queues))
 
 
@@ -132,7 +132,7 @@ def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
 
 
 def limits_in(policies: Iterable[Policy]) -> list[Limit]:
-    """Return the limits in some policies, also the removed ones, sorted by task."""
+    """Return the limits in the policies, including removed ones, sorted by task."""
     limits = filter(None, (value_of(each, Limit) for each in policies))
     return sorted(limits, key=lambda limit: limit.task)
 

@@ -14,7 +14,7 @@ class LoadFailure:
     instances: tuple[str, ...]
     celery_app: str
     workdir: str | None = None
-    since: float  # when it failed first, in seconds since 1970
+    since: float  # when it first failed, in seconds since 1970
     error: str  # of the latest attempt, with secrets masked
     #: Whether these instances can start from the code that they had before their parameters
     #: changed. If not, a worker that ends has no successor.

@@ -5,7 +5,7 @@ it. The rule of SWIM (Das, Gupta and Motivala, 2002) orders the statements:
 
 1. A later life of the branch wins over an earlier one.
 2. Within one life, the higher incarnation wins.
-3. Within one incarnation, the graver state wins.
+3. Within one incarnation, the more severe state wins.
 
 A branch raises its own incarnation to refute a statement. Another branch raises it only to delete
 the branch, so that the deletion wins over all earlier statements.
@@ -17,10 +17,10 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import INSTANCES_MAX, BranchState
 from cyme.models.records import BranchId
 
-#: Versions of the protocol that this program speaks, the lowest and the highest.
+#: The lowest and the highest protocol version that this program supports.
 PROTOCOL = (1, 1)
 
-#: How grave a word is. A branch says of itself that it is alive, leaving or gone.
+#: The severity of each state. A branch reports itself only as alive, leaving or left.
 GRAVITY = {
     BranchState.ALIVE: 0,
     BranchState.LEAVING: 1,
@@ -29,18 +29,18 @@ GRAVITY = {
     BranchState.LEFT: 4,
 }
 
-#: States in which a branch takes part: it is listened to and may be asked.
+#: States in which a branch takes part in the cluster: others listen to it and may call it.
 PRESENT = frozenset({BranchState.ALIVE, BranchState.SUSPECT, BranchState.LEAVING})
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Profile:
-    """What a branch says of itself; changes only with its incarnation."""
+    """A branch's description of itself. It changes only with the incarnation."""
 
     calls_at: str  # the endpoint of its ROUTER socket, ``tcp://host:port``
     heartbeats_at: str  # the endpoint of its PUB socket
-    nonce: str = ""  # chance drawn at its start: tells two branches of one id and one boot apart
-    #: The lowest and the highest version of the protocol that it speaks.
+    nonce: str = ""  # random at each start; distinguishes branches with the same id and boot
+    #: The lowest and the highest protocol version that it supports.
     protocol: tuple[int, int] = PROTOCOL
     url: str | None = None
     port: int | None = None
@@ -56,26 +56,26 @@ class Profile:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Statement:
-    """A word about a branch."""
+    """One branch's claim about the state of a branch."""
 
     branch: BranchId
-    boot: int  # the life of that branch that it is about: how often it was started, from 1
-    incarnation: int  # how often that life has spoken of itself, from 0
+    boot: int  # the life that it is about: how many times that branch was started, from 1
+    incarnation: int  # counts that life's statements about itself, from 0
     state: BranchState
     by: BranchId
     profile: Profile
 
     @property
     def order(self) -> tuple[int, int, int, str]:
-        """What two statements about one branch are compared by; the greater counts."""
+        """The sort key for statements about one branch. The greater one wins."""
         return (self.boot, self.incarnation, GRAVITY[self.state], self.profile.nonce)
 
     @property
     def deletes(self) -> bool:
-        """Whether it says that the branch is gone for good: only others say so of a branch."""
+        """Whether it deletes the branch permanently. Only another branch can state that."""
         return self.state is BranchState.LEFT and self.by != self.branch
 
     @property
     def life(self) -> tuple[int, str]:
-        """What tells this life of the branch from every other."""
+        """The unique identity of this life of the branch."""
         return (self.boot, self.profile.nonce)

@@ -1,4 +1,4 @@
-"""How far the runs of schedules were sent on one broker.
+"""The times up to which the runs of schedules were sent on one broker.
 
 The broker stores these moments with the lease. Each app has its own moment, so a holder that does
 not know an app, or cannot send for it, does not skip its runs.
@@ -16,15 +16,15 @@ from typing import Final
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App
 
-#: Of more moments the oldest are dropped.
+#: Maximum number of moments. Beyond it, the oldest are dropped.
 MOMENTS_MAX: Final = 20_000
 
-#: The moment of an app that nobody has sent for so long is dropped, in seconds.
+#: An app's moment is dropped if it has not advanced for this many seconds.
 KEPT_S: Final = 30 * 86_400.0
 
 
 def app_key(app: App) -> str:
-    """Return the key of an app's moment; an app of the same name in another cluster has another."""
+    """Return the key of an app's moment. It differs for an app of that name in another cluster."""
     return f"{app.name}@{app.created_at:.3f}"
 
 
@@ -63,7 +63,7 @@ class Moments:
         found = dict(self.by_key)
         for key, moment in moved.items():
             found[key] = max(moment, found.get(key, 0.0))
-        # Counted from the moved ones: a wrong clock elsewhere must not drop them.
+        # Measure from the moved moments, so that a wrong clock elsewhere cannot drop them.
         oldest = min(moved.values(), default=0.0) - KEPT_S
         kept = [
             (key, moment)
@@ -80,7 +80,7 @@ class Moments:
 
 
 def moments_of(text: str | bytes) -> Moments:
-    """Read the moments that any release has stored; other text counts as none."""
+    """Parse the moments that any release has stored. Invalid text gives no moments."""
     try:
         stored = json.loads(text)
         if "moments" not in stored:

@@ -1,7 +1,7 @@
 """Names of apps, instances, queues and branches.
 
-A name becomes a directory, a node name and a routing key, so it is checked once, here, before
-it goes anywhere.
+A name becomes a directory, a node name and a routing key, so it is validated once, here, before it
+is used.
 """
 
 from __future__ import annotations
@@ -18,20 +18,20 @@ RESERVED_APP_NAMES = frozenset({
     "ping", "queues", "readyz", "static",
 })  # fmt: skip
 
-#: What stands beside schedules in paths of the HTTP API.
+#: Path segments that the HTTP API uses in the position of a schedule's name.
 RESERVED_SCHEDULE_NAMES = frozenset({"take-over"})
 
-#: Every instance consumes from a queue of its own, reached by this prefix and its name.
+#: Every instance consumes from its own queue, named with this prefix and the instance's name.
 DIRECT_QUEUE_PREFIX = "dq."
 
 _NAME = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]*\Z")
 
 
 def check_name(kind: str, name: str) -> str:
-    """Return a name if it is one that Cyme accepts.
+    """Return a valid name unchanged, or raise ``InvalidRequest``.
 
-    That is 1 to 128 characters of ASCII letters, digits, ``.``, ``_`` and ``-``, the first neither
-    ``.`` nor ``-``.
+    A name has 1 to 128 ASCII letters, digits, ``.``, ``_`` and ``-``. It does not begin with ``.``
+    or ``-``.
     """
     if not name:
         raise InvalidRequest.of("name", f"the name of {_article(kind)} is empty")
@@ -67,8 +67,8 @@ def direct_queue(instance: str) -> str:
 def node_name(instance: str, branch: str) -> str:
     """Return the Celery node name of ``instance`` as run by ``branch``.
 
-    The branch is part of it because two workers of one instance live side by side during a
-    move, and RabbitMQ ends the second worker of one node name.
+    The name includes the branch because an instance has two workers during a move, and RabbitMQ
+    ends the second worker with the same node name.
     """
     return f"{instance}@{branch}"
 

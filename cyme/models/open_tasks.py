@@ -15,14 +15,14 @@ class OpenTask(NamedTuple):
     queue: str  # empty if it is not known
     groups: tuple[str, ...] = ()
     runs: bool = False
-    #: When it was sent, in seconds since 1970 UTC; only messages that Cyme sends say that.
+    #: When it was sent, in seconds since 1970 UTC. Only messages that Cyme sends have this.
     sent_at: float | None = None
     is_retry: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Holdings:
-    """The tasks that a worker has taken and not ended.
+    """The tasks that a worker has received and not finished.
 
     Attributes:
         unlisted: How many more it may have taken, which it cannot list.
@@ -34,20 +34,20 @@ class Holdings:
     unlisted: int = 0
     is_current: bool = True
     can_terminate: bool = True
-    #: Whether its pool begins a task that waited there although the task was revoked meanwhile.
+    #: Whether its pool still starts a task that was revoked while it waited in the pool.
     runs_revoked: bool = False
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class CancelOutcome:
-    """The ids of the cancelled tasks that a worker had begun already.
+    """The ids of the cancelled tasks that a worker had already started.
 
     Attributes:
-        running: Tasks that go on.
+        running: Tasks that keep running.
         ended: Tasks that began while the cancel was on its way, and are over.
         terminated: Tasks that were ended, with all of their processes.
         ending: Tasks that were sent a signal and have not ended yet.
-        with_children: Terminated tasks in greenlets, during which processes started that live on.
+        with_children: Terminated tasks in greenlets, during which processes started that still run.
     """
 
     running: frozenset[str] = frozenset()

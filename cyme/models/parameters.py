@@ -31,35 +31,35 @@ ENV_VARIABLES_MAX = 256
 ENV_CHARS_MAX = 32_768
 QUEUES_PER_INSTANCE_MAX = 256
 
-#: Kinds of broker that are reached over the network, and hold nothing but messages.
+#: Broker schemes that connect over the network and only store messages.
 SAFE_BROKER_SCHEMES = frozenset({
     "amqp", "amqps", "gcpubsub", "librabbitmq", "mongodb", "pyamqp", "qpid", "redis", "rediss",
     "sentinel",
 })  # fmt: skip
 
-#: Kinds of broker that are SQL databases.
+#: Broker schemes of SQL databases.
 OTHER_BROKER_SCHEMES = frozenset({"pgmq"})
 
 BROKER_SCHEMES = SAFE_BROKER_SCHEMES | OTHER_BROKER_SCHEMES
 
-#: Kinds of broker without Celery's remote control, by which workers are asked, scaled and told of
-#: queues: those of Kombu that cannot send to all, and one that loses answers.
+#: Broker schemes without Celery's remote control, which Cyme needs to poll and scale workers and to
+#: change their queues. These Kombu transports cannot broadcast, except for one that loses replies.
 UNCONTROLLED_BROKER_SCHEMES = frozenset({
     "azureservicebus", "azurestoragequeues", "confluentkafka", "consul", "etcd", "filesystem",
     "kafka", "pyro", "slmq", "sqla", "sqlalchemy", "sqs", "zookeeper",
 })  # fmt: skip
 
-#: Result backends that only hold what they are given, or nothing.
+#: Result backends that only store the data that they get, or store nothing.
 SAFE_BACKEND_SCHEMES = frozenset({"disabled", "redis", "rediss", "rpc", "sentinel"})
 
-#: Result backends that unpickle what they find, or write files.
+#: Result backends that unpickle stored data or write files.
 OTHER_BACKEND_SCHEMES = frozenset({
     "arangodb", "azureblockblob", "cache", "cassandra", "consul", "cosmosdbsql", "couchbase",
     "couchdb", "database", "db", "dynamodb", "elasticsearch", "file", "gs", "mongodb", "s3",
 })  # fmt: skip
 
-#: Options in the query of a broker's or backend's URL that name neither code nor files. Celery
-#: hands all of them on to the client's classes; ``credential_provider``, for one, is imported.
+#: Query options of a broker or backend URL that name neither code nor files. Celery passes all
+#: options to the client's classes, which import some, such as ``credential_provider``.
 SAFE_URL_OPTIONS = frozenset({
     "db", "health_check_interval", "heartbeat", "master_name", "retry_on_timeout",
     "socket_keepalive", "ssl", "ssl_cert_reqs", "ssl_check_hostname",
@@ -79,7 +79,7 @@ _CONNECTION_VARIABLES = {
 
 
 def check_changes(changes: Mapping[str, object]) -> None:
-    """Check parameters of an app or an instance one by one; None, which resets one, is right."""
+    """Validate each parameter of an app or an instance. None resets one and is always valid."""
     faults: list[Fault] = []
     for name, value in changes.items():
         check = _CHECKS.get(name)
@@ -99,7 +99,7 @@ def check_changes(changes: Mapping[str, object]) -> None:
 def check_spec(
     spec: WorkerSpec, effective: WorkerSpec, application: Application | None = None
 ) -> None:
-    """Check that what is right by itself is right together; ``effective`` is over the defaults."""
+    """Validate the combination of parameters. ``effective`` is the spec with its defaults."""
     minimum, maximum = effective.min_concurrency or 1, effective.max_concurrency or 1
     pool = pool_named(effective.pool)
     faults: list[Fault] = []
@@ -140,7 +140,7 @@ def _faults_without_application(spec: WorkerSpec) -> list[Fault]:
 
 
 def check_options(spec: WorkerSpec, application: Application | None) -> None:
-    """Check that somebody knows each option of ``celery worker`` that a spec holds."""
+    """Check that Celery or the application knows each ``celery worker`` option of a spec."""
     if application is not None or spec.celery_app is None:
         added = application.worker_options if application is not None else ()
         check_added(read_arguments(spec.arguments or ""), added)
@@ -160,7 +160,7 @@ def uncontrolled(url: str) -> str:
 
 
 def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
-    """Return the least role that may make the changes, and why it takes that one."""
+    """Return the lowest role that may make the changes, and the reason."""
     reasons = sorted(
         name
         for name, each in WORKER_PARAMETERS.items()
@@ -184,7 +184,7 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
 
 
 def _unsafe_in_urls(parameter: str, text: str, safe: frozenset[str]) -> list[str]:
-    """Return what only an administrator may say in the URLs of a broker or a result backend."""
+    """Return the parts of broker or result backend URLs that only an administrator may set."""
     reasons = [reason for url in urls_in(text) for reason in _unsafe_in_url(parameter, url, safe)]
     return list(dict.fromkeys(reasons))
 
@@ -194,10 +194,10 @@ def _unsafe_in_url(parameter: str, url: str, safe: frozenset[str]) -> list[str]:
     parts = urlsplit(url)
     reasons = []
     if kind not in safe:
-        # What stands behind a '+' is safe nowhere: redis+socket is a file of this machine.
+        # No scheme with a '+' is safe: redis+socket names a file on this machine.
         reasons.append(f"a {parameter} of the kind {kind}")
     if "%" in parts.netloc.rpartition("@")[2]:
-        # Kombu decodes the host, and where that makes a URL again, it follows it.
+        # Kombu decodes the host, and follows it if the result is another URL.
         reasons.append(f"a {parameter} whose host is percent-encoded")
     given = {name for name, _ in parse_qsl(parts.query, keep_blank_values=True)}
     unsafe = sorted(given - SAFE_URL_OPTIONS)
@@ -229,7 +229,7 @@ def _check_length(text: str, chars_max: int) -> None:
 def _check_broker(value: object) -> None:
     if not isinstance(value, Broker):
         raise _fault("must be a broker")
-    # This comes first: how it is written is not what it is refused for.
+    # Check this first, because an unsupported broker is refused however its URL is written.
     if reason := uncontrolled(_text(value.url, URL_CHARS_MAX)):
         raise _fault(reason)
     _check_urls(value.url, BROKER_SCHEMES, "a kind of broker")
@@ -244,7 +244,7 @@ def _check_result_backend(value: object) -> None:
 
 
 def _check_urls(text: str, known: frozenset[str], what: str) -> None:
-    """Check URLs of kinds that are known; several are a failover list."""
+    """Check that each URL is valid and has a known scheme. Several URLs are a failover list."""
     if " " in text:
         raise _fault("contains a space; write it as %20")
     try:
@@ -302,7 +302,7 @@ def _check_env(value: object) -> None:
 
 
 def _pairs(value: object) -> list[tuple[str, str]]:
-    """Return the environment as pairs, be it a map or pairs already."""
+    """Return the environment as pairs, from a map or from pairs."""
     items = list(value.items() if isinstance(value, Mapping) else _items(value))
     pairs = []
     for item in items:
@@ -321,7 +321,7 @@ def _check_queues(value: object) -> None:
     for name in names:
         if not isinstance(name, str):
             raise _fault("must be a list of names")
-        # Applications declare queues whose names are none that Cyme would take for its own.
+        # Applications may declare queues with names that Cyme would refuse for its own queues.
         if not name or name.startswith(DIRECT_QUEUE_PREFIX):
             check_name("queue", name)
 

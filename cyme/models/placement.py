@@ -19,7 +19,7 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.labels import Labels, labels_told
 from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
 
-#: So many branches are named where none has what an instance needs.
+#: Maximum number of branches that a message names if no branch meets an instance's needs.
 LACKING_TOLD_MAX = 3
 
 #: The memory that a worker is expected to take, in bytes.
@@ -28,10 +28,10 @@ WORKER_BYTES = 200 * 1024 * 1024
 
 @dataclass(frozen=True, slots=True)
 class Needs:
-    """What a worker needs of the machine that it runs on."""
+    """A worker's requirements for its machine."""
 
     python: str | None = None  # absolute path of its interpreter, None for the branch's own
-    #: Absolute path of the directory that it runs in, None for one of its own.
+    #: Absolute path of its working directory, or None for a directory of its own.
     workdir: str | None = None
 
 
@@ -41,22 +41,22 @@ def needs_of(spec: WorkerSpec) -> Needs:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Resources:
-    """What the machine of a branch has for workers, as the branch tells."""
+    """The resources of a branch's machine, as the branch reports them."""
 
     processors: int = 1
-    #: How many processes wanted a processor lately, rounded: what differs by less is the same.
+    #: The load average, rounded so that small differences do not count.
     load: int = 0
     memory_bytes: int | None = None
     instances: int = 0  # how many instances the branch owned when it answered
-    slots: int = 0  # how many tasks their workers can do at a time
-    #: For each of the ``Needs`` that it was asked for, what the machine lacks of them, in words;
-    #: empty if nothing.
+    slots: int = 0  # how many tasks their workers can run at a time
+    #: For each of the requested ``Needs``, a description of what the machine lacks; empty if it
+    #: lacks nothing.
     missing: tuple[str, ...] = ()
 
 
 NOTHING = Needs()
 
-#: What is assumed of a branch that does not tell.
+#: The resources that are assumed for a branch that does not report them.
 UNKNOWN = Resources()
 
 
@@ -70,7 +70,7 @@ class Candidate:
     labels: Labels = ()
     drained: bool = False
     resources: Resources = UNKNOWN
-    #: What its machine lacks, in words, by the needs that it does not meet.
+    #: For each of the needs that its machine does not meet, a description of what is missing.
     missing: Mapping[Needs, str] = field(default_factory=dict)
 
     @property
@@ -78,16 +78,16 @@ class Candidate:
         return max(0, self.instances_max - self.instances)
 
     def fullness(self, more: int = 0) -> float:
-        """Return the fraction of its capacity that is used, with so many instances more.
+        """Return the fraction of its capacity that would be used with ``more`` extra instances.
 
-        It is over 1 where there are more than there may be.
+        The result is over 1 if the branch exceeds its limit.
         """
         instances = self.instances + more
         return instances / self.instances_max if self.instances_max else math.inf
 
     @property
     def left(self) -> float:
-        """What is left with one more worker of all that workers share, from 0 to 1."""
+        """A score from 0 to 1 for the shared resources that remain with one more worker."""
         told = self.resources
         more = max(0, self.instances - told.instances) + 1
         processors = told.processors / (told.processors + told.load + told.slots + more)
@@ -100,11 +100,11 @@ class Candidate:
         return replace(self, instances=self.instances + more)
 
     def lacks(self, labels: Labels) -> Labels:
-        """Return which of the labels it does not have, or has with another value."""
+        """Return the given labels that it lacks or has with another value."""
         return tuple(label for label in labels if label not in self.labels)
 
     def suits(self, labels: Labels) -> bool:
-        """Tell whether instances with these labels may come to it, if there is room."""
+        """Return whether it accepts instances with these labels, if it has room."""
         return not self.drained and not self.lacks(labels)
 
 
@@ -116,10 +116,10 @@ def place(
     needs: Needs = NOTHING,
     seed: str,
 ) -> BranchId:
-    """Return the branch that an instance is to be on.
+    """Return the branch for an instance.
 
-    Where none has what it needs of a machine, the worker says so itself. Where branches are as
-    good, the seed decides: the instance's name.
+    If no branch meets ``needs``, one is still chosen, and the worker reports the problem. ``seed``,
+    the instance's name, breaks ties.
     """
     if wanted is not None:
         candidates = [candidate for candidate in candidates if candidate.branch == wanted]
@@ -136,7 +136,7 @@ def place(
 def _refusal(
     candidates: Sequence[Candidate], wanted: str | None, labels: Labels
 ) -> Conflict | TooLarge:
-    """Return why none of the candidates can take an instance."""
+    """Return the error that explains why no candidate can take an instance."""
     labelled = [candidate for candidate in candidates if not candidate.lacks(labels)]
     if labels and not labelled:
         return Conflict(_unlabelled(candidates, wanted, labels))
@@ -194,36 +194,38 @@ def _chance(candidate: Candidate, seed: str) -> bytes:
     return blake2b(f"{seed}\0{candidate.branch}".encode(), digest_size=8).digest()
 
 
-# --- moving what is placed already --------------------------------------------------------------
+# --- moving placed instances --------------------------------------------------------------------
 
 
-#: What tells where an instance can go: its labels, and what it needs of a machine.
+#: The labels and the needs of an instance, which determine where it can run.
 _Kind = tuple[Labels, Needs]
 
-#: Whose turn it is to move: less those that stay behind for the same queues, and a name.
+#: The order in which instances move: the negated number of instances that stay behind for the same
+#: queues, then the name.
 _Turn = tuple[int, InstanceName]
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedMove:
-    """An instance that is to go to another branch."""
+    """A planned move of an instance to another branch."""
 
     instance: InstanceName
     source: BranchId
-    target: BranchId | None  # the branch that is to own it, None if there is none
+    target: BranchId | None  # the new owner, or None if no branch can take it
     reason: str = ""  # why there is none
 
 
 def rebalance(
     instances: Sequence[Instance], candidates: Sequence[Candidate], moves_max: int
 ) -> list[PlannedMove]:
-    """Return moves after which the branches are about equally full, in order.
+    """Return the moves, in order, that make the branches about equally full.
 
-    An instance moves while that leaves its new branch less full than the one that it leaves was,
-    by the fraction of the capacity that is used; so the branches differ by one instance's worth at
-    the end. Whoever is fullest gives, and whoever is emptiest takes, so no move is in vain. Of
-    what it has most of for the same queues it gives first, so that no queue is left to one machine.
-    Pinned instances stay, and drained branches neither give nor take. Specs are effective ones.
+    Fullness is the fraction of the capacity that is used. An instance moves if its new branch is
+    then less full than its old branch was, so in the end branches differ by about one instance.
+    Instances move from the fullest branch to the emptiest, so no move is wasted. A branch first
+    gives up instances of which it has most for the same queues, so that no queue depends on one
+    machine. Pinned instances stay, and drained branches take no part. The instances must have their
+    effective specs.
     """
     branches = {each.branch: each for each in candidates if not each.drained}
     alike_left: Counter[object] = Counter()
@@ -251,7 +253,7 @@ def _next_move(
     branches: Mapping[BranchId, Candidate],
     movable: Mapping[BranchId, Mapping[_Kind, Sequence[_Turn]]],
 ) -> tuple[BranchId, BranchId, _Kind] | None:
-    """Return who gives, who takes, and the kind of what goes; None if all is even."""
+    """Return the source, the target and the kind of the next move, or None if balanced."""
     givers = sorted(movable, key=lambda branch: (-branches[branch].fullness(), branch))
     takers = sorted(
         (each for each in branches.values() if each.free > 0),
@@ -269,14 +271,15 @@ def _next_move(
 
 
 def evacuate(instances: Sequence[Instance], candidates: Sequence[Candidate]) -> list[PlannedMove]:
-    """Return where the instances of a branch go that is to own none, sorted by name.
+    """Return the moves that take all instances off their branch, sorted by name.
 
-    Each goes where most is left with it; those that suit the fewest branches choose first. What can
-    go nowhere has no target but a reason. Of the living branches no owner of an instance takes any.
+    Each instance goes to the branch with the most resources left. Instances that fit the fewest
+    branches choose first. An instance that cannot move gets a reason instead of a target. A branch
+    that owns any of the instances is never a target.
     """
     sources = {instance.owner for instance in instances}
     others = {each.branch: each for each in candidates if each.branch not in sources}
-    # A thousand instances may have fifty branches to choose from: what stays is worked out once.
+    # A thousand instances may choose among fifty branches, so compute the invariant parts once.
     left = {branch: each.left for branch, each in others.items()}
     fitting = {
         kind: [branch for branch, each in others.items() if _fits(each, kind)]
@@ -301,7 +304,7 @@ def _kind_of(instance: Instance) -> _Kind:
 
 
 def _fits(candidate: Candidate, kind: _Kind) -> bool:
-    """Tell whether instances of a kind can run on a branch, if there is room."""
+    """Return whether instances of a kind can run on a branch, if it has room."""
     labels, needs = kind
     return needs not in candidate.missing and candidate.suits(labels)
 
@@ -325,7 +328,7 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
 
 
 def _lacking(candidates: Sequence[Candidate], needs: Needs) -> str:
-    """Return what branches lack that an instance needs, in words; of many the first ones."""
+    """Describe what the branches lack of an instance's needs. Only the first few are named."""
     told = [f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing]
     more = f"; and {len(told) - LACKING_TOLD_MAX} more" if len(told) > LACKING_TOLD_MAX else ""
     return f"no other branch can run it ({'; '.join(told[:LACKING_TOLD_MAX])}{more})"

@@ -22,22 +22,22 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.models.tasks import SENT_AT_HEADER, TaskRequest
 
-#: The header that tells when a run of a schedule was due, seconds since 1970 UTC. What runs inside
-#: workers takes a run with this header once.
+#: The header with the due time of a scheduled run, in seconds since 1970 UTC. Cyme's code in
+#: workers accepts a run with this header only once.
 DUE_HEADER: Final = "cyme_due"
 #: The header that names the schedule, as ``app/schedule``.
 SCHEDULE_HEADER: Final = "cyme_schedule"
-#: The header that tells how long after it is sent a worker may begin a task at the earliest, in
-#: seconds. It is no field of the message, so that branches of earlier versions read that, too.
+#: The header with the seconds from sending until a worker may start the task. It is a header and
+#: not a field of the message, so that branches of earlier versions can still read the message.
 COUNTDOWN_HEADER: Final = "cyme_countdown"
-#: The header that has a ``Plan`` as JSON. Branches of earlier versions would drop a new field of a
-#: schedule, but they pass its message on whole.
+#: The header that contains a ``Plan`` as JSON. Branches of earlier versions would drop a new field
+#: of a schedule, but they pass its message on unchanged.
 PLAN_HEADER: Final = "cyme_plan"
 
-#: The property of AMQP for the time that a message may wait in its queue: milliseconds, as text.
+#: The AMQP property for how long a message may wait in its queue: milliseconds, as text.
 TTL_PROPERTY: Final = "expiration"
 
-#: The header by which django-celery-beat names the row that a task is from.
+#: The header in which django-celery-beat names the row of a task.
 _ROW_HEADER: Final = "periodic_task_name"
 
 
@@ -45,17 +45,17 @@ _ROW_HEADER: Final = "periodic_task_name"
 class Plan:
     """How the runs of a schedule are sent, as its application's code and settings demand."""
 
-    #: The code of the application that takes part in sending, in words. Empty for none: a branch
-    #: then sends the stored message.
+    #: Describes the application's code that takes part in sending. If it is empty, a branch sends
+    #: the stored message.
     hook: str = ""
     may_lock: bool = False  # whether the task's class overrides ``apply_async``
-    #: Runs that are due until then get the stored message all the same, seconds since 1970 UTC.
+    #: Runs that are due until this time still use the stored message; seconds since 1970 UTC.
     stored_until: float = 0.0
     entry: str = ""  # its key in ``beat_schedule``
     row: str = ""  # the name of its row in the tables of django-celery-beat
     options: str = field(default="", repr=False)  # of ``apply_async`` as JSON, if there is no entry
     is_relative: bool = False  # whether its interval is rounded to the clock, as by beat
-    #: A run that is later than that is left out (``beat_cron_starting_deadline``), in seconds.
+    #: A run that is more than this many seconds late is skipped (``beat_cron_starting_deadline``).
     deadline_s: float | None = None
 
 
@@ -64,7 +64,7 @@ NO_PLAN: Final = Plan()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PreparedTask:
-    """A message to a worker, and where it goes."""
+    """A task message and its destination."""
 
     exchange: str
     exchange_type: str
@@ -72,10 +72,10 @@ class PreparedTask:
     content_type: str
     content_encoding: str
     headers: Mapping[str, Any] = field(repr=False)
-    #: Those of AMQP beside the content's type and encoding.
+    #: The AMQP properties other than the content type and encoding.
     properties: Mapping[str, Any] = field(default_factory=dict, repr=False)
     priority: int | None = None
-    #: After so long no worker is to begin it, as its application says, in seconds.
+    #: Seconds after which no worker may start it, as the application sets them.
     expires_s: float | None = None
     body: bytes = field(repr=False)
 
@@ -91,8 +91,8 @@ class PreparedTask:
         Args:
             schedule: The schedule, as ``app/schedule``.
             due: When the run was due, seconds since 1970 UTC.
-            expires_s: How long after that a worker may still begin it, in seconds; None for what
-                the application says.
+            expires_s: Seconds after ``due`` in which a worker may still start it; None for the
+                application's value.
         """
         properties = {**self.properties, "correlation_id": task_id}
         if expires_s is None and self.expires_s is not None:
@@ -124,14 +124,14 @@ class PreparedTask:
 
 
 def countdown_of(text: str | None) -> float:
-    """Return how long after it is sent a worker may begin a task, in seconds; of ``as_text``."""
-    if text is None or COUNTDOWN_HEADER not in text:  # which is quicker than to read it
+    """Return the countdown in seconds of a message that ``as_text`` wrote."""
+    if text is None or COUNTDOWN_HEADER not in text:  # faster than parsing the JSON
         return 0.0
     return float(json.loads(text)["headers"].get(COUNTDOWN_HEADER) or 0.0)
 
 
 def is_same(one: str | None, other: str | None) -> bool:
-    """Tell whether two messages are one but for what differs each time that it is written."""
+    """Return whether two messages are equal, ignoring the values that change with each write."""
     return _lasting(one) == _lasting(other) and plan_of(one) == plan_of(other)
 
 
@@ -154,7 +154,7 @@ def fields_of(text: str | None) -> dict[str, Any] | None:
 
 
 def has_body(text: str | None) -> bool:
-    """Tell whether a stored message can be published as it is."""
+    """Return whether a stored message can be published as it is."""
     return (fields_of(text) or {}).get("body") is not None
 
 
@@ -192,9 +192,9 @@ _FLEETING: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Preparation:
-    """What came of writing a task down."""
+    """The result of recording a task as a message."""
 
-    #: The task, as ``PreparedTask.as_text`` has it; None where the application refuses it.
+    #: The task as ``PreparedTask.as_text`` writes it; None if the application refuses it.
     message: str | None = field(default=None, repr=False)
     parameter: str = ""  # the parameter that it refuses, and why
     why: str = ""
@@ -202,7 +202,7 @@ class Preparation:
 
 @dataclass(frozen=True, slots=True)
 class AppCode:
-    """The application of an app, as this machine has it."""
+    """The application of an app on this machine."""
 
     app: str
     source: ApplicationSource
@@ -211,27 +211,27 @@ class AppCode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunRequest:
-    """A run that its application is to send; ``entry``, ``options`` as of ``Plan``."""
+    """A run that its application must send. ``entry`` and ``options`` are as in ``Plan``."""
 
     task: TaskRequest
-    headers: str  # those that the run has of its own, as JSON
+    headers: str  # the run's own headers, as JSON
     entry: str = ""
     options: str = field(default="", repr=False)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Sending:
-    """What came of one call of a task's ``apply_async``."""
+    """The result of one call of a task's ``apply_async``."""
 
     id: str = ""  # of the task that was published; empty for none
-    why: str = ""  # why none was
-    is_declined: bool = False  # whether a hook decided so; else it is a failure
-    parameter: str = ""  # of the request, where that is at fault: ``name`` or ``args``
+    why: str = ""  # why no task was published
+    is_declined: bool = False  # whether a hook declined to send; otherwise it is a failure
+    parameter: str = ""  # the request's parameter that is at fault: ``name`` or ``args``
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BeatEntry:
-    """A periodic task as Celery's beat would send it; fields as of ``Schedule``."""
+    """A periodic task as Celery beat would send it. The fields are those of ``Schedule``."""
 
     name: str  # as the application names it
     task: str = ""
@@ -245,26 +245,27 @@ class BeatEntry:
     timezone: str = "UTC"
     is_enabled: bool = True
     once: bool = False  # whether only its first run is to be sent
-    #: Beat has sent what was due up to then, seconds since 1970 UTC; None if that is not known.
+    #: Beat has sent the runs that were due up to this time; seconds since 1970 UTC. None if
+    #: unknown.
     since: float | None = None
-    #: No run is sent before that, seconds since 1970 UTC; None if nothing says so.
+    #: No run is sent before this time; seconds since 1970 UTC. None if there is no start time.
     starts_at: float | None = None
-    expires_at: float | None = None  # no run is sent from then on; None if nothing says so
+    expires_at: float | None = None  # no run is sent from this time on; None for no expiry
     message: str | None = field(default=None, repr=False)
-    why: str = ""  # why Cyme cannot send it; all else is empty then
+    why: str = ""  # why Cyme cannot send it; the other fields are then empty
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BeatSchedule:
-    """What Celery's beat would send for an application."""
+    """The periodic tasks that Celery beat would send for an application."""
 
-    source: str  # where it stands: ``application`` or ``django``
-    version: str  # changes with it, as far as that can be told without reading it
-    entries: tuple[BeatEntry, ...] | None  # None where the version was known
+    source: str  # where it is defined: ``application`` or ``django``
+    version: str  # changes with the entries, as far as is detectable without reading them
+    entries: tuple[BeatEntry, ...] | None  # None if the caller already knew this version
 
 
 def beat_schedule_of(told: Mapping[str, Any]) -> BeatSchedule:
-    """Read what an application's interpreter tells of its beat."""
+    """Convert the report of an application's interpreter about its beat schedule."""
     entries = told["entries"]
     return BeatSchedule(
         source=told["source"],

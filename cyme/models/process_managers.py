@@ -10,7 +10,7 @@ from typing import Final
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.command_lines import PYTHON
 
-#: A worker below one of these was started by a person or a job, whatever runs above them.
+#: A descendant of one of these was started by a person or a job, regardless of higher ancestors.
 _SESSIONS: Final = re.compile(r"sshd.*|tmux.*|screen|SCREEN|login|cron|crond|CRON|atd|-\w*sh")
 #: A worker in one of these units was started through the unit, which does not manage it.
 _HOSTING_UNITS: Final = re.compile(
@@ -23,7 +23,7 @@ _PROCFILE_RUNNERS: Final = frozenset({"honcho", "foreman", "forego", "hivemind",
 
 @dataclass(frozen=True, slots=True)
 class Ancestor:
-    """A process above a worker."""
+    """An ancestor process of a worker."""
 
     words: tuple[str, ...]
     cgroup: str = ""

@@ -38,7 +38,7 @@ QueueName = NewType("QueueName", str)
 ScheduleName = NewType("ScheduleName", str)
 BranchId = NewType("BranchId", str)
 
-#: The greatest counter of a stamp that is ever written; receivers refuse those from 2**53 on.
+#: The maximum counter of a stamp. Receivers refuse counters from 2**53 on.
 COUNTER_MAX = 2**53 - 1
 
 
@@ -46,9 +46,9 @@ COUNTER_MAX = 2**53 - 1
 class Stamp:
     """When and where a declaration was written: a hybrid logical clock and its origin."""
 
-    time_ms: int  # wall-clock milliseconds since 1970, never falling on one branch
+    time_ms: int  # wall-clock milliseconds since 1970; never decreases on one branch
     counter: int  # orders writes within one millisecond
-    origin: str  # the branch that wrote; settles the rest
+    origin: str  # the branch that wrote; breaks the remaining ties
 
     def next(self, now_ms: int, origin: str) -> Stamp:
         """Return a stamp of ``origin`` that is later than this one and not before ``now_ms``."""
@@ -64,7 +64,7 @@ EPOCH_STAMP = Stamp(0, 0, "")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class App:
-    """An application: the default worker of its instances."""
+    """An app: the defaults for the workers of its instances."""
 
     name: AppName
     spec: WorkerSpec
@@ -73,9 +73,9 @@ class App:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False  # whether this is a tombstone
-    #: The queues that none of its workers consumes from for now, sorted.
+    #: The paused queues, sorted. None of its workers consumes from them.
     paused_queues: tuple[QueueName, ...] = ()
-    #: Whether its schedules follow what its application would have Celery's beat send.
+    #: Whether its schedules follow the beat schedule of its application.
     follows_beat: bool = False
 
 
@@ -83,8 +83,8 @@ class App:
 class Queue:
     """A queue declaration of an app.
 
-    What the caller did not give is None; the default applies when the queue is used: exchange
-    and routing key are the queue's name, the exchange type is ``direct``.
+    Fields that the caller did not set are None, and their defaults apply when the queue is used:
+    the exchange and the routing key are the queue's name, and the exchange type is ``direct``.
     """
 
     app: AppName
@@ -103,7 +103,7 @@ class Queue:
 
     @property
     def is_plain(self) -> bool:
-        """Whether naming the queue to a worker is enough to declare it as it is meant."""
+        """Whether a worker declares the queue correctly from its name alone."""
         return (
             self.exchange in (None, self.name)
             and self.routing_key in (None, self.name)
@@ -125,7 +125,7 @@ class Instance:
     owner: BranchId  # the branch that runs it now
     epoch: int = 1  # grows with every change of owner, from 1
     generation: int = 1  # grows by one when it is created again after it was deleted, from 1
-    #: When and where its content was written: all but home, owner and epoch.
+    #: When and where its content was written. The content is everything but home, owner and epoch.
     stamp: Stamp = EPOCH_STAMP
     version: int = 1
     spec: WorkerSpec
@@ -153,7 +153,7 @@ class Instance:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """A periodic task of an app: what is sent again and again, and when.
+    """A periodic task of an app: the task to send, and when to send it.
 
     One of ``cron``, ``every_s``, ``solar`` and ``at`` is given (``cyme.scheduler.recurrence``).
     """
@@ -161,16 +161,16 @@ class Schedule:
     app: AppName
     name: ScheduleName
     task: str = declared(MISSING, Parameter(Kind.TEXT, "Task", most=255, form="the name of a task"))
-    #: JSON list of the positional arguments and those by name.
+    #: A JSON list of the positional arguments and the keyword arguments.
     arguments: str = declared(
         "[[], {}]",
         Parameter(Kind.JSON_LIST, "Arguments", name="args", is_secret=True),
         Parameter(Kind.JSON_OBJECT, "Arguments by name", name="kwargs", is_secret=True),
     )
-    #: None for where the application sends the task.
+    #: None lets the application route the task.
     queue: QueueName | None = declared(None, Parameter(Kind.TEXT, "Queue"))
     priority: int | None = declared(None, Parameter(Kind.NUMBER, "Priority", most=255))
-    #: A worker discards a run that it reaches later than that.
+    #: A worker discards a run that it reaches more than this many seconds after it was due.
     expires_s: float | None = declared(None, Parameter(Kind.DURATION, "Expires", name="expires"))
     cron: str | None = declared(
         None,
@@ -197,19 +197,18 @@ class Schedule:
     timezone: str = declared(
         "UTC", Parameter(Kind.TEXT, "Time zone", form="a time zone such as Europe/Vienna")
     )
-    #: What becomes of runs that could not be sent in time: the latest one is made up for
-    #: (``once``), or none (``skip``).
+    #: How missed runs are handled: the latest one is sent late (``once``), or none is (``skip``).
     missed: str = declared("once", Parameter(Kind.CHOICE, "Missed runs", choices=("once", "skip")))
-    #: Whether a run is sent while the one before has not ended (``allow``, ``skip``).
+    #: Whether a run is sent while the previous run has not ended (``allow``, ``skip``).
     overlap: str = declared("allow", Parameter(Kind.CHOICE, "Overlap", choices=("allow", "skip")))
     is_enabled: bool = declared(True, Parameter(Kind.FLAG, "Enabled"))
     since: float = 0.0  # runs that are due up to then are not sent; ``every_s`` counts from there
-    #: When the last runs up to then were due, the latest first: what says when it runs may have
-    #: been another.
+    #: The due times of the last runs up to ``since``, the latest first. They are stored because the
+    #: timing may have been different then.
     earlier: tuple[float, ...] = ()
-    source: str = ""  # what it is read from, and follows: ``application``, ``django``, or empty
-    #: The task as the application sends it, without what each run has of its own
-    #: (``cyme.scheduler.messages``); None where it could not be written yet.
+    source: str = ""  # the beat schedule that it follows: ``application``, ``django``, or empty
+    #: The task's message as the application sends it, without the values of a single run
+    #: (``cyme.models.prepared_tasks``). None if it could not be recorded yet.
     message: str | None = field(default=None, repr=False)
     stamp: Stamp
     version: int = 1
@@ -333,7 +332,7 @@ _LATER_PARAMETERS = ("restart_order", "max_memory", "preload")
 
 
 def merged(mine: Record | None, theirs: Record) -> Record:
-    """Return what two records of the same key are together; ``mine`` itself if nothing is new.
+    """Merge two records with the same key. Returns ``mine`` itself if nothing is new.
 
     The rule is the least upper bound of total orders, so merging is commutative, associative and
     idempotent, in whatever order and however often records arrive.
@@ -383,5 +382,5 @@ def _content_order(instance: Instance) -> tuple[bool, Stamp, bool]:
 
 
 def _rule_order(instance: Instance) -> tuple[int, BranchId, BranchId]:
-    # Whoever raised the epoch chose the home too; it stands here to leave nothing to chance.
+    # The branch that raised the epoch also chose the home. It is included to make the order total.
     return instance.epoch, instance.owner, instance.home

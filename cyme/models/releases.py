@@ -55,7 +55,7 @@ from cyme.models.records import (
 )
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
-#: The settings that a worker takes up only by a restart.
+#: The settings that a worker applies only when it restarts.
 STARTED_WITH = tuple(
     name for name, each in WORKER_PARAMETERS.items() if each.effect is Effect.RESTART
 )
@@ -206,7 +206,7 @@ def is_blocked(release: Release) -> bool:
 
 
 def has_gone_wrong(release: Release) -> bool:
-    """Return whether a release was given up without a caller's request."""
+    """Return whether a release was abandoned without a caller's request."""
     states = (ReleaseState.REVERTING, ReleaseState.REVERTED, ReleaseState.FAILED)
     return release.state in states and not release.taken_back_by and not is_blocked(release)
 
@@ -222,7 +222,7 @@ def _expected(release: Release) -> Revision:
 
 
 def needs_driver(app: App, release: Release) -> bool:
-    """Return whether a branch has to look after an app's latest release."""
+    """Return whether an app's latest release needs a branch to drive it."""
     return release.state in OPEN or is_blocked(release) or is_overtaken(app, release)
 
 
@@ -257,7 +257,7 @@ def deployed(
     running: Revision, spec: WorkerSpec, number: int, places: Places
 ) -> tuple[Revision, Revision]:
     """Return the revisions of a deploy. Without new settings it restarts workers for new code."""
-    # Workers that avoid a rejected directory go on doing so, unless the link has left it.
+    # Workers keep avoiding a rejected directory, unless the link no longer points to it.
     is_linked_back = places.has_unmoved and not restarts_workers(running.spec, spec)
     links = places.links or (() if is_linked_back else running.links)
     is_new_code = places.links or running.links or not restarts_workers(running.spec, spec)
@@ -345,7 +345,7 @@ def superseded(release: Release) -> Release:
     return replace(release, state=ReleaseState.FAILED, reason=reason)
 
 
-# --- how a release goes on -----------------------------------------------------------------------
+# --- how a release continues ---------------------------------------------------------------------
 
 
 def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[Record]:
@@ -353,7 +353,7 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
     records: list[Record] = []
     if step.is_declared != release.is_declared:
         if app.stamp < release.app_stamp:
-            # The release came here before its app. That record would undo the step on arrival.
+            # The release arrived before its app's record, which would undo the step on arrival.
             app = replace(app, spec=_expected(release).spec, stamp=release.app_stamp)
         old, new = step.before.spec, step.after.spec
         if not step.is_declared:
@@ -373,13 +373,13 @@ def _with_spec(app: App, spec: WorkerSpec, writer: Writer) -> App:
 
 
 def going_back(release: Release, reason: str) -> Release:
-    """Return the step that takes an open release back, and with it the app."""
+    """Return the step that reverts an open release and its change of the app."""
     state = ReleaseState.REVERTING
     return replace(release, state=state, reason=reason, is_declared=False, first="")
 
 
 def taken_back(release: Release, by: str, at_a_time: str) -> Release:
-    """Return the step by which a caller takes back a release that is open or blocked."""
+    """Return the step by which a caller reverts an open or blocked release."""
     release = replace(release, taken_back_by=by)
     if is_blocked(release):
         return replace(
@@ -390,14 +390,14 @@ def taken_back(release: Release, by: str, at_a_time: str) -> Release:
 
 
 def undoable(known: Sequence[Release]) -> Release | None:
-    """Return the release that a rollback would take back; ``known`` has the latest first."""
+    """Return the release that a rollback would revert. ``known`` has the latest first."""
     if known and (known[0].state in OPEN or is_blocked(known[0])):
         return known[0]
     return next((each for each in known if each.state is ReleaseState.DONE), None)
 
 
 def can_go_back(release: Release) -> bool:
-    """Return whether going back from a release would change anything."""
+    """Return whether reverting a release would change anything."""
     if release.state is ReleaseState.DONE:
         return release.before.spec != release.after.spec or bool(moved_links(release))
     return release.state is not ReleaseState.REVERTING
@@ -411,7 +411,7 @@ def moved_links(release: Release) -> list[tuple[str, str]]:
 
 
 def way_back(release: Release) -> str:
-    """Return in words what going back from a release restores."""
+    """Describe what a rollback of a release restores."""
     names = what_changed(release.before.spec, release.after.spec)
     sentences = [f"A rollback restores {', '.join(names)}."] if names else []
     sentences += [

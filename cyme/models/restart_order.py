@@ -35,7 +35,7 @@ class RestartStrategy:
 def restart_strategy(given: WorkerSpec, application: Application | None) -> RestartStrategy:
     """Return the strategy for the parameters that the user gave, without any defaults."""
     if given.restart_order is not None:
-        # A later release may know more orders; not to overlap is the safe reading of those.
+        # A later release may have more orders. It is safest to treat them as stop-first.
         is_exclusive = given.restart_order != RestartOrder.START_FIRST
         order = RestartOrder.STOP_FIRST if is_exclusive else RestartOrder.START_FIRST
         return RestartStrategy(order, "the parameter restart_order is set", is_exclusive)

@@ -9,7 +9,7 @@ from cyme.lazy_dataclasses import dataclass
 #: The file of Celery in which every task is called.
 _TRACER: Final = "celery/app/trace.py"
 
-#: Calls of one thread that are told of.
+#: Maximum number of frames that are reported for one thread.
 FRAMES_MAX: Final = 100
 
 
@@ -27,10 +27,10 @@ class Thread:
     """A thread of a process."""
 
     name: str = ""
-    is_active: bool = False  # whether it works, and does not wait
+    is_active: bool = False  # whether it is running and not waiting
     frames: tuple[StackFrame, ...] = ()  # its calls, the innermost first
 
     @property
     def runs_a_task(self) -> bool:
-        """Whether it is in a task of Celery."""
+        """Whether it is running a Celery task."""
         return any(frame.file.endswith(_TRACER) for frame in self.frames)

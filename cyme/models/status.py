@@ -32,10 +32,10 @@ def change_in(reason: str) -> ChangeState:
 
 
 class InstanceState(StrEnum):
-    """Where an instance stands between the desired state and what runs.
+    """The state of an instance, from its desired and its observed state.
 
-    ``stopped`` is what the user desired; ``disabled`` is what the restart policy did; in
-    ``unknown`` its broker or its owner cannot be asked.
+    ``stopped`` means that the user stopped it. ``disabled`` means that the restart policy did.
+    ``unknown`` means that its broker or its owner cannot be reached.
     """
 
     PENDING = "pending"
@@ -55,8 +55,8 @@ class InstanceStatus:
 
     state: InstanceState
     reason: str
-    #: Its processes, the worker's main process first, those of earlier workers that finish their
-    #: tasks last; empty when none runs.
+    #: Its processes: the worker's main process first, and those of earlier workers last. Empty if
+    #: none runs.
     pids: tuple[int, ...] = ()
     restarts: int = 0  # how often it was restarted since its branch started
     since: float = 0.0

@@ -28,13 +28,13 @@ from cyme.models.status import ChangeState, InstanceState
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatusUpdate:
-    """How an instance is, as its owner tells the others."""
+    """The status of an instance, as its owner reports it to the other branches."""
 
     instance: InstanceName
-    branch: BranchId  # the branch that tells: its owner at the time
+    branch: BranchId  # the reporting branch: its owner at the time
     epoch: int
     boot: int
-    seq: int  # grows with all that this life tells
+    seq: int  # grows with every update from this life of the branch
     state: InstanceState
     reason: str
     #: Its processes, the worker's main process first; at most ``PIDS_MAX``.
@@ -45,7 +45,7 @@ class StatusUpdate:
 
     @property
     def order(self) -> tuple[int, str, int, int]:
-        """What two updates of one instance are compared by; the greater counts."""
+        """The sort key for updates of one instance. The greater one wins."""
         return (self.epoch, self.branch, self.boot, self.seq)
 
 
@@ -61,7 +61,7 @@ _KINDS_IN_APPS = {Queue: "queue", Schedule: "schedule", Release: "release", Poli
 
 
 def key_of(item: Item) -> Key:
-    """Return what names an item in the cluster."""
+    """Return the key that identifies an item in the cluster."""
     match item:
         case App():
             return ("app", item.name)
@@ -75,7 +75,7 @@ def key_of(item: Item) -> Key:
 
 
 def joined(mine: Item | None, theirs: Item) -> Item:
-    """Return what two items of one key are together; ``mine`` itself if nothing is new."""
+    """Merge two items with the same key. Returns ``mine`` itself if nothing is new."""
     match mine, theirs:
         case None, _:
             return theirs
@@ -89,7 +89,7 @@ def joined(mine: Item | None, theirs: Item) -> Item:
 
 
 def tag_of(item: Item) -> int:
-    """Return 64 bits that are the same on all branches that know the same of an item."""
+    """Return a 64-bit hash that is equal on all branches with the same version of an item."""
     match item:
         case App() | Queue() | Schedule() | Release() | Policy():
             identity: tuple[object, ...] = (item.stamp, item.deleted)
@@ -103,11 +103,11 @@ def tag_of(item: Item) -> int:
 #: Buckets of the items that every branch knows, whatever its version.
 BUCKETS = 64
 
-#: Buckets behind those, for kinds of items that older branches do not know.
+#: The next buckets, for kinds of items that older branches do not know.
 NEWER_BUCKETS = 64
 NEWER_KINDS = frozenset({"schedule"})
 
-#: Buckets behind all those, for releases and policies: some branches know only schedules.
+#: The last buckets, for releases and policies, because some branches know only schedules.
 RELEASE_BUCKETS = 64
 RELEASE_KINDS = frozenset({"release", "policy"})
 ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS

@@ -26,10 +26,10 @@ URL_CHARS_MAX = 500
 TRACEBACK_CHARS_MAX = 4_000
 ARGUMENTS_CHARS_MAX = 500
 
-#: An event that claims to be further from now than this is taken to be of now, in seconds.
+#: An event whose timestamp is more than this many seconds from now gets the current time instead.
 SKEW_S_MAX = 3600.0
 
-#: The task that requests a queued URL, whose arguments are told without secrets.
+#: The task that requests a queued URL. Its arguments are reported without secrets.
 QUEUED_URL_TASK: Final = "cyme.tasks.webhook"
 
 #: The exception classes of messages that a worker discarded because it could not run them.
@@ -47,7 +47,7 @@ _CLASS_NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_.]{0,100}")
 
 
 class TaskEventKind(StrEnum):
-    """What became of a task, as the events are named behind ``task-``."""
+    """The kinds of task events, named as in Celery without the prefix ``task-``."""
 
     SENT = "sent"
     RECEIVED = "received"
@@ -61,13 +61,13 @@ class TaskEventKind(StrEnum):
     LOST = "lost"
     REQUEUED = "requeued"
 
-    __hash__ = str.__hash__  # what an enumeration has by itself is slow
+    __hash__ = str.__hash__  # the default hash of an enumeration is slow
 
 
-#: What no worker tells, but a branch concludes from the end of one; see ``lost_tasks``.
+#: Events that no worker sends. A branch infers them when a worker ends; see ``lost_tasks``.
 CONCLUDED: Final = frozenset({TaskEventKind.LOST, TaskEventKind.REQUEUED})
 
-#: The state of a task after an event, in Celery's words but for ``LOST``, which it has none for.
+#: The state of a task after an event. The names are Celery's, except ``LOST``, which Celery lacks.
 STATES: Final[Mapping[TaskEventKind, str]] = {
     TaskEventKind.SENT: "PENDING",
     TaskEventKind.RECEIVED: "RECEIVED",
@@ -92,54 +92,55 @@ class Follower(Struct, frozen=True, gc=False):
 
 
 class TaskEvent(Struct, frozen=True, gc=False):
-    """Something that became of a task.
+    """An event of a task.
 
-    There are several for each task, and a dataclass takes ten times as long to make.
+    It is a ``Struct`` because each task has several, and a dataclass takes ten times as long to
+    create.
     """
 
     kind: TaskEventKind
     uuid: str
-    node: str  # Celery's node name of the worker, or of who sent the task
+    node: str  # Celery's node name of the worker, or of the task's sender
     at: float
     name: str = ""
     queue: str = ""
     runtime_s: float | None = None
-    exception: str = ""  # what it failed with, cut short; empty where there is none
+    exception: str = ""  # the exception, truncated; empty if there is none
     retries: int | None = None
     url: str = ""  # of a queued URL, without its query, user and password
-    app: str = ""  # the app that it was queued through, where a branch has sent it
-    #: The first task of its workflow, where the event tells of another one than itself.
+    app: str = ""  # the app that it was queued through, if a branch sent it
+    #: The first task of its workflow, if the event names another task as the root.
     root: str = ""
-    #: The task that sent it, or that it follows in a chain, where the event tells it.
+    #: The task that sent it, or that it follows in a chain, if the event reports that.
     parent: str = ""
-    group: str = ""  # the group that it belongs to, where the event tells it
+    group: str = ""  # the group that it belongs to, if the event reports that
     traceback: str = ""  # where it failed, as ``frames_of`` returns it
-    #: Its positional arguments as ``repr`` writes them, where its app lets them be shown.
+    #: Its positional arguments as ``repr`` writes them, if its app allows showing them.
     args: str = ""
     kwargs: str = ""  # its keyword arguments, likewise
-    pid: int | None = None  # the process of the worker, where it tells
+    pid: int | None = None  # the worker's process, if the event reports it
     has_eta: bool = False  # of a task that was received: whether it has an ETA or a countdown
     followers: tuple[Follower, ...] = ()  # of a failed task: those that will not be sent
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerEvent:
-    """A worker's sign of life, or its farewell."""
+    """A worker's heartbeat, or its notice that it goes online or offline."""
 
     node: str
     at: float
     online: bool
-    active: int | None = None  # how many tasks it works on, where it tells
+    active: int | None = None  # how many tasks it is running, if it reports that
     period_s: float | None = None
     pid: int | None = None
-    release: str = ""  # which release of the code it runs; empty where it does not tell
+    release: str = ""  # the release of the code that it runs; empty if it does not report one
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SentTask:
-    """A task that a branch has sent, which workers tell nothing of until one takes it."""
+    """A task that a branch has sent. Workers report nothing about it until one receives it."""
 
-    broker: str  # the key of the broker that it went to, as from ``cyme.monitoring.leader``
+    broker: str  # the key of its broker, from ``cyme.monitoring.leader``
     uuid: str
     name: str
     app: str
@@ -148,7 +149,7 @@ class SentTask:
     at: float
 
     def as_event(self, node: str) -> TaskEvent:
-        """Return it as the event of who sent it."""
+        """Return the ``sent`` event for this task, with ``node`` as its sender."""
         return TaskEvent(
             kind=TaskEventKind.SENT,
             uuid=self.uuid,
@@ -163,12 +164,12 @@ class SentTask:
 
 
 def moment_of(claimed: float, now: float) -> float:
-    """Return when an event happened: what it claims, or now where that cannot be."""
+    """Return an event's timestamp, or ``now`` if the timestamp is implausible."""
     return claimed if abs(claimed - now) <= SKEW_S_MAX else now
 
 
 def url_told(url: str) -> str:
-    """Return a URL without its query, fragment, user and password; nothing if it is none."""
+    """Return a URL without its query, fragment, user and password; empty if it is invalid."""
     try:
         parts = urlsplit(url)
     except ValueError:
@@ -178,7 +179,7 @@ def url_told(url: str) -> str:
 
 
 def url_in(kwargs: str) -> str:
-    """Return the URL in the arguments of a queued URL, written by ``repr``, as ``url_told``."""
+    """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``url_told``."""
     found = _QUEUED_URL.search(kwargs)
     return url_told(found[2]) if found else ""
 
@@ -186,7 +187,7 @@ def url_in(kwargs: str) -> str:
 def frames_of(traceback: str) -> str:
     """Return the latest frames of a traceback, without the exception that it ends with.
 
-    Tasks that fail at one place have the same frames, whatever their exceptions tell.
+    Tasks that fail at the same place have the same frames, regardless of the exception's message.
     """
     lines = traceback.rstrip().split("\n")
     while lines and not lines[-1].startswith(" "):
@@ -198,7 +199,7 @@ def frames_of(traceback: str) -> str:
 def place_in(traceback: str) -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
-    Libraries are passed over unless all calls are theirs. The directory is left out, because it
+    Calls in libraries are skipped unless there are no others. The directory is left out, because it
     differs between machines and releases. A traceback without calls has no place.
     """
     calls = _CALL.findall(traceback)
@@ -209,6 +210,6 @@ def place_in(traceback: str) -> str:
 
 
 def exception_class(exception: str) -> str:
-    """Return the class in what ``repr`` wrote of an exception, ``Exception`` if there is none."""
+    """Return the class name in an exception's ``repr``, or ``Exception`` if there is none."""
     found = _CLASS_NAME.match(exception)
     return found[0] if found else "Exception"

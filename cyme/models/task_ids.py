@@ -16,7 +16,7 @@ _VERSION = 8
 
 
 def task_id(branch: str, chance: bytes) -> str:
-    """Return the id of a task that a branch sends, made with ``CHANCE_BYTES`` random bytes."""
+    """Return an id for a task that a branch sends. ``chance`` is ``CHANCE_BYTES`` random bytes."""
     assert len(chance) == CHANCE_BYTES
     number = bytearray(branch_hint(branch) + chance)
     number[6] = number[6] & 0x0F | _VERSION << 4
@@ -25,7 +25,7 @@ def task_id(branch: str, chance: bytes) -> str:
 
 
 def branch_hint(branch: str) -> bytes:
-    """Return what the ids of a branch's tasks begin with."""
+    """Return the prefix of the ids of a branch's tasks."""
     return blake2b(branch.encode(), digest_size=HINT_BYTES).digest()
 
 

@@ -9,14 +9,14 @@ from typing import Final
 
 from cyme.lazy_dataclasses import dataclass
 
-#: The header of a queued URL's message that tells when it was sent, seconds since 1970 UTC, so
-#: that a queue can be asked for how long its oldest message has waited.
+#: The header with the time at which a queued URL's message was sent, in seconds since 1970 UTC. It
+#: lets Cyme measure how long the oldest message of a queue has waited.
 SENT_AT_HEADER: Final = "cyme_sent_at"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WebhookRequest:
-    """An HTTP request that a worker is to make."""
+    """An HTTP request for a worker to make."""
 
     method: str  # the verb, upper case
     url: str  # scheme, host, path and query exactly as they go on the wire
@@ -28,28 +28,28 @@ class WebhookRequest:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SendOptions:
-    """When and how urgently a task is to run."""
+    """When a task should run, and with which priority."""
 
     countdown_s: float | None = None  # wait this many seconds before it may run
     eta: datetime | None = None  # not before this moment (aware, UTC)
-    expires_s: float | None = None  # not later than so many seconds from now
+    expires_s: float | None = None  # not later than this many seconds from now
     expires_at: datetime | None = None  # not later than this moment (aware, UTC)
-    priority: int | None = None  # 0 to 9; what it means is the broker's matter
+    priority: int | None = None  # 0 to 9; the meaning depends on the broker
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskRequest:
-    """A task of somebody's application that is to be sent."""
+    """A request to send a task of the user's application."""
 
     id: str
     name: str
-    #: Its positional arguments and those by name, a list of both in JSON.
+    #: A JSON list of the positional arguments and the keyword arguments.
     arguments: str = field(default="[[], {}]", repr=False)
-    #: The queue that it is to go to; None for where the application sends it.
+    #: The destination queue. None lets the application route the task.
     queue: str | None = None
     eta: float | None = None  # when it may run, seconds since 1970 UTC; None for at once
-    expires: float | None = None  # when it is not to run any more, the same
-    #: What it means is the broker's matter; None for what the application says.
+    expires: float | None = None  # when it expires, seconds since 1970 UTC
+    #: The meaning depends on the broker. None uses the application's value.
     priority: int | None = None
 
 
@@ -57,21 +57,21 @@ class TaskRequest:
 class WaitingTask:
     """A task that waits in a queue; moments are seconds since 1970 UTC."""
 
-    uuid: str  # its id; empty for a message that is none of Celery's, or too large to be read
+    uuid: str  # its id; empty if the message is not Celery's or is too large to read
     name: str = ""
-    sent_at: float | None = None  # when it was sent, if its message tells
+    sent_at: float | None = None  # when it was sent, if its message has that time
     eta: float | None = None  # when it may run; None for at once
     expires: float | None = None
     retries: int = 0  # how often it was tried before
-    #: Its positional arguments, as its sender wrote them down for logs.
+    #: Its positional arguments, as its sender formatted them for logs.
     args: str | None = field(default=None, repr=False)
-    kwargs: str | None = field(default=None, repr=False)  # those by name, likewise
+    kwargs: str | None = field(default=None, repr=False)  # its keyword arguments, likewise
 
 
 class TaskState(StrEnum):
-    """The states of a task, as Celery names them but for ``LOST``.
+    """The states of a task. The names are Celery's, except ``LOST``.
 
-    An id that nobody knows is ``PENDING``.
+    An unknown id is ``PENDING``.
     """
 
     PENDING = "PENDING"
@@ -97,13 +97,13 @@ _UNDER_WAY: Final = frozenset(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskOutcome:
-    """What is known of a task."""
+    """The known state and result of a task."""
 
     state: TaskState
     #: Its return value (JSON types); for a failure a map with ``exc_type`` and ``exc_message``.
     result: object = None
     traceback: str | None = None
-    #: Why there is no result although the task is over, in words; empty where there is one.
+    #: Why the task has no result although it has ended; empty if it has one.
     note: str = ""
 
 

@@ -78,7 +78,7 @@ class UnmanagedWorker:
 
     @property
     def problems(self) -> tuple[str, ...]:
-        """What goes wrong on it, a sentence each, the gravest first."""
+        """Its problems, one sentence each, the most serious first."""
         by_count = sorted(self.failures, key=lambda name: -self.failures[name])
         refusals = [name for name in by_count if name in REFUSALS]
         errors = [name for name in by_count if name not in REFUSALS]

@@ -9,34 +9,34 @@ from __future__ import annotations
 
 from cyme.lazy_dataclasses import dataclass
 
-#: Lines of history that are shown at most.
+#: Maximum number of earlier lines that are shown.
 LINES_MAX = 10_000
 
-#: A piece has so many bytes at most, as they were read.
+#: Maximum number of bytes that are read for one piece.
 PIECE_BYTES_MAX = 64 * 1024
 
-#: A line is cut after so many bytes.
+#: A line is truncated after this many bytes.
 LINE_BYTES_MAX = 16 * 1024
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogPosition:
-    """Where a reader is in a log."""
+    """A reader's position in a log."""
 
     inode: int
     head: int  # a checksum of the file's first bytes, as many as were read, up to a bound
     offset: int
-    in_line: bool = False  # whether the line that stands here began before and was cut
+    in_line: bool = False  # whether the position is inside a line that was truncated
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogPiece:
     """A piece of a log."""
 
-    text: bytes  # whole lines, UTF-8, each with its end; empty where there is nothing new
-    position: LogPosition | None  # where the next piece begins; None where there is no log yet
-    read_bytes: int = 0  # how much of the log this piece was made of
-    left_bytes: int = 0  # how much there was to read behind this piece
+    text: bytes  # whole UTF-8 lines with their line endings; empty if nothing is new
+    position: LogPosition | None  # where the next piece begins; None if there is no log yet
+    read_bytes: int = 0  # bytes of the log that were read for this piece
+    left_bytes: int = 0  # bytes that remain after this piece
     lost: bool = False  # whether lines before this piece were rotated away unread
 
 

@@ -22,16 +22,16 @@ from cyme.models.access import Role
 
 PARAMETER = "arguments"
 
-#: Characters of ``arguments`` at most.
+#: Maximum length of ``arguments``, in characters.
 ARGUMENTS_CHARS_MAX = 4096
 
 
-#: So much of a name that is not known is compared with those that are.
+#: Only this many characters of an unknown name are compared with the known names.
 NAME_CHARS_COMPARED = 64
 
 
 class OptionKind(StrEnum):
-    """What value an option or a setting takes, as it reads after 'takes'."""
+    """The type of value of an option or a setting, worded to complete "takes ..."."""
 
     FLAG = "no value"
     INTEGER = "a whole number, 0 or more"
@@ -49,18 +49,18 @@ class Option:
     names: tuple[str, ...]  # how it may be spelled; the first is how Cyme spells it
     kind: OptionKind = OptionKind.TEXT
     choices: tuple[str, ...] = ()
-    role: Role | None = Role.OPERATOR  # who may give it; None: nobody, Cyme gives it
-    instead: str = ""  # for an option that Cyme gives: what to do instead
+    role: Role | None = Role.OPERATOR  # who may set it; None if only Cyme sets it
+    instead: str = ""  # for an option that Cyme sets: what to do instead
 
 
 @dataclass(frozen=True, slots=True)
 class Arguments:
-    """What ``arguments`` says."""
+    """The parsed parameter ``arguments``."""
 
     #: Spelling and value (None for a flag), each option once, in order.
     options: tuple[tuple[str, str | None], ...] = ()
     admin_only: tuple[str, ...] = ()
-    #: Those that are none of Celery's: the application must have added them.
+    #: The options that Celery does not have. The application must have added them.
     added: tuple[str, ...] = ()
 
 
@@ -83,7 +83,7 @@ _USE = "use the parameter {} instead"
 _OURS = "Cyme sets it for every instance"
 _QUEUES = "use the parameter queues, or the consumers of the instance, instead"
 
-#: Has a worker run Celery's beat.
+#: Makes a worker run Celery beat.
 BEAT = "-B"
 
 OPTIONS: tuple[Option, ...] = (
@@ -104,8 +104,8 @@ OPTIONS: tuple[Option, ...] = (
     _safe(BEAT, "--beat"),
     _safe("-C", "--no-color"),
     _safe("-q", "--quiet"),
-    # What follows imports code, reads files that may hold code, changes who the worker runs as,
-    # or destroys messages at every restart.
+    # The following options import code, read files that may contain code, change the worker's user,
+    # or destroy messages at every restart.
     _admin("--include", "-I"),
     _admin("--scheduler"),
     _admin("-s", "--schedule-filename", "--schedule"),
@@ -136,14 +136,14 @@ OPTIONS: tuple[Option, ...] = (
     _managed("--version", "--help", instead="a worker that only prints does no work"),
 )
 
-#: How an application may call an option that it adds.
+#: The valid names of options that an application adds.
 _NAME = re.compile(r"-[A-Za-z0-9]|--[A-Za-z0-9][A-Za-z0-9_.-]*")
 
 _BY_NAME = {name: option for option in OPTIONS for name in option.names}
 
 
 def read_arguments(text: str) -> Arguments:
-    """Read the options in a text, which is quoted as for a POSIX shell, and read by none."""
+    """Parse the options in a text with POSIX shell quoting. No shell ever runs the text."""
     words = split_words(PARAMETER, text, ARGUMENTS_CHARS_MAX, "words")
     found = list(_options(deque(words)))
     given = {option.names[0]: value for option, value in found}
@@ -153,12 +153,12 @@ def read_arguments(text: str) -> Arguments:
 
 @lru_cache(maxsize=1024)
 def runs_beat(text: str | None) -> bool:
-    """Tell whether a worker with these options runs Celery's beat, too."""
+    """Return whether a worker with these options also runs Celery beat."""
     return text is not None and any(name == BEAT for name, _ in read_arguments(text).options)
 
 
 def without_beat(text: str) -> str:
-    """Return the options without that which has a worker run Celery's beat."""
+    """Return the options without the one that runs Celery beat."""
     if not runs_beat(text):
         return text
     others = (each for each in read_arguments(text).options if each[0] != BEAT)
@@ -186,7 +186,7 @@ def admin_only(options: Iterable[Option]) -> tuple[str, ...]:
 
 
 def check_added(arguments: Arguments, added: Collection[str]) -> None:
-    """Check that the options that are none of Celery's are the application's."""
+    """Check that the application has added every option that Celery does not have."""
     known = [*_BY_NAME, *added]
     faults = [
         Fault(PARAMETER, f"{name} is not an option of celery worker{suggestion(name, known)}")
@@ -256,7 +256,7 @@ def _next(words: deque[str]) -> str | None:
 def _value_behind(words: deque[str]) -> str | None:
     """Return the value of an option that only the application knows, None for a flag.
 
-    ``celery worker`` takes nothing but options, so a word that is none belongs to the one before.
+    ``celery worker`` accepts only options, so any other word is the previous option's value.
     """
     return words.popleft() if words and not words[0].startswith("-") else None
 
@@ -283,25 +283,25 @@ def _fits(option: Option, value: str) -> bool:
         case OptionKind.NUMBER:
             return is_number(value)
         case OptionKind.CHOICE:
-            # Some letters outside ASCII become letters of ASCII when they are written large.
+            # Some non-ASCII letters become ASCII letters in upper case.
             return value.isascii() and (value in option.choices or value.upper() in option.choices)
         case _:
             return True
 
 
 def is_integer(value: str) -> bool:
-    """Tell whether ``value`` is a whole number, 0 or more, of at most nine digits."""
-    return value.isascii() and value.isdigit() and len(value) <= 9  # noqa: PLR2004 - as it says
+    """Return whether ``value`` is a whole number, 0 or more, of at most nine digits."""
+    return value.isascii() and value.isdigit() and len(value) <= 9  # noqa: PLR2004 - see above
 
 
 def is_number(value: str) -> bool:
-    """Tell whether ``value`` is a decimal number, 0 or more."""
+    """Return whether ``value`` is a decimal number, 0 or more."""
     whole, _, fraction = value.partition(".")
     return is_integer(whole) and (fraction == "" or is_integer(fraction))
 
 
 def suggestion(name: str, known: Iterable[str]) -> str:
-    """Return ``; did you mean ...?`` if there is a name that is like ``name``, else nothing."""
+    """Return ``; did you mean ...?`` if a known name is similar, else an empty string."""
     close = difflib.get_close_matches(name[:NAME_CHARS_COMPARED], known, n=1)
     return f"; did you mean {close[0]}?" if close else ""
 

@@ -25,15 +25,15 @@ from cyme.models.worker_options import (
 
 PARAMETER = "extra_config"
 
-#: Characters of ``extra_config`` at most.
+#: Maximum length of ``extra_config``, in characters.
 EXTRA_CONFIG_CHARS_MAX = 8192
 
 
 @dataclass(frozen=True, slots=True)
 class ExtraConfig:
-    """What ``extra_config`` says."""
+    """The parsed parameter ``extra_config``."""
 
-    #: Names and values as Celery reads them behind ``--``, each name once, in order.
+    #: Names and values as Celery reads them after ``--``, each name once, in order.
     pairs: tuple[tuple[str, str], ...] = ()
     admin_only: tuple[str, ...] = ()
 
@@ -113,7 +113,7 @@ _ADMIN: dict[OptionKind, str] = {
 
 _USE = "use the parameter {} instead"
 
-#: Settings that are given in another way, by that way.
+#: Settings that are refused here, grouped by the advice that the error gives.
 _INSTEAD = {
     _USE.format("broker"): """
         broker_url broker_read_url broker_write_url broker_transport broker_host broker_port
@@ -165,8 +165,7 @@ _BOOLEANS = {
 def read_settings(text: str) -> ExtraConfig:
     """Read the settings in a text: ``key=value`` separated by spaces, quoted as for a POSIX shell.
 
-    A key may use a dot for its first underscore, or begin with a dot for ``worker_``, as Celery has
-    it.
+    As in Celery, a key may use a dot for its first underscore, or begin with a dot for ``worker_``.
     """
     words = split_words(PARAMETER, text, EXTRA_CONFIG_CHARS_MAX, "settings")
     found = [_setting(word) for word in words]
@@ -223,7 +222,7 @@ def _checked_json(name: str, value: str) -> str:
     except (ValueError, RecursionError) as exc:
         raise _fault(f"{name} takes a JSON value in quotes, not {value!r}") from exc
     text = json.dumps(decoded)
-    # Routes name tasks, queues and routing keys, whatever words are in these.
+    # Routes name tasks, queues and routing keys, which may contain words such as "token".
     if name != "task_routes" and _SECRET.search(text.lower()):
         raise _fault(
             f"the value of {name} seems to contain a secret, and every user of the machine can "

@@ -244,7 +244,7 @@ class WorkerSpec:
         return secrets_of(env_map(self), urls)
 
     def over(self, defaults: WorkerSpec) -> WorkerSpec:
-        """Return this spec with everything that it leaves open taken from ``defaults``."""
+        """Return this spec with its unset fields taken from ``defaults``."""
         given = {
             name: value
             for name in self.__dataclass_fields__
