@@ -1,1 +1,1 @@
-"""What one branch a broker collects for all: what workers tell of tasks, what waits in queues."""
+"""Task events and queue figures, which one branch per broker collects for the cluster."""

@@ -1,8 +1,8 @@
-"""Which brokers this branch collects for, and the ledger and the listener of each.
+"""Decides for which brokers this branch is the event leader, and keeps their ledgers.
 
-Every branch judges by itself, again and again, as branches and records come and go. A ledger
-outlives the listener for an hour, so that nothing is forgotten when another branch takes over.
-All host names of one broker share a ledger and a listener (``cyme.monitoring.places``).
+Every branch decides on its own, and decides again as branches and records change. A ledger outlives
+its listener by an hour, so that no figures are lost when another branch takes over. All host names
+of one broker share a ledger and a listener (``cyme.monitoring.places``).
 """
 
 from __future__ import annotations
@@ -32,45 +32,46 @@ from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
 
-#: Who collects is judged again so often, in seconds.
+#: Seconds between two choices of the event leaders.
 JUDGE_S: Final = 2.0
 
-#: The same while the application of a new app is read, which takes so long at most, in seconds.
+#: The same interval while the application of a new app is being read, and the maximum seconds that
+#: reading takes.
 READING_S: Final = 0.3
 READ_S: Final = 60.0
 
-#: After records changed it is judged so soon, in seconds: before a worker that was just asked for
-#: has started, as nobody keeps its first events for a listener that comes late.
+#: Seconds from a change of records until the next choice. The listener must start before a new
+#: worker does, because the broker keeps no events for a late listener.
 SETTLE_S: Final = 0.2
 
-#: What nobody was heard of for long is forgotten so often, in seconds.
+#: Seconds between two removals of workers that have long been silent.
 FORGET_S: Final = 60.0
 
-#: A ledger is kept for so long after another branch took over, in seconds, and a branch that
-#: collected is asked for it.
+#: Seconds that a ledger is kept after another branch took over. Queries go to the former leader for
+#: as long.
 KEPT_S: Final = 3600.0
 
-#: Brokers that one branch listens to.
+#: Maximum number of brokers that one branch listens to.
 LISTENERS_MAX: Final = 64
 
-#: Ledgers that one branch keeps; the one that was left longest ago makes room.
+#: Maximum number of ledgers on one branch. The ledger that has been unused longest is evicted.
 LEDGERS_MAX: Final = 2 * LISTENERS_MAX
 
 LISTENER_STOP_S: Final = 2.0
 
 
-#: Is told of a task and of its latest event; must neither wait nor raise.
+#: Called with a task and its latest event. It must neither wait nor raise.
 TaskFollower = Callable[[SeenTask, TaskEvent], None]
 
-#: A broker's key, and where on it workers tell of their tasks.
+#: A broker's key, and where on that broker the workers publish their events.
 _Source = tuple[str, tuple[object, ...]]
 
 
 class Collected:
-    """What is collected of a broker, whichever listeners it has; the ``EventSink`` port.
+    """The ``EventSink`` of a broker. It keeps one ledger for all listeners of the broker.
 
     Attributes:
-        left_at: Since when another branch listens (monotonic seconds); None if this one does.
+        left_at: When this branch stopped listening (monotonic seconds); None while it listens.
     """
 
     def __init__(
@@ -118,7 +119,7 @@ class Collected:
         logger.info("listening to the events of workers on %s", self.broker.masked_url)
 
     def on_lost(self, reason: str) -> None:
-        """Take note that they come no more; told once until they come again."""
+        """Record that the connection is lost. This is logged once until it is restored."""
         if not self._is_lost:
             self._is_lost = True
             self.ledger.interruptions += 1
@@ -138,7 +139,7 @@ class _Ledgers(Mapping[str, TaskLedger]):
         return self._ledgers[self._place_of(key)]
 
     def __iter__(self) -> Iterator[str]:
-        # A ledger from before its name was known as a second one would be counted twice.
+        # Skip a ledger from before its name was known to be an alias: it would count twice.
         return (key for key in self._ledgers if self._place_of(key) == key)
 
     def __len__(self) -> int:
@@ -146,10 +147,10 @@ class _Ledgers(Mapping[str, TaskLedger]):
 
 
 class Collecting(PeriodicTask):
-    """Keeps the ledgers of the brokers that this branch collects for.
+    """Keeps the ledgers of the brokers for which this branch is the event leader.
 
     Args:
-        followers: Are told of each event of a task, and of what is known of the task then.
+        followers: Called with each task event and the updated task.
     """
 
     def __init__(
@@ -188,12 +189,12 @@ class Collecting(PeriodicTask):
         self._said: list[Application | None] = []
         self._changed_at = clock.monotonic()
         self._forgot_at = clock.monotonic()
-        records.listen(self._on_records)  # who collects is asked before it begins, too
+        records.listen(self._on_records)  # callers ask for the leader even before the start
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def stop(self, timeout_s: float) -> None:
-        """Listen no more; the ledgers stay."""
+        """Stop listening. The ledgers stay."""
         super().stop(timeout_s)
         gevent.joinall([self._leave(each) for each in list(self._listeners)], timeout=timeout_s)
 
@@ -203,17 +204,18 @@ class Collecting(PeriodicTask):
         self.wake()
 
     def _soon_s(self) -> float:
-        """Return when to judge again: soon while a new application is read, which names a broker.
+        """Return the seconds until the next choice, which are few while an application is read.
 
-        Its workers start right after, and nobody keeps their first events.
+        The application may name a broker. Its workers start right after it is read, and the broker
+        does not keep their first events.
         """
         return READING_S if self._is_reading() else JUDGE_S
 
     def _is_reading(self) -> bool:
-        """Tell whether a changed application is being read, so that its broker is not known yet."""
+        """Return whether a changed application is being read, so its broker is not known yet."""
         return None in self._said and self._clock.monotonic() < self._changed_at + READ_S
 
-    # --- who collects ---------------------------------------------------------------------------
+    # --- event leaders --------------------------------------------------------------------------
 
     def leader(self, broker: Broker) -> BranchId | None:
         return self._leader(broker_key(broker))
@@ -224,7 +226,7 @@ class Collecting(PeriodicTask):
         return {branch for branch in found if branch is not None}
 
     def sources(self) -> set[BranchId]:
-        """Return the branches that may have a ledger: those that collect, or did lately."""
+        """Return the branches that may have a ledger: current and recent event leaders."""
         return self.leaders() | self._seen_collecting.keys()
 
     def _leader(self, key: str) -> BranchId | None:
@@ -245,10 +247,10 @@ class Collecting(PeriodicTask):
             )
 
     def judge(self) -> None:
-        """Begin to listen where this branch is to, and end it where another one is to."""
+        """Start listening where this branch is the leader, and stop where it no longer is."""
         said = [self._records.said(app.spec) for app in self._records.apps() if app.spec.celery_app]
         if list(map(id, said)) != list(map(id, self._said)):
-            # An application was loaded, and may name another broker than was thought.
+            # An application was loaded, and may name another broker than the assumed one.
             self._said, self._is_outdated = said, True
         self._refresh()
         now = self._clock.monotonic()
@@ -258,7 +260,7 @@ class Collecting(PeriodicTask):
             if branch is not None:
                 self._seen_collecting[branch] = now
             source = (key, heard_at(broker))
-            # What an application says may be needed to reach the broker at all.
+            # Prefer an application's options, which may be needed to reach the broker at all.
             is_better = source not in mine or (
                 mine[source].options == PLAIN and broker_key(broker) == broker_key(mine[source])
             )
@@ -276,7 +278,7 @@ class Collecting(PeriodicTask):
     def _by_place(self) -> Iterator[tuple[Access, Broker]]:
         """Return the brokers by the keys of their places, those with the place's own name first.
 
-        On RabbitMQ the URL lists the other names too, so that a node may be down.
+        On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
         """
         place_of = self._records.place_of
         others = [
@@ -311,7 +313,7 @@ class Collecting(PeriodicTask):
         return gevent.spawn(listener.stop, LISTENER_STOP_S)
 
     def _forget(self, now: float) -> None:
-        """Forget what was left long ago, and who collected then; the oldest make room."""
+        """Drop expired ledgers and former leaders, and the oldest ledgers beyond the maximum."""
         listening = self.listening()
         for key, each in self._collected.items():
             each.left_at = None if key in listening else each.left_at or now
@@ -328,7 +330,7 @@ class Collecting(PeriodicTask):
             for each in self._collected.values():
                 each.ledger.forget(self._clock.wall())
 
-    # --- what is known --------------------------------------------------------------------------
+    # --- ledgers --------------------------------------------------------------------------------
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
         ledgers = {key: each.ledger for key, each in self._collected.items()}
@@ -339,11 +341,11 @@ class Collecting(PeriodicTask):
         return frozenset(key for key, _ in self._listeners)
 
     def enter(self, key: str, event: TaskEvent) -> None:
-        """Enter what did not come from the broker, if this branch has a ledger for that."""
+        """Add an event that did not come from the broker, if this branch has that ledger."""
         if collected := self._collected.get(self._records.place_of(key)):
             collected.take([event])
 
 
 def _login_of(broker: Broker) -> tuple[object, ...]:
-    """Return what all URLs of a list share; each has its own user and password."""
+    """Return the settings that all URLs of a list share. Each URL has its own credentials."""
     return broker.scheme, broker.options.ssl, broker.options.login_method

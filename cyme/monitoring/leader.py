@@ -1,13 +1,12 @@
-"""Which branch collects what is to be known of a broker: its task events, its queues' depths.
+"""Chooses the event leader of a broker, which collects its task events and queue depths.
 
-One branch a broker is enough, and any that reaches it will do. All branches judge by what they
-know of the cluster, and come to the same without asking each other. While they know different
-things there may be two collectors for a moment, which does no harm, or none, which loses events
-and nothing else.
+One branch per broker is enough, and it can be any branch that reaches the broker. Each branch
+computes the leader from its own view of the cluster, so branches agree without asking each other.
+While their views differ, there may briefly be two leaders, which is harmless, or none, which only
+loses events.
 
-The choice is a rendezvous hash (Thaler and Ravishankar, "Using name-based mappings to increase
-hit rates", 1998): a branch that comes or goes changes nothing for brokers that it does not
-collect.
+The choice is a rendezvous hash (Thaler and Ravishankar, "Using name-based mappings to increase hit
+rates", 1998). So a branch that joins or leaves affects only the brokers that it leads.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ from cyme.models.application import Said, nothing_said
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, BranchId, Broker, Instance
 
-#: A branch in one of these states collects; one that leaves hands it on while it is still there.
+#: The states in which a branch can lead. A leaving branch hands over while it is still present.
 LEADING = frozenset({BranchState.ALIVE, BranchState.SUSPECT})
 
 _WEIGHT_BYTES = 8
@@ -41,14 +40,15 @@ def brokers_in_use(
         default: The broker of apps that name none.
 
     Returns:
-        The brokers, and by their keys the branches that own an instance on each. Of several URLs
-        of one broker that is taken which most apps and instances use, and of those the first by
-        the alphabet: all branches take the same, and one app's wrong password is not for all.
+        The brokers, and for each broker's key the branches that own an instance on it. If a broker
+        has several URLs, the most used one is chosen, and ties go to the first in alphabetical
+        order. So all branches choose the same URL, and one app's wrong password does not affect the
+        others.
     """
     known = {app.name: app for app in apps}
     uses: dict[Access, Counter[str]] = {}
     owners: dict[str, set[BranchId]] = {}
-    key_of = cache(broker_key)  # as many records name the same few brokers
+    key_of = cache(broker_key)  # many records name the same few brokers
 
     def noted(broker: Broker) -> str:
         key = key_of(broker)
@@ -72,15 +72,15 @@ def brokers_in_use(
 def leader_of(
     key: str, branches: Iterable[BranchInfo], owners: frozenset[BranchId] = frozenset()
 ) -> BranchId | None:
-    """Return the branch that collects what is to be known of a broker.
+    """Return the event leader of a broker.
 
     Args:
-        key: The broker's, as from ``broker_key``.
-        owners: Those that own an instance on the broker, and so reach it; where none of them is
-            there any branch will do.
+        key: The broker's key, from ``broker_key``.
+        owners: The branches that own an instance on the broker, and therefore reach it. If none of
+            them is present, any branch may lead.
 
     Returns:
-        None if no branch is there.
+        None if no branch is present.
     """
     there = [info.id for info in branches if info.state in LEADING]
     able = [branch for branch in there if branch in owners] or there
@@ -88,7 +88,7 @@ def leader_of(
 
 
 def rank_of(key: str, branches: Iterable[BranchInfo], branch: BranchId) -> int:
-    """Return how many branches come before one where the first is to do something for a broker."""
+    """Return how many branches come before a branch in the rendezvous order for a key."""
     others = [info.id for info in branches if info.state in LEADING and info.id != branch]
     mine = (_weight(key, branch), branch)
     return sum((_weight(key, other), other) > mine for other in others)

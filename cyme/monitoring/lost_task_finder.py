@@ -1,7 +1,7 @@
-"""Looks for tasks whose worker has ended, in the ledgers of the brokers that this branch collects.
+"""Finds tasks whose worker has ended, in the ledgers of the brokers that this branch leads.
 
-The branch that started a worker is asked whether it runs, and only where a task was not heard of
-for a while; most tasks are over before that.
+It asks the branch that started a worker whether the worker still runs. It asks only about tasks
+that have had no event for a while, and most tasks end before that.
 """
 
 from __future__ import annotations
@@ -29,17 +29,17 @@ logger = logging.getLogger(__name__)
 
 PERIOD_S: Final = 5.0
 
-#: The worker of a task that was heard of within so many seconds is not asked for.
+#: A task's worker is not checked if the task had an event within this many seconds.
 QUIET_S: Final = 3.0
 
 CALL_TIMEOUT_S: Final = 2.0
 
-#: Which tasks the workers of some instances may have; instances without workers are left out.
+#: Returns the tasks that the workers of instances may have. Instances without workers are left out.
 HoldersOf = Callable[[tuple[str, ...]], Mapping[str, TaskHolders]]
 
 _NOBODY: Final = TaskHolders(uptime_s=None)
 
-#: Of an app and names of tasks, the names of those that are acknowledged only when they are done.
+#: Given an app and task names, returns the names of the tasks that are acknowledged late.
 LateTasks = Callable[[str, frozenset[str]], Collection[str]]
 
 
@@ -65,7 +65,7 @@ class LostTasks(PeriodicTask):
         self._late_tasks = late_tasks
 
     def poll(self) -> None:
-        """Look once, and enter what became of the tasks whose worker has ended."""
+        """Check once, and record the outcome of the tasks whose worker has ended."""
         for key, ledger in self._collecting.ledgers().items():
             if key in self._collecting.listening():
                 self._poll(key, ledger)
@@ -92,14 +92,14 @@ class LostTasks(PeriodicTask):
         late = self._late(left)
         for task in left:
             if now - task.heard_at <= QUIET_S:
-                continue  # heard of while others were asked, it is left to the next round
+                continue  # it had an event during the calls; the next round checks it
             if task.heard_at < ledger.missed_at:
                 ledger.recents.forget(task.uuid)
             else:
                 self._collecting.enter(key, end_of(task, now, acks_late=task.uuid in late))
 
     def _late(self, tasks: Sequence[SeenTask]) -> Collection[str]:
-        """Return the ids of those tasks that are acknowledged only when they are done."""
+        """Return the ids of the tasks that are acknowledged only when they are done."""
         by_app: dict[str, set[str]] = defaultdict(set)
         for task in tasks:
             if task.kind is TaskEventKind.STARTED and (app := self._app_of(task)):
@@ -119,7 +119,7 @@ class LostTasks(PeriodicTask):
         return self._members.pids(record) if record is not None else ()
 
     def _holders(self, nodes: set[str]) -> Mapping[str, TaskHolders]:
-        """Return by node name which tasks workers may have; nothing where no branch can tell.
+        """Return which tasks workers may have, by node name. Unknown workers are left out.
 
         The branch that started a worker is asked.
         """

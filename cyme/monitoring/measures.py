@@ -1,4 +1,4 @@
-"""What the parts of a branch count of themselves, for ``/metrics``: read, never asked for."""
+"""The counters of a branch's parts, for ``/metrics``. Reading them sends no request."""
 
 from __future__ import annotations
 
@@ -9,16 +9,16 @@ from cyme.brokers.measures import BrokerMeasures
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.histogram import Histogram
 
-#: Upper ends of the durations of a pass of the supervisor, in seconds.
+#: The histogram buckets for the duration of a supervisor pass, in seconds.
 RECONCILE_BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseMeasures:
-    """What is counted of the database.
+    """The counters of the database.
 
     Attributes:
-        busy_s: How long its commits took together, in seconds.
+        busy_s: The total duration of its commits, in seconds.
     """
 
     is_well: bool = True
@@ -33,7 +33,7 @@ class ScheduleMeasures:
     """When a schedule runs; moments are seconds since 1970 UTC.
 
     Attributes:
-        due: When its last run was due that was looked at.
+        due: The due time of its last checked run.
         delay_s: How long after that a worker took it; None if none did.
         next_at: When it runs next, paused or not; None for never.
     """
@@ -47,14 +47,14 @@ class ScheduleMeasures:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchMeasures:
-    """What the parts of a branch count.
+    """The counters of a branch's parts.
 
     Attributes:
         reconciles: How long the passes of the supervisor took.
-        brokers: Each broker in use, by its key, which holds no secret.
-        sockets: What passed the sockets of the cluster and what did not, by what it is.
-        faults: Messages of others that were dropped as they were not of the protocol.
-        leases: Of how many brokers it sends the runs of schedules.
+        brokers: Each broker in use, by its key, which contains no secret.
+        sockets: The counters of the cluster's sockets, for passed and dropped messages, by kind.
+        faults: Messages of other branches that were dropped because they violated the protocol.
+        leases: The number of brokers on which it sends the runs of schedules.
     """
 
     restarts: int = 0

@@ -14,14 +14,14 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.recent_tasks import SeenTask
 
-#: Outcomes are counted in steps of so many seconds, and so many steps are kept of each name.
+#: Outcomes are counted in steps of this many seconds, and this many steps are kept for each name.
 STEP_S: Final = 10
 STEPS_MAX: Final = 90
 
 NAMES_MAX: Final = 1_000
 NOT_RUN_MAX: Final = 2_000
 
-#: A retry counts as trouble once its task has been retried this often before.
+#: A retry counts as a problem once its task has been retried this often before.
 RETRIES_MIN: Final = 2
 
 
@@ -73,7 +73,7 @@ class Outcomes:
         self.not_run: OrderedDict[str, SeenTask] = OrderedDict()
 
     def take(self, task: SeenTask, kind: TaskEventKind, now: float) -> None:
-        """Take in an event of a task."""
+        """Record an event of a task."""
         is_refused = bool(task.exception) and exception_class(task.exception) in REFUSALS
         is_broken = bool(task.followers) and task.kind is not TaskEventKind.SUCCEEDED
         self.not_run.pop(task.uuid, None)

@@ -1,8 +1,8 @@
-"""Knows which host names lead to the same place: a virtual host, or a database of Redis.
+"""Finds out which host names lead to the same place: a virtual host, or a Redis database.
 
-All of these names lead to the same events and queues, which must be counted once. A place goes by
-the key of one of its names. Each branch asks the brokers for itself, and only about names that
-could be the same place.
+All of these names lead to the same events and queues, which must be counted once. A place is
+identified by the key of one of its names. Each branch asks the brokers itself, and only about names
+that could be the same place.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from cyme.models.records import App, Broker, Instance, Record
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
 
-#: The names in use are looked at so often, in seconds; an application may name a new one.
+#: Seconds between two checks of the names in use, because an application may name a new one.
 LOOK_S: Final = 1.0
 SETTLE_S: Final = 0.1
 
-#: Brokers are asked again after this time, and sooner if one did not answer, in seconds.
+#: Seconds until the brokers are asked again, and the shorter time if one did not answer.
 AGAIN_S: Final = 300.0
 UNANSWERED_S: Final = 20.0
 
-#: Names of one kind and virtual host that are compared.
+#: Maximum number of compared names with the same kind of broker and virtual host.
 NAMES_MAX: Final = 64
 
 _LOOPBACK: Final = ("localhost", "127.", "::1")
@@ -36,7 +36,7 @@ class Places(PeriodicTask):
     """Keeps the place of each broker's key.
 
     Args:
-        identify: Returns a word for each broker that answers, the same for those of one place.
+        identify: Returns an id for each broker that answers. Brokers of one place get the same id.
     """
 
     def __init__(

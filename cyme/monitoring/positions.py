@@ -1,7 +1,7 @@
-"""Where a task stands among all others: a number that grows with the moment of its latest event.
+"""The position of a task: a sort key that grows with the time of the task's latest event.
 
-Every branch comes to the same number, so that a list of tasks of the whole cluster can be read
-page by page: each page begins below the position of the last task of the page before.
+Every branch computes the same position, so the tasks of the whole cluster can be read page by page.
+Each page begins below the position of the last task of the previous page.
 """
 
 from __future__ import annotations
@@ -9,20 +9,20 @@ from __future__ import annotations
 from typing import Final
 from zlib import crc32
 
-#: Tasks of one millisecond are told apart by so many bits of their ids.
+#: This many bits of a hash of the id distinguish the tasks of one millisecond.
 ID_BITS: Final = 21
 
 _ID_MASK: Final = (1 << ID_BITS) - 1
 
-#: So many milliseconds are more than what is lost where a moment is written and read again.
+#: This many milliseconds exceed the rounding error of writing a time and reading it again.
 _ROUNDING_MS: Final = 0.001
 
-#: What no position reaches; it fits into the 64 bits of a whole number of SQLite.
+#: The upper bound of positions. It fits into a 64-bit integer of SQLite.
 POSITION_MAX: Final = (1 << 63) - 1
 
 
 def position_of(at: float, uuid: str) -> int:
-    """Return the position of a task of which was heard last at a moment, seconds since 1970 UTC."""
+    """Return a task's position. ``at`` is its latest event's time in seconds since 1970 UTC."""
     return first_position(at) | (crc32(uuid.encode()) & _ID_MASK)
 
 

@@ -1,16 +1,15 @@
-"""What a row of looks at a queue tells: how fast messages come and go, how long the oldest waits.
+"""Estimates a queue's rates, and the age of its oldest message, from a series of samples.
 
-No broker tells this. It follows from how many messages wait at a moment (the depth) and, where it
-is known, how many were taken since then, if the queue delivers in the order in which messages
-came:
+No broker reports these figures. They follow from the depth at each sample (a *look*) and, if it is
+known, the number of messages taken since. For a queue that delivers in order of arrival:
 
-* what came between two looks is what was taken meanwhile, and by how much the depth grew;
-* the message that waits longest came after a look whose messages have all been taken since, and
-  before the first later one of which that is not so.
+* the arrivals between two samples are the messages taken plus the growth of the depth;
+* the oldest message arrived after the last sample whose messages have all been taken, and before
+  the next sample.
 
-Where nobody consumes from a queue nothing is taken. Where it is not known how much was taken, it
-was as much at least as the depth fell. Messages that expire, are purged or returned, and queues
-with priorities, make these figures wrong for as long as such messages wait.
+Nothing is taken from a queue without consumers. If the number taken is unknown, it is at least the
+fall of the depth. Expired, purged and requeued messages, and priorities, make these figures wrong
+for as long as such messages wait.
 """
 
 from __future__ import annotations
@@ -20,30 +19,30 @@ from typing import Final
 
 from cyme.lazy_dataclasses import dataclass
 
-#: Looks that are kept of a queue; the older they are the further apart.
+#: Maximum number of samples per queue. Older samples are further apart.
 LOOKS_MAX: Final = 120
 
-#: Rates are told of so many seconds, if looks go back so far.
+#: Rates cover this many seconds, if the samples go back that far.
 RATE_S: Final = 60.0
 
-#: Looks that are closer to each other, in seconds, say nothing of a rate.
+#: Samples that span fewer seconds than this give no rate.
 RATE_S_MIN: Final = 1.0
 
-#: Growth is judged between looks that are at least so far apart, in seconds.
+#: Growth is judged from samples that are at least this many seconds apart.
 TREND_S: Final = 6.0
 
-#: An age is known well if it is known to so many seconds, or to such a part of itself.
+#: An age counts as precise if its uncertainty is at most this many seconds, or this fraction of it.
 AGE_DOUBT_S: Final = 35.0
 AGE_DOUBT_PART: Final = 0.25
 
 
 @dataclass(frozen=True, slots=True)
 class _Look:
-    """A look at a queue.
+    """One sample of a queue.
 
     Attributes:
-        went: So many messages at least went since the first look.
-        exact: Whether it is known how many went since the look that is kept before.
+        went: A lower bound for the messages that left since the first sample.
+        exact: Whether the number that left since the previous kept sample is known.
     """
 
     at: float
@@ -53,34 +52,34 @@ class _Look:
 
     @property
     def came(self) -> int:
-        """How many messages had come, those of the first look among them, if that is exact."""
+        """The total arrivals, including the first sample's depth. Exact only if ``went`` is."""
         return self.went + self.depth
 
     def is_like(self, other: _Look) -> bool:
-        """Tell whether nothing came or went between two looks, as far as is known."""
+        """Return whether no message is known to have arrived or left between two samples."""
         return replace(self, at=other.at) == other
 
 
 class QueueHistory:
-    """The looks at one queue, bounded."""
+    """A bounded series of samples of one queue."""
 
     def __init__(self) -> None:
         self._looks: list[_Look] = []
 
     def note(self, at: float, depth: int, taken: int | None) -> None:
-        """Take in a look that is later than all before.
+        """Add a sample. It must be later than all earlier ones.
 
         Args:
-            at: When (monotonic seconds).
-            taken: How many messages were taken since the look before; None if that is not known.
+            at: The time, in monotonic seconds.
+            taken: How many messages were taken since the previous sample; None if unknown.
         """
         look, looks = _Look(at, depth), self._looks
         if looks:
             last = looks[-1]
-            # What fell without being taken was purged, or expired: it is gone like what was taken.
+            # Messages that left without being taken were purged or expired. They count as taken.
             went = max(taken or 0, last.depth - depth, 0)
             look = _Look(at, depth, last.went + went, exact=taken is not None)
-            # A row of looks that are all alike is as good as its first and its last.
+            # A run of equal samples needs only its first and its last.
             if len(looks) > 1 and look.is_like(last) and last.is_like(looks[-2]):
                 looks.pop()
         looks.append(look)
@@ -88,7 +87,7 @@ class QueueHistory:
             self._thin_out()
 
     def rates(self) -> tuple[float | None, float | None]:
-        """Return how many messages came and how many went, per second; None if not known."""
+        """Return the incoming and the outgoing messages per second; None if unknown."""
         if not self._looks:
             return None, None
         last = self._looks[-1]
@@ -96,16 +95,16 @@ class QueueHistory:
         first, seconds = window[0], last.at - window[0].at
         earlier, ways = self._looks[: -len(window)], window[1:]
         if earlier and earlier[-1].is_like(first):
-            # Nothing happened in what is missing of the window, if that is known.
+            # The queue did not change in the unsampled start of the window, if that is exact.
             seconds, ways = RATE_S, window
         if seconds < RATE_S_MIN or not all(each.exact for each in ways):
             return None, None
         return (last.came - first.came) / seconds, (last.went - first.went) / seconds
 
     def is_growing(self) -> bool:
-        """Tell whether the depth rose in each of the last three intervals of ``TREND_S`` or more.
+        """Return whether the depth rose in each of the last three intervals of ``TREND_S`` or more.
 
-        A single burst makes two rises where a look falls into it.
+        Two intervals are too few: a single burst causes two rises if a sample falls into it.
         """
         looks = self._looks[-1:]
         for each in reversed(self._looks):
@@ -117,21 +116,21 @@ class QueueHistory:
         return False
 
     def age_bounds(self, now: float) -> tuple[float, float | None]:
-        """Return for how long the oldest message has waited, at least and at most, in seconds.
+        """Return the lower and the upper bound for the oldest message's age, in seconds.
 
-        The most is None if it is not known. Both are 0 if nothing waits.
+        The upper bound is None if it is unknown. Both are 0 if the queue is empty.
 
         Args:
-            now: Monotonic seconds, not before the latest look.
+            now: Monotonic seconds, not before the latest sample.
         """
         if not self._looks:
             return 0.0, None
         last = self._looks[-1]
         if last.depth == 0:
             return 0.0, 0.0
-        before, exact = last.at, True  # it came before this moment
+        before, exact = last.at, True  # the message arrived before this time
         for look in reversed(self._looks):
-            if look.came <= last.went:  # all that had come by this look are gone
+            if look.came <= last.went:  # all messages that had arrived by this sample are gone
                 return max(0.0, now - before), max(0.0, now - look.at)
             if exact:
                 before = look.at
@@ -139,9 +138,9 @@ class QueueHistory:
         return max(0.0, now - before), None
 
     def age_s(self, now: float) -> float | None:
-        """Return for how long the oldest message has waited; None if that is not known well.
+        """Return the age of the oldest message, or None if it is too uncertain.
 
-        Where it is known well it is the most that is possible, else what it is at least.
+        The result is the upper bound if the bounds are close, and otherwise the lower bound.
         """
         least, most = self.age_bounds(now)
         if most is not None and most - least <= max(AGE_DOUBT_S, AGE_DOUBT_PART * most):
@@ -149,7 +148,7 @@ class QueueHistory:
         return least if least > AGE_DOUBT_S else None
 
     def _thin_out(self) -> None:
-        """Drop the look that is missed the least: whose neighbours are closest for their age."""
+        """Drop the least useful sample: the one whose neighbours are closest for their age."""
         looks, now = self._looks, self._looks[-1].at
 
         def gap(number: int) -> float:
@@ -158,6 +157,6 @@ class QueueHistory:
 
         number = min(range(1, len(looks) - 1), key=gap)
         dropped, after = looks[number], looks[number + 1]
-        # What was not known of the way to the look that goes is not known of the longer way.
+        # The merged interval is exact only if both of its parts were.
         looks[number + 1] = replace(after, exact=after.exact and dropped.exact)
         del looks[number]

@@ -1,4 +1,4 @@
-"""Which queues there are on which brokers, who consumes from them, and what was taken from them."""
+"""Finds the queues on each broker, their consumers, and how many messages those took."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ class BrokerQueues:
     """The queues on one broker.
 
     Attributes:
-        queues: Each with the apps that know it, sorted by name.
-        consumers: For each instance on the broker the queues that it is to consume from.
+        queues: For each queue, the apps that know it; sorted by name.
+        consumers: For each instance on the broker the queues that it should consume from.
         broadcasts: Names that stand for a queue in each worker, and for none on the broker.
     """
 
@@ -33,11 +33,11 @@ class BrokerQueues:
 
 @dataclass(frozen=True, slots=True)
 class Consumption:
-    """Who consumes from a queue, and what they took.
+    """The consumers of a queue, and how many messages they took.
 
     Attributes:
         taken: How many messages they took since some moment in the past; None if not known.
-        untold: How many more they took since then, from this queue or from another one.
+        untold: How many more they took since then whose queue is not known.
     """
 
     nodes: frozenset[str] = frozenset()
@@ -47,7 +47,7 @@ class Consumption:
     def taken_since(self, before: Consumption) -> int | None:
         """Return how many messages were taken meanwhile; None if that is not known."""
         if self.taken is None or before.taken is None or self.taken < before.taken:
-            return None  # if it fell, it was counted anew
+            return None  # a count that fell was reset
         is_comparable = (self.nodes, self.untold) == (before.nodes, before.untold)
         return self.taken - before.taken if is_comparable else None
 
@@ -61,12 +61,13 @@ def queues_by_broker(
 ) -> Mapping[Access, BrokerQueues]:
     """Return the queues of all brokers.
 
-    A queue is on the broker of its app, and on those of the instances that consume from it. Those
-    that an application declares are among them: its tasks wait there also where nobody consumes.
+    A queue is on the broker of its app, and on the brokers of the instances that consume from it.
+    Queues that an application declares are included, because tasks wait there even without a
+    consumer.
     """
     records = {app.name: app for app in apps}
     of_apps = {name: broker_of(None, app, default, said) for name, app in records.items()}
-    key_of = cache(broker_key)  # as many records name the same few brokers
+    key_of = cache(broker_key)  # many records name the same few brokers
 
     def access(broker: Broker) -> Access:
         return key_of(broker), broker.options
@@ -87,7 +88,7 @@ def queues_by_broker(
         key = access(broker_of(instance, records.get(instance.app), default, said))
         consumed: Sequence[str] = instance.queues
         if not consumed and (its := said(told_spec(instance, records.get(instance.app)))):
-            consumed = its.consumed  # a worker that is told of no queue consumes from these
+            consumed = its.consumed  # a worker without explicit queues consumes from these
         consumers.setdefault(key, {})[instance.name] = frozenset(consumed)
         for name in consumed:
             found.setdefault(key, {}).setdefault(name, set()).add(instance.app)
@@ -97,7 +98,7 @@ def queues_by_broker(
             consumers=consumers.get(key, {}),
             broadcasts=frozenset(broadcasts[key]),
         )
-        for key in {**found, **consumers}  # an instance may have its direct queue alone
+        for key in {**found, **consumers}  # an instance may have only its direct queue
     }
 
 
@@ -121,14 +122,14 @@ def consumption_of(
     unplaced: Mapping[str, int],
     heard: Collection[str],
 ) -> Mapping[str, Consumption]:
-    """Return who consumes from queues, and what they took, as their events tell.
+    """Return the consumers of queues and how many tasks they took, according to their events.
 
-    A worker's events tell the queue of a task only where who sent it told. Of a worker that
-    consumes from one queue alone it is known anyhow, its direct queue aside.
+    Events show the queue of a task only if its sender reported it. The queue is also known if the
+    worker consumes from only one queue besides its direct queue.
 
     Args:
         consumers: The queues of each worker, by its node name.
-        unplaced: How many more tasks each worker took lately whose queue is still to be told.
+        unplaced: For each worker, the recently received tasks whose queue is not reported yet.
     """
     received: Counter[tuple[str, str]] = Counter()
     for row in counts:

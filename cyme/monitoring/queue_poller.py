@@ -1,6 +1,6 @@
-"""The queues of one broker as they are looked at again and again, in a greenlet of their own.
+"""Polls the queues of one broker in a separate greenlet.
 
-A broker that hangs delays nobody but who asks for its queues.
+A broker that hangs delays only the callers that ask for its queues.
 """
 
 from __future__ import annotations
@@ -21,21 +21,21 @@ from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.queue_plan import BrokerQueues, Consumption
 from cyme.monitoring.vitals import QueueVitals
 
-#: Seconds between two looks while somebody wants to know, while there is work, and otherwise.
+#: Seconds between two polls: while a client is interested, while workers are busy, and otherwise.
 WANTED_PERIOD_S: Final = 5.0
 BUSY_PERIOD_S: Final = 10.0
 IDLE_PERIOD_S: Final = 30.0
 
-#: A question gets a new look unless the last one is younger than this, in seconds.
+#: A request triggers a new poll unless the last one is younger than this many seconds.
 FRESH_S: Final = 1.0
 
-#: Somebody wants to know for so long after having asked, in seconds.
+#: A client counts as interested for this many seconds after its request.
 WANTED_S: Final = 15.0
 
-#: A look may take so long, in seconds.
+#: The timeout of a poll, in seconds.
 POLL_S: Final = 4.0
 
-#: Queues of one broker that are looked at; of more it is told that they are not.
+#: Maximum number of polled queues per broker. Further queues are reported as not watched.
 QUEUES_MAX: Final = 1_000
 
 _TOO_MANY = (
@@ -49,7 +49,7 @@ _NOBODY = Consumption()
 
 @dataclass(slots=True)
 class _Watched:
-    """A queue as the last look told: when that was, and what it said of those who consume."""
+    """The last poll of a queue: its figures, its time, and the state of the consumers."""
 
     row: QueueVitals
     at: float = 0.0
@@ -82,7 +82,7 @@ class BrokerQueuePoller(PeriodicTask):
         self._reserved = reserved
         self._is_busy = False
         self._is_asked = False
-        #: Is set unless a question waits for its look.
+        #: Set unless a request waits for its poll.
         self.looked = Signalled()
         self.looked.set()
         self.queues = BrokerQueues(queues={}, consumers={})
@@ -90,14 +90,14 @@ class BrokerQueuePoller(PeriodicTask):
         self._wanted_at = -WANTED_S
         self._observed_at = -IDLE_PERIOD_S
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def stop(self, timeout_s: float) -> None:
         super().stop(timeout_s)
         self.probe.close()
 
     def plan(self, queues: BrokerQueues, *, is_busy: bool = False) -> None:
-        """Set the queues, and whether workers are at work; new queues are looked at soon."""
+        """Set the queues, and whether workers are busy. New queues are polled soon."""
         if queues.queues.keys() - self.queues.queues.keys() or is_busy > self._is_busy:
             self.wake()
         self._is_busy = is_busy
@@ -105,10 +105,10 @@ class BrokerQueuePoller(PeriodicTask):
         for gone in self._known.keys() - queues.queues.keys():
             del self._known[gone]
 
-    # --- what is known --------------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def want(self) -> None:
-        """Have the queues looked at now unless they just were, and more often for a while."""
+        """Poll now unless the last poll is fresh, and poll more often for a while."""
         now = self._wanted_at = self._clock.monotonic()
         has_new = any(name not in self._known for name in self._watched_names())
         if has_new or now - self._observed_at >= FRESH_S:
@@ -117,13 +117,13 @@ class BrokerQueuePoller(PeriodicTask):
         self.wake()
 
     def rows(self) -> Iterable[QueueVitals]:
-        """Return what the last look told, a row for each app that knows a queue."""
+        """Return the results of the last poll, with a row for each app that knows a queue."""
         now = self._clock.monotonic()
         for number, (name, apps) in enumerate(self.queues.queues.items()):
             why = _NOT_YET if number < QUEUES_MAX else _TOO_MANY
             known = self._known.get(name) or _Watched(self._unseen(name, why))
             row = known.row
-            if row.depth and row.oldest_s is not None:  # it has waited on since then
+            if row.depth and row.oldest_s is not None:  # add the time since the poll
                 row = replace(row, oldest_s=row.oldest_s + now - known.at)
             age_s = now - known.at if name in self._known else None
             for app in apps:
@@ -148,7 +148,7 @@ class BrokerQueuePoller(PeriodicTask):
     # --- polls ----------------------------------------------------------------------------------
 
     def _poll_if_due(self) -> None:
-        """Look at all queues if it is time, and else at those that are new."""
+        """Poll all queues if a poll is due, and otherwise only the new ones."""
         is_asked, self._is_asked = self._is_asked, False
         try:
             if is_asked or self._due_s() <= 0:
@@ -167,7 +167,7 @@ class BrokerQueuePoller(PeriodicTask):
         return self._observed_at + period_s - now
 
     def poll(self) -> None:
-        """Look at all queues; what cannot be looked at says why."""
+        """Poll all queues. A queue that cannot be read gets an error."""
         self._observed_at = self._clock.monotonic()
         self._look_at(self._watched_names())
 
@@ -201,7 +201,7 @@ class BrokerQueuePoller(PeriodicTask):
     def _note(
         self, statuses: Mapping[str, QueueStatus], reserved: Mapping[str, int] | None
     ) -> None:
-        """Take in a look; without ``reserved`` the counts of the look before stay."""
+        """Record a poll. Without ``reserved``, the counts of the previous poll stay."""
         consumption = self._consumption(self.queues)
         now, wall = self._clock.monotonic(), self._clock.wall()
         for name, observed in statuses.items():
@@ -213,7 +213,7 @@ class BrokerQueuePoller(PeriodicTask):
                 continue
             told, ours = observed.consumers, consumption.get(name, _NOBODY)
             if told not in {None, len(ours.nodes)}:
-                # A broker that counts consumers counts those of others too.
+                # The broker's count differs, as with unmanaged consumers, so ``taken`` is unknown.
                 ours = replace(ours, taken=None)
             taken = 0 if told == 0 else ours.taken_since(known.consumption)
             known.consumption = ours

@@ -1,4 +1,4 @@
-"""Watches the queues on the brokers that this branch collects for all others."""
+"""Watches the queues on the brokers for which this branch is the event leader."""
 
 from __future__ import annotations
 
@@ -31,23 +31,23 @@ from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
 
-#: Which brokers are this branch's to watch is judged again so often, in seconds.
+#: Seconds between two choices of the brokers that this branch watches.
 JUDGE_S: Final = 5.0
 
-#: New queues are judged so soon, in seconds: those that come one after the other together.
+#: Seconds from a new queue until the next choice, so that a series of new queues is handled once.
 GATHER_S: Final = 0.2
 
-#: A question waits so long for its fresh look, in seconds; then it gets older figures.
+#: A request waits this many seconds for a fresh poll, and then gets older figures.
 LOOK_S: Final = 0.6
 
-#: Brokers that one branch watches.
+#: Maximum number of brokers that one branch watches.
 BROKERS_MAX: Final = 64
 
-#: Bytes of the rows that one branch tells: they have to fit into an answer to another branch,
-#: beside what there is to tell of a thousand instances.
+#: Maximum bytes of the rows that one branch reports. They must fit into a reply to another branch,
+#: together with the vitals of a thousand instances.
 BYTES_MAX: Final = 250_000
 
-#: Bytes of a row beside its texts.
+#: Bytes of a row without its texts.
 _ROW_BYTES: Final = 175
 
 STOP_S: Final = 2.0
@@ -57,11 +57,11 @@ _CONSUMING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
 class QueueMonitor(PeriodicTask):
-    """Watches queues, and says how they do.
+    """Watches queues and reports their figures.
 
     Args:
-        ledgers: What the events of workers came to, by the keys of their brokers.
-        inspections: Asks workers for their reserved tasks; without it their events count alone.
+        ledgers: Returns the ledgers of task events, by the keys of their brokers.
+        inspections: Asks workers for their reserved tasks; without it, only events count.
     """
 
     def __init__(
@@ -93,14 +93,14 @@ class QueueMonitor(PeriodicTask):
         self._inspections = inspections
         self._watched: dict[Access, BrokerQueuePoller] = {}
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self) -> None:
         self._records.listen(self._on_records)
         super().start()
 
     def stop(self, timeout_s: float) -> None:
-        """Watch no more, and close all connections."""
+        """Stop watching, and close all connections."""
         super().stop(timeout_s)
         watched, self._watched = list(self._watched.values()), {}
         gevent.joinall([gevent.spawn(each.stop, STOP_S) for each in watched], timeout=timeout_s)
@@ -110,7 +110,7 @@ class QueueMonitor(PeriodicTask):
             self.wake()
 
     def judge(self) -> None:
-        """Begin to watch the brokers that are this branch's to watch, and leave the others."""
+        """Start watching the brokers that this branch leads, and stop watching the others."""
         apps, instances, said = self._records.apps(), self._records.instances(), self._records.said
         brokers, _ = brokers_in_use(apps, instances, self._default_broker, said)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
@@ -145,10 +145,10 @@ class QueueMonitor(PeriodicTask):
     def _ledger(self, key: str) -> TaskLedger:
         return self._ledgers().get(key) or TaskLedger()
 
-    # --- what others ask ------------------------------------------------------------------------
+    # --- requests -------------------------------------------------------------------------------
 
     def rows(self) -> tuple[QueueVitals, ...]:
-        """Look at the queues on the brokers that this branch leads, and return how they are.
+        """Poll the queues on the brokers that this branch leads, and return their figures.
 
         A broker that is slow to answer keeps its earlier figures; ``age_s`` shows that.
         """
@@ -161,7 +161,7 @@ class QueueMonitor(PeriodicTask):
         return self.known()
 
     def known(self) -> tuple[QueueVitals, ...]:
-        """Return the figures of the last look."""
+        """Return the figures of the last poll."""
         told: list[QueueVitals] = []
         size = 0
         for row in chain.from_iterable(each.rows() for each in self._watched.values()):
@@ -172,7 +172,7 @@ class QueueMonitor(PeriodicTask):
         return tuple(told)
 
     def ask(self, broker: Broker, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
-        """Return how a queue does at this moment; raise ``BrokerUnavailable`` if it cannot say."""
+        """Return the current figures of a queue, or raise ``BrokerUnavailable``."""
         with self._watched_or_visited(broker) as watched:
             return watched.ask(app, queue, timeout_s=timeout_s)
 
@@ -182,7 +182,7 @@ class QueueMonitor(PeriodicTask):
             return watched.ask(app, queue, with_reserved=False, timeout_s=timeout_s)
 
     def purge(self, broker: Broker, queue: str, *, count_max: int, timeout_s: float) -> int:
-        """Remove what waits in a queue, and return how many messages that were.
+        """Remove the waiting messages of a queue, and return their number.
 
         Raises:
             Conflict: There are more than ``count_max``; nothing was removed.
@@ -194,10 +194,10 @@ class QueueMonitor(PeriodicTask):
     def waiting(
         self, broker: Broker, queue: str, *, count: int, timeout_s: float
     ) -> Sequence[WaitingTask]:
-        """Return the first tasks that wait in a queue, which stay as they are.
+        """Return the first tasks that wait in a queue, without changing them.
 
         Raises:
-            NotSupported: The broker shows no messages without changing them.
+            NotSupported: The broker cannot show messages without changing them.
             BrokerUnavailable: The broker cannot be reached, or hangs.
         """
         with self._watched_or_visited(broker) as watched:
@@ -205,13 +205,15 @@ class QueueMonitor(PeriodicTask):
 
     @contextmanager
     def _watched_or_visited(self, broker: Broker) -> Iterator[BrokerQueuePoller]:
-        """Give the watched broker, or one that is there for this once alone.
+        """Yield the poller of a watched broker, or else a temporary poller.
 
-        It is watched by one of the URLs that it goes by; who has another one uses that.
+        A broker is watched through one of its URLs. A caller with another URL gets a temporary
+        poller for that URL.
         """
         key = broker_key(broker)
         if self.is_running and (key, broker.options) not in self._watched:
-            # An application may just have named it. A visit knows no consumers or broadcasts.
+            # An application may just have named this broker. A temporary poller knows no consumers
+            # or broadcasts.
             self.judge()
         watched = self._watched.get((key, broker.options))
         if watched is not None and watched.broker == broker:
@@ -219,13 +221,13 @@ class QueueMonitor(PeriodicTask):
             return
         visited = self._new(key, broker)
         if watched is not None:
-            visited.plan(watched.queues)  # who consumes from them is known all the same
+            visited.plan(watched.queues)  # so that it still knows the consumers
         try:
             yield visited
         finally:
             visited.stop(STOP_S)
 
-    # --- who consumes ---------------------------------------------------------------------------
+    # --- consumers ------------------------------------------------------------------------------
 
     def _by_node(self, queues: BrokerQueues) -> Mapping[str, frozenset[str]]:
         """Return the queues of each worker that runs."""

@@ -1,15 +1,15 @@
-"""What became of tasks lately: one entry a task, made of the events that came of it.
+"""The recent tasks: one entry for each task, built from its events.
 
 Laws:
 
-* events may come in any order, more than once, or not at all: the latest by its own moment tells
-  the state, the others add what they know;
-* what was only concluded of a task, as its worker ended, gives way to whatever a worker tells;
-* who sent a task and who works on it have clocks of their own, so that having been sent never
-  follows anything;
-* a failed task that was sent again waits until a worker tells of it;
-* tasks that are over and tasks that are not have room of their own, so that many short tasks do
-  not drive out a long one, whose end could not be put to a name any more.
+* events may arrive in any order, more than once, or not at all. The event with the latest timestamp
+  sets the state, and the others add their fields;
+* any event from a worker overrides a state that was inferred from the end of a worker;
+* a task's sender and its worker have separate clocks, so a ``sent`` event never overrides a
+  worker's event;
+* a failed task that was sent again is pending until a worker reports it;
+* finished and unfinished tasks have separate limits, so that many short tasks do not evict a long
+  one. Its final event could then not be matched to a name.
 """
 
 from __future__ import annotations
@@ -24,52 +24,51 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind, place_in
 from cyme.monitoring.vitals import TaskSighting
 
-#: Tasks that are remembered, those that are not over and those that are; who was not heard of for
-#: longest goes.
+#: Maximum numbers of unfinished and of finished tasks. The least recently updated task is evicted.
 OPEN_MAX: Final = 5_000
 ENDED_MAX: Final = 5_000
 
-#: Of two events of one moment the later one here tells the state.
+#: If two events have the same timestamp, the later kind in this order sets the state.
 _RANKS: Final = {kind: rank for rank, kind in enumerate(TaskEventKind)}
 
 _OVER: Final = frozenset(
     TaskEventKind(kind) for kind in ("succeeded", "failed", "revoked", "rejected", "lost")
 )
 
-#: Where a task has the moment of an event.
+#: The attribute of a task that stores the time of each kind of event.
 _MOMENTS: Final = {
     kind: "ended_at" if kind in _OVER else f"{kind}_at"
     for kind in TaskEventKind
     if kind is not TaskEventKind.REQUEUED
 }
 
-#: What any event may tell of a task.
+#: The fields that any event may set.
 _TEXTS: Final = ("name", "queue", "app", "url", "root", "parent", "group", "args", "kwargs")
 
-#: What a ``TaskSighting`` has as it is here, and what is None there where it is empty here.
+#: The fields that a ``TaskSighting`` gets unchanged, and those in which it gets None for empty.
 _TOLD: Final = (
     *("uuid", "name", "worker", "state", "at", "sent_at", "received_at", "started_at", "ended_at"),
     *("runtime_s", "retries", "resent_at"),
 )
 _TOLD_IF_KNOWN: Final = ("queue", "exception", "place", "url", "root", "parent", "group", "release")
 
-#: After these a worker has a task.
+#: After these events, a worker has the task.
 _HELD: Final = frozenset({TaskEventKind.RECEIVED, TaskEventKind.STARTED})
 
 
 @dataclass(slots=True, eq=False)
 class SeenTask:
-    """What is known of a task; attributes as of ``TaskSighting``.
+    """The known state of a task. Most attributes are those of ``TaskSighting``.
 
     Attributes:
-        kind: What became of it last.
+        kind: The kind of its latest event.
         heard: Grows with every event of any task.
-        heard_at: When a worker's event of it came here last, by the clock of this branch.
-        deliveries: How often workers received it, without the tries that it asked for itself.
+        heard_at: When its last event from a worker arrived, by this branch's clock.
+        deliveries: How often workers received it, not counting its own retries.
         resent_at: When it was sent again after it had failed; None if it was not.
-        waits_again: Whether no worker has told of it since.
-        active_on: The worker that counts it among those it works on; empty if none does.
-        uncounted: Its events that are in no counter yet, as its queue may still be told.
+        waits_again: Whether no worker has reported it since.
+        active_on: The worker whose count of active tasks includes it; empty for none.
+        uncounted: Its events that are not counted yet, because its queue may still be reported.
     """
 
     uuid: str
@@ -109,16 +108,16 @@ class SeenTask:
 
     @property
     def state(self) -> str:
-        """Celery's word for where it stands."""
+        """Its state, by Celery's name."""
         return STATES[TaskEventKind.SENT if self.waits_again else self.kind]
 
     @property
     def is_over(self) -> bool:
-        """Whether it is over, as far as is known."""
+        """Whether it is known to have ended."""
         return self.kind in _OVER
 
     def knows(self, event: TaskEvent) -> bool:
-        """Tell whether an event is one that came before."""
+        """Return whether an event is a duplicate."""
         if event.kind is TaskEventKind.REQUEUED:
             return self.kind is event.kind
         if event.kind in _OVER and event.kind is not self.kind:
@@ -163,13 +162,13 @@ class SeenTask:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
             self.exception = event.exception
             self.place = place_in(event.traceback)
-            if kind is TaskEventKind.RECEIVED:  # another try, of which nothing else is known
+            if kind is TaskEventKind.RECEIVED:  # a new attempt, so clear the times of the last one
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:
             self.runtime_s = event.runtime_s
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
-        """Return what is known, its arguments left out."""
+        """Return the task as a ``TaskSighting``, without its arguments."""
         told: dict[str, Any] = {field: getattr(self, field) for field in _TOLD}
         told |= {field: getattr(self, field) or None for field in _TOLD_IF_KNOWN}
         if self.waits_again:
@@ -180,7 +179,7 @@ class SeenTask:
 
 
 class RecentTasks:
-    """The tasks that were heard of last."""
+    """The tasks with the most recent events."""
 
     def __init__(self) -> None:
         self._open: OrderedDict[str, SeenTask] = OrderedDict()
@@ -191,7 +190,7 @@ class RecentTasks:
         return len(self._open) + len(self._ended)
 
     def take(self, event: TaskEvent) -> SeenTask | None:
-        """Take in an event, and return what is known of its task now; None if it came before."""
+        """Apply an event and return its updated task, or None if the event is a duplicate."""
         known = self._open.pop(event.uuid, None) or self._ended.pop(event.uuid, None)
         task = known or SeenTask(event.uuid, event.kind)
         is_news = known is None or not known.knows(event)
@@ -201,10 +200,10 @@ class RecentTasks:
         return task if is_news else None
 
     def mark_resent(self, uuid: str, at: float | None) -> None:
-        """Take in that a failed task was sent again; None if it was not, after all."""
+        """Record that a failed task was sent again at ``at``. None undoes that."""
         for tasks in (self._open, self._ended):
             if (task := tasks.get(uuid)) is not None:
-                # A new one, as that of the failure may still be on its way to the disk.
+                # Create a copy, because the failed state may still be waiting to be written.
                 tasks[uuid] = replace(
                     task,
                     at=at or task.ended_at or task.at,
@@ -223,15 +222,15 @@ class RecentTasks:
         return self._open.get(uuid) or self._ended.get(uuid)
 
     def held(self) -> list[SeenTask]:
-        """Return the tasks that workers have, the one heard of last at the end."""
+        """Return the tasks that workers have, the most recently updated last."""
         return [task for task in self._open.values() if task.kind in _HELD]
 
     def newest(self, matches: Callable[[SeenTask], bool], limit: int) -> list[SeenTask]:
-        """Return the tasks that match, at most ``limit``, the one heard of last first."""
+        """Return at most ``limit`` matching tasks, the most recently updated first."""
         return sorted(filter(matches, self), key=lambda task: -task.heard)[:limit]
 
     def _keep(self, task: SeenTask) -> None:
-        """Put a task where it belongs, as the one heard of last."""
+        """Store a task as the most recently updated among the open or the ended tasks."""
         self._heard += 1
         task.heard = self._heard
         if task.is_over:

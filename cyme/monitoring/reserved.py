@@ -1,7 +1,7 @@
 """How many tasks of each queue a worker has reserved: taken from the broker, and not begun.
 
 A task that waits for its ETA is not due, so it does not count. A task that waits for a rate limit
-counts; workers list it nowhere, so it is known from their events.
+counts. Workers do not list such a task, so it is known from their events.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def reserved_by_queue(
         return Counter(queue_of(each, queues) for each in tasks)
     listed = [each for each in answer.tasks if each.holding is Holding.RESERVED]
     counts = Counter(queue_of(each, queues) for each in listed)
-    if answer.reserved > len(listed):  # the list was cut short
+    if answer.reserved > len(listed):  # the list was truncated
         counts[max(counts, key=counts.__getitem__, default=_first(queues))] += (
             answer.reserved - len(listed)
         )
@@ -39,7 +39,7 @@ def reserved_by_queue(
 
 
 def queue_of(task: HeldTask, queues: Collection[str]) -> str:
-    """Return the queue of a task; with a routing key that names none, the worker's first queue."""
+    """Return a task's queue, or the worker's first queue if the routing key names none."""
     if task.queue in queues or task.queue.startswith(DIRECT_QUEUE_PREFIX):
         return task.queue
     return _first(queues)

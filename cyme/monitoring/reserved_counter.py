@@ -14,16 +14,16 @@ from cyme.monitoring.diagnosis.seen import WorkerSeen, workers_seen
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_stats import TaskLedger
 
-#: So many workers are asked, and they have so long to answer, in seconds.
+#: Maximum number of workers that are asked, and the seconds that they have to answer.
 WORKERS_MAX: Final = 100
 ANSWER_S: Final = 0.4
 
-#: A worker that did not answer is not waited for again for so long, in seconds.
+#: A worker that did not answer is not asked again for this many seconds.
 SILENT_S: Final = 30.0
 
 
 class ReservedCounter:
-    """Asks the workers that are at work; the events of the others give their counts.
+    """Asks the busy workers, and counts the tasks of the others from their events.
 
     Events alone miss the tasks that were taken before this branch listened.
     """

@@ -1,4 +1,4 @@
-"""Charts of how tasks and queues did over the last hours: what several branches know, added up."""
+"""Charts of tasks and queues over the last hours, added up from several branches."""
 
 from __future__ import annotations
 
@@ -7,17 +7,17 @@ from typing import Any, Final
 
 from cyme.lazy_dataclasses import dataclass
 
-#: How many minutes a step of a chart has, by the hours that it covers.
+#: The minutes in one step of a chart, by the number of hours that the chart covers.
 STEPS_MIN: Final = {1: 1, 6: 5, 24: 15}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ChartFilter:
-    """What a chart is of; None is everything.
+    """Selects the data of a chart. None selects everything.
 
     Attributes:
         hours: How far it goes back: one of ``STEPS_MIN``.
-        names: Names of tasks; they leave the queues' depths as they are.
+        names: Task names. This filter does not apply to the depths of queues.
     """
 
     hours: int = 1
@@ -28,15 +28,15 @@ class ChartFilter:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFigures:
-    """How some tasks did; sums, so that what several branches know can be added up.
+    """The figures of some tasks. They are sums, so that those of several branches can be added.
 
     Attributes:
         ended: Tasks that succeeded or failed.
-        retried: How often they were tried again.
+        retried: The number of their retries.
         runs: Tasks whose run time is known.
-        waits: Tasks of which it is known how long they waited to be started.
-        wait_s: How long they waited together, in seconds, since they were sent or, where nobody
-            told that, since a worker took them.
+        waits: Tasks whose waiting time is known.
+        wait_s: Their total waiting time in seconds. It counts from sending or, if that was not
+            reported, from their receipt by a worker.
     """
 
     ended: int = 0
@@ -56,7 +56,7 @@ class ChartPoint(TaskFigures):
 
     Attributes:
         at: When it begins, seconds since 1970 UTC.
-        depth: How many messages waited in the queues at most; None if nobody looked.
+        depth: The highest number of messages in the queues; None if they were not sampled.
     """
 
     at: int
@@ -66,7 +66,7 @@ class ChartPoint(TaskFigures):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NameFigures(TaskFigures):
-    """How the tasks of one name did within the hours."""
+    """The figures of the tasks of one name in the chart's period."""
 
     app: str
     name: str
@@ -85,7 +85,7 @@ def added_up(points: Iterable[ChartPoint]) -> tuple[ChartPoint, ...]:
 
 
 def by_name(figures: Iterable[NameFigures]) -> tuple[NameFigures, ...]:
-    """Return one row for each name of an app's tasks, what failed most first."""
+    """Return one row for each app and task name, the one with the most failures first."""
     names: dict[tuple[str, str], list[NameFigures]] = {}
     for each in figures:
         names.setdefault((each.app, each.name), []).append(each)
@@ -94,7 +94,7 @@ def by_name(figures: Iterable[NameFigures]) -> tuple[NameFigures, ...]:
 
 
 def _sums(parts: Sequence[TaskFigures]) -> dict[str, Any]:
-    """Return the figures of several parts together; what none of them tells is left out."""
+    """Combine the figures of several parts. A figure that no part has is left out."""
     told = {
         name: [value for part in parts if (value := getattr(part, name, None)) is not None]
         for name in (*_SUMS, *_LARGEST)

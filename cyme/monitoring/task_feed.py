@@ -1,7 +1,7 @@
-"""The events of tasks for those who watch them: few of many, and only while somebody does.
+"""Streams task events to clients, with a rate limit and only while a client watches.
 
-The branch where somebody watches asks those that collect, again and again, and each time for a
-while; when nobody does, what workers tell is only counted.
+The client's branch long-polls the event leaders. While no client watches, the leaders only count
+the events.
 """
 
 from __future__ import annotations
@@ -27,31 +27,31 @@ from cyme.monitoring.collector import Collecting
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerPlace
 
-#: Events that are passed on a second; those beyond are counted and left out.
+#: Maximum number of events that are passed on per second. Further events are counted and dropped.
 PER_S_MAX: Final = 200
 
-#: Events that are kept for those who ask next.
+#: Number of events that are kept for the next poll.
 KEPT_MAX: Final = 1_000
 
-#: Events are passed on for so long after somebody asked for them, in seconds.
+#: Events are passed on for this many seconds after a poll.
 LEASE_S: Final = 5.0
 
-#: Events that follow each other closely are answered together, within so long, in seconds.
+#: Events that arrive within this many seconds go into one reply.
 GATHER_S: Final = 0.1
 
-#: So often it is looked whether somebody still watches, and who collects, in seconds; while nobody
-#: does, nothing is looked at.
+#: Seconds between two checks of whether a client still watches and which branches lead. There are
+#: no checks while no client watches.
 POLL_S: Final = 0.25
 
-#: A call waits at a collector for so long, and has so long to come back, in seconds.
+#: Seconds that a call waits for events at a leader, and the extra seconds for its reply.
 WAIT_S: Final = 5.0
 ANSWER_S: Final = 3.0
 
-#: Collectors that are pulled from at a time.
+#: Maximum number of leaders that are polled at a time.
 PULLED_MAX: Final = 64
 
-#: A place in the events of one branch: how many there were before it; earlier versions of a branch
-#: count those that they left out beside it, where 0 stands now.
+#: A position in the events of one branch: the number of events before it. The second item is always
+#: 0; earlier versions put the number of dropped events there.
 Cursor = tuple[int, int]
 
 _WORDS: Final = {
@@ -71,11 +71,11 @@ _WORDS: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskPage:
-    """Events of tasks, for who asks for what came after a place.
+    """The task events after a cursor.
 
     Attributes:
-        left_out: How many were left out since the place that was asked for, as there were too
-            many, or as who asks came too late for them.
+        left_out: How many events after the requested cursor were dropped, because of the rate limit
+            or because the caller came too late.
     """
 
     events: tuple[Event, ...]
@@ -84,10 +84,10 @@ class TaskPage:
 
 
 class TaskFeed:
-    """The latest events of tasks, as long as somebody asks for them.
+    """Keeps the latest task events while a caller polls for them.
 
     Args:
-        branch_id: This branch, which tells what no instance does.
+        branch_id: This branch. Events that belong to no instance are attributed to it.
     """
 
     def __init__(
@@ -107,7 +107,7 @@ class TaskFeed:
         return self._clock.monotonic() < self._wanted_until
 
     def put(self, task: SeenTask, event: TaskEvent) -> None:
-        """Pass an event on, if anybody watches and it is not too much."""
+        """Pass an event on if a client watches and the rate limit allows it."""
         if self.is_wanted:
             self._seq += 1
             if self._rate.take(self._clock.monotonic()):
@@ -115,13 +115,13 @@ class TaskFeed:
                 self._arrived.set()
 
     def page(self, after: Cursor | None, *, wait_s: float) -> TaskPage:
-        """Return what came after a place, as soon as there is something.
+        """Return the events after a cursor, waiting up to ``wait_s`` seconds for the first.
 
         Args:
-            after: The place; None for now.
+            after: The cursor. None starts at the present.
         """
         self._wanted_until = self._clock.monotonic() + wait_s + LEASE_S
-        # A place may be of an earlier life of this branch.
+        # A cursor may be from before this branch restarted.
         seq = self._seq if after is None or after[0] > self._seq else after[0]
         if not self._kept or self._kept[-1].seq <= seq:
             self._arrived.clear()
@@ -158,7 +158,7 @@ class TaskFeed:
 
 
 class TaskPulling(PeriodicTask):
-    """Brings events of tasks to the feed of this branch.
+    """Pulls task events from the event leaders into this branch's feed.
 
     Args:
         here: The events that this branch collects itself.

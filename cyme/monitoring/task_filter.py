@@ -1,4 +1,4 @@
-"""Which tasks somebody wants to see."""
+"""Filters for lists of tasks."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LIMIT_MAX: Final = 500
 #: A branch counts at most this many tasks.
 COUNTED_MAX: Final = 100_000
 
-#: The fields of a filter that a task has itself, but for the ``s`` of the plural.
+#: The fields of a filter that match an attribute of a task. The attributes lack the plural ``s``.
 _PLURALS: Final = ("states", "names", "queues", "workers", "releases")
 
 _BY_WORD: Final = {
@@ -31,20 +31,20 @@ _BY_WORD: Final = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskFilter:
-    """What to look for; None is anything.
+    """The criteria of a search for tasks. None matches anything.
 
     Attributes:
-        apps: Apps; a task of none of them is left out, and so is one whose app is not known.
-        text: What must stand in the id, the name, the URL, the queue, the worker, its release or
-            the exception, in whatever case. Of a task that was over long ago the id must be whole.
+        apps: The task's app must be one of these. A task with an unknown app does not match.
+        text: Text that must occur in the id, the name, the URL, the queue, the worker, its release
+            or the exception, ignoring case. For a task that ended long ago, an id must be complete.
         in_arguments: Whether ``text`` may also be in the arguments, as ``has_argument`` says.
-        limit: How many are wanted at most, 1 to ``LIMIT_MAX``.
+        limit: The maximum number of tasks, 1 to ``LIMIT_MAX``.
         workers: Celery's node names of the workers that have the task, or had it last.
-        since: The latest was heard of it then or later, seconds since 1970 UTC.
-        until: The latest was heard of it before that.
+        since: Its latest event was at this time or later, in seconds since 1970 UTC.
+        until: Its latest event was before this time.
         root: The first task of the workflow that it belongs to.
         failure: The id of a group of failures. ``TaskReports`` applies it; ``matcher`` does not.
-        cursor: The position of the last task of the page before, as from ``position_of``.
+        cursor: The position of the last task of the previous page, from ``position_of``.
     """
 
     apps: tuple[str, ...] | None = None
@@ -75,7 +75,7 @@ class TaskCount:
 
 @dataclass(frozen=True, slots=True)
 class WorkerPlace:
-    """Whose a worker is; None is what is not known, as it is no instance of the cluster."""
+    """The instance, app and branch of a worker. They are None if it is no known instance."""
 
     instance: str | None = None
     app: str | None = None
@@ -86,10 +86,10 @@ NOWHERE: Final = WorkerPlace()
 
 
 def state_of(word: str) -> str:
-    """Return Celery's word for a state: of ``SUCCESS``, ``success`` or ``succeeded`` the first.
+    """Return Celery's name of a state: ``SUCCESS`` for ``success`` or ``succeeded``.
 
     Raises:
-        InvalidRequest: It is none.
+        InvalidRequest: The word is not a state.
     """
     state = _BY_WORD.get(word.lower())
     if state is None:
@@ -101,7 +101,7 @@ def state_of(word: str) -> str:
 def matcher(
     wanted: TaskFilter, place_of: Callable[[str], WorkerPlace]
 ) -> Callable[[SeenTask | TaskSighting], bool]:
-    """Return what tells whether a task is wanted."""
+    """Return a predicate for the tasks that match a filter."""
     checks: list[Callable[[Any], bool]] = [
         partial(_is_one_of, attrgetter(field.removesuffix("s")), frozenset(values))
         for field in _PLURALS
@@ -124,7 +124,7 @@ def matcher(
 
 
 def bounds_of(wanted: TaskFilter) -> tuple[int, int]:
-    """Return the positions between which tasks are wanted, the second one not included."""
+    """Return the half-open range of positions that a filter selects."""
     first = 0 if wanted.since is None else first_position(wanted.since)
     end = POSITION_MAX if wanted.until is None else first_position(wanted.until)
     return first, end if wanted.cursor is None else min(end, wanted.cursor)

@@ -1,10 +1,11 @@
-"""Lists of tasks that several branches know, read page by page.
+"""Merges the tasks of several branches into one list, page by page.
 
 Laws:
 
-* a page ends where the first branch has more that it did not tell, so that none is left out;
-* of a task that several branches know, the latest that was heard is told, and its name by whoever
-  listened when a worker took it.
+* a page ends at the first position where some branch has more tasks than it returned, so that no
+  task is skipped;
+* if several branches know a task, the latest state is shown. Its name comes from the branch that
+  was listening when a worker received it.
 """
 
 from __future__ import annotations
@@ -20,11 +21,11 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting
 
-#: Tasks of one answer to another branch, and their bytes; it takes no more.
+#: Maximum number of tasks, and of bytes, that another branch accepts in one reply.
 PAGE_MAX: Final = 1_000
 BYTES_MAX: Final = 600_000
 
-#: What only the first events of a task tell.
+#: The fields that only the first events of a task contain.
 _TOLD_FIRST: Final = (
     *("name", "queue", "app", "instance", "sent_at", "received_at", "started_at"),
     *("url", "root", "parent", "group", "args", "kwargs"),
@@ -36,11 +37,11 @@ _decode = msgspec.msgpack.Decoder(tuple[TaskSighting, ...]).decode
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FoundTasks:
-    """What one branch found.
+    """The search result of one branch.
 
     Attributes:
-        packed: The tasks, the newest first. They are many, and to take each apart by the general
-            rules of calls would keep the hub from others.
+        packed: The tasks, the newest first. They are packed because the general codec of calls
+            would block the event loop on so many tasks.
     """
 
     packed: bytes
@@ -60,7 +61,7 @@ class TaskList:
 
 
 def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
-    """Return a task with what was known of it earlier, if its first events were missed."""
+    """Fill in a task's fields from an earlier record, if its first events were missed."""
     if task.name:
         return task
     told = {name: getattr(task, name) or getattr(earlier, name) for name in _TOLD_FIRST}
@@ -68,7 +69,7 @@ def completed(task: TaskSighting, earlier: TaskSighting) -> TaskSighting:
 
 
 def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
-    """Return tasks as they go to another branch, and as many as it takes."""
+    """Pack tasks for another branch, truncated to the size that it accepts."""
     packed = _encode(tasks)
     while len(packed) > BYTES_MAX:
         tasks, is_whole = tasks[: len(tasks) // 2], False
@@ -77,8 +78,8 @@ def found_tasks(tasks: Sequence[TaskSighting], *, is_whole: bool) -> FoundTasks:
 
 
 def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
-    """Return a page of the tasks that are wanted, of what several branches found."""
-    # Branches of earlier versions do not know these.
+    """Return one page of matching tasks from the results of several branches."""
+    # Branches of earlier versions do not know these filters, so apply them again.
     newer = TaskFilter(releases=wanted.releases, group=wanted.group)
     matches = matcher(newer, lambda _node: NOWHERE)
     latest: dict[str, tuple[int, TaskSighting]] = {}
@@ -87,7 +88,7 @@ def task_list(parts: Iterable[FoundTasks], wanted: TaskFilter) -> TaskList:
         try:
             tasks = _decode(part.packed)
         except msgspec.DecodeError:
-            continue  # a later version of the other branch says it in another way
+            continue  # the other branch has a later version with another format
         placed = [(position_of(task.at, task.uuid), task) for task in tasks]
         for position, task in placed:
             if not matches(task):

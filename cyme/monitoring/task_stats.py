@@ -1,11 +1,11 @@
-"""The ledger: what the events of a broker's workers come to, bounded however many there are.
+"""The ledger: statistics from the events of a broker's workers, in bounded memory.
 
 Laws:
 
-* nothing here is ever negative, whatever comes in whatever order, twice or not at all;
-* whatever users choose (names of tasks, queues, workers, exceptions) is counted by itself up to
-  a bound, and together as ``other`` beyond it;
-* what became of a task is counted once its queue is known, or ``WAIT_S`` later without: a count
+* no count is ever negative, even if events are reordered, duplicated or missing;
+* values that users choose (names of tasks, queues, workers, exceptions) are counted separately up
+  to a limit, and together as ``other`` beyond it;
+* a task's events are counted once its queue is known, or without a queue after ``WAIT_S``. A count
   never moves from one queue to another.
 """
 
@@ -37,45 +37,45 @@ QUEUES_MAX: Final = 200
 EXCEPTIONS_MAX: Final = 50
 WORKERS_MAX: Final = 2_000
 
-#: Counters in all; what comes then is counted with ``other`` for everything.
+#: Maximum number of counters. Further events are counted with ``other`` for every label.
 ROWS_MAX: Final = 20_000
 RUNTIME_ROWS_MAX: Final = 1_000
 
-#: Who sent a task is waited for so long to tell its queue, in seconds, and tasks that wait for it.
+#: Seconds to wait for a task's sender to report its queue, and the maximum number of such tasks.
 WAIT_S: Final = 1.0
 UNPLACED_MAX: Final = 5_000
 
 OTHER: Final = "other"
 UNKNOWN: Final = "unknown"
 
-#: The upper ends of runtimes that are counted together, in seconds; as celery-exporter has them,
-#: which are the default ones of prometheus_client.
+#: The histogram buckets for run times, in seconds. They are those of celery-exporter, which are the
+#: defaults of prometheus_client.
 RUNTIME_BUCKETS_S: Final = (
     *(0.005, 0.01, 0.025, 0.05, 0.075, 0.1, 0.25, 0.5, 0.75),
     *(1.0, 2.5, 5.0, 7.5, 10.0),
 )
 
-#: A worker that was silent for so many of its periods is down.
+#: A worker is down once it has been silent for this many of its heartbeat periods.
 PERIODS_MISSED_MAX: Final = 3.5
 PERIOD_S_DEFAULT: Final = 60.0
 
-#: Earlier processes of a worker that are remembered.
+#: Number of earlier processes of a worker that are remembered.
 PIDS_MAX: Final = 8
 
-#: What a worker counted is forgotten so long after it was heard of last, in seconds.
+#: A worker's counters are dropped this many seconds after its last event.
 WORKER_KEPT_S: Final = 3600.0
 
 
 @dataclass(frozen=True, slots=True)
 class TaskCount:
-    """How often something became of tasks of a name on a worker.
+    """The number of events of one kind, for one task name on one worker.
 
     Attributes:
-        name: The tasks' name; ``unknown`` where no event told it, ``other`` beyond the bound.
-        worker: Celery's node name of the worker; of a task that was sent, who sent it: the host of
-            a process that is no worker, whose own name is its number.
-        queue: The queue, empty where who sent the tasks does not tell.
-        count: How often since the ledger began; never falls.
+        name: The tasks' name; ``unknown`` if no event reported it, ``other`` beyond the limit.
+        worker: Celery's node name of the worker. For ``sent`` events it is the sender, or only the
+            host if the sender is not a worker, because its name contains its pid.
+        queue: The queue; empty if the sender does not report it.
+        count: The number since the ledger began. It never decreases.
     """
 
     name: str
@@ -91,8 +91,8 @@ class HeardWorker:
     """A worker as its events show it.
 
     Attributes:
-        is_heard: Whether it is up and tells of its tasks, as far as is known.
-        seen_at: When it was heard of last, seconds since 1970 UTC.
+        is_heard: Whether it is up and, as far as is known, sends task events.
+        seen_at: The time of its last event, in seconds since 1970 UTC.
     """
 
     node: str
@@ -110,9 +110,9 @@ class _Worker:
     period_s: float = PERIOD_S_DEFAULT
     heartbeat_at: float = 0.0
     release: str = ""
-    #: Whether it tells of its tasks; None as long as it has had none.
+    #: Whether it sends task events; None until it has had a task.
     tells: bool | None = None
-    #: The latest process of that name, since when it is known, and those before it.
+    #: The latest process with this node name, when it was first seen, and the earlier processes.
     pid: int | None = None
     pid_since: float = 0.0
     pids_before: tuple[int, ...] = ()
@@ -129,23 +129,23 @@ class _Worker:
         self.pid, self.tells = pid, None
 
 
-#: A retry keeps a broker busy for so long, in seconds.
+#: A broker counts as busy for this many seconds after a retry.
 _RETRIED_S: Final = 60.0
 
 #: The fields of a ``TaskCount`` before the count.
 _RowKey = tuple[str, str, str, TaskEventKind, str]
 
-#: How often it took how long, and how long it took altogether, by name and queue.
+#: Histograms of durations, by task name and queue.
 Durations = dict[tuple[str, str], Histogram]
 
 
 class TaskLedger:
-    """What one broker's events come to; ``now`` is always in seconds since 1970, UTC.
+    """The statistics of one broker's events. ``now`` is always in seconds since 1970 UTC.
 
     Attributes:
-        shed: Events that were left out, as there were too many; an estimate.
-        missed_at: When events may have been missed last, seconds since 1970 UTC.
-        waits: How long tasks waited from being sent to being started, where both is told.
+        shed: An estimate of the events that were dropped because there were too many.
+        missed_at: The last time that events may have been missed, in seconds since 1970 UTC.
+        waits: How long tasks waited from being sent to being started, if both times are reported.
     """
 
     def __init__(self) -> None:
@@ -159,25 +159,25 @@ class TaskLedger:
         self.runtimes: Durations = {}
         self.waits: Durations = {}
         self._series = TaskSeries()
-        #: Tasks whose queue nobody has told yet, and since when they wait for that. Who sends one
-        #: tells it, and a worker that is idle has often told that it took the task before.
+        #: Tasks whose queue is not reported yet, and when they began to wait for it. The sender
+        #: reports the queue, but an idle worker's ``received`` event often arrives first.
         self._unplaced: deque[tuple[float, SeenTask]] = deque()
         self._rows: dict[_RowKey, int] = {}
         self._workers: dict[str, _Worker] = {}
         self._labels: dict[str, dict[str, str]] = {}
 
-    # --- taking in ------------------------------------------------------------------------------
+    # --- recording ------------------------------------------------------------------------------
 
     def take(self, event: TaskEvent | WorkerEvent, now: float) -> SeenTask | None:
-        """Take in an event.
+        """Record an event.
 
         Returns:
-            What is known of its task now; None if it was of no task, or came before.
+            The updated task; None for a worker event or a duplicate.
         """
         self.events += 1
         while self._unplaced:
             since, late = self._unplaced[0]
-            # A clock that was set back makes nothing wait longer.
+            # A clock that was set back must not prolong the wait.
             if 0 <= now - since < WAIT_S and len(self._unplaced) <= UNPLACED_MAX:
                 break
             self._unplaced.popleft()
@@ -219,7 +219,7 @@ class TaskLedger:
             if event.kind is TaskEventKind.SUCCEEDED and event.runtime_s is not None:
                 _measure(self.runtimes, (name, queue), event.runtime_s)
             elif event.kind is TaskEventKind.STARTED and task.sent_at is not None:
-                # The clocks of who sent it and of who runs it may differ.
+                # The clocks of the sender and the worker may differ.
                 _measure(self.waits, (name, queue), max(0.0, event.at - task.sent_at))
 
     def _label(self, kind: str, value: str, most: int) -> str:
@@ -231,7 +231,7 @@ class TaskLedger:
     def _worker(self, node: str, now: float) -> _Worker:
         worker = self._workers.pop(node, None) or _Worker(now)
         worker.seen_at = now
-        self._workers[node] = worker  # the one heard of last is the last
+        self._workers[node] = worker  # keep the most recently seen worker last
         if len(self._workers) > WORKERS_MAX:
             del self._workers[next(iter(self._workers))]
         return worker
@@ -252,7 +252,7 @@ class TaskLedger:
                 worker.tells = False
 
     def _record_active(self, task: SeenTask, event: TaskEvent, now: float) -> None:
-        """Keep count of what a worker works on, until its next sign of life tells it anew."""
+        """Update a worker's count of active tasks, until its next heartbeat reports the count."""
         worker = self._worker(event.node, now)
         worker.online = worker.tells = True
         task.release = worker.release
@@ -269,7 +269,7 @@ class TaskLedger:
         task.active_on = ""
 
     def forget(self, now: float) -> None:
-        """Forget the workers that were not heard of for long, and what was counted of them."""
+        """Forget the workers that have long been silent, and their counters."""
         old = {node for node, each in self._workers.items() if now - each.seen_at > WORKER_KEPT_S}
         if not old:
             return
@@ -284,25 +284,25 @@ class TaskLedger:
                 self._labels.setdefault(kind, {})[value] = value
 
     def has_left(self, task: SeenTask, now: float) -> bool:
-        """Tell whether the worker is gone that had a task, as far as its events leave no doubt."""
+        """Return whether the events prove that the worker that had a task has ended."""
         worker = self._workers.get(task.worker)
         if worker is None:
             return False
-        # Where two workers share a name, a process that was replaced comes back.
+        # If two workers share a name, a pid that was replaced appears again.
         is_one = worker.pid not in worker.pids_before
         if worker.pid_since > task.heard_at + MARGIN_S and is_one:
             return True
         if not worker.is_silent(now):
             return False
-        if not worker.online:  # it took its leave, and may still finish what it runs
+        if not worker.online:  # it went offline, but may still finish its running tasks
             return task.kind is TaskEventKind.RECEIVED
         # A solo worker is silent as long as it runs a task.
         return worker.heartbeat_at > task.heard_at
 
-    # --- what it comes to -----------------------------------------------------------------------
+    # --- results --------------------------------------------------------------------------------
 
     def totals(self, now: float) -> TaskTotals:
-        """Return how tasks went within the last ten minutes."""
+        """Return the task totals of the last ten minutes."""
         return replace(
             self._series.totals(now),
             events=self.events,
@@ -312,7 +312,7 @@ class TaskLedger:
         )
 
     def is_busy(self, now: float) -> bool:
-        """Tell whether a worker runs a task, or a task ended or was retried in the last minute."""
+        """Return whether a task is running, or one ended or was retried in the last minute."""
         running = (each.active and each.online for each in self._workers.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
         return any(running) or self._series.totals(now).rate > 0 or any(retried)
@@ -321,16 +321,16 @@ class TaskLedger:
         return [TaskCount(*key, count) for key, count in self._rows.items()]
 
     def unplaced(self) -> Mapping[str, int]:
-        """Return how many tasks each worker took lately whose queue is still to be told.
+        """Return how many recently received tasks of each worker have no reported queue yet.
 
-        They are in no counter yet; the keys are node names.
+        They are not counted yet. The keys are node names.
         """
         waiting = {task.uuid: task.uncounted for _, task in self._unplaced}
         events = chain.from_iterable(waiting.values())
         return Counter(each.node for each in events if each.kind is TaskEventKind.RECEIVED)
 
     def workers(self, now: float) -> list[HeardWorker]:
-        """Return the workers that were heard of within the last hour."""
+        """Return the workers that sent an event within the last hour."""
         return [
             HeardWorker(
                 node=node,
@@ -346,7 +346,8 @@ class TaskLedger:
 def _who(event: TaskEvent) -> str:
     """Return the name that an event is counted by.
 
-    A process that sends tasks and is no worker is ``gen<pid>@<host>``: there are ever new ones.
+    A sender that is not a worker is named ``gen<pid>@<host>``. Such names keep changing, so it is
+    counted by its host.
     """
     name, at, host = event.node.partition("@")
     is_process = at and name.startswith("gen") and name[3:].isdecimal()

@@ -1,4 +1,4 @@
-"""What is known of tasks: the ledgers of this branch, and what goes to and from the others."""
+"""Task monitoring on one branch: its ledgers, and the exchange with other branches."""
 
 from __future__ import annotations
 
@@ -33,10 +33,10 @@ from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
 
-#: Sent tasks that wait to be told of; the oldest go first.
+#: Maximum number of sent tasks that wait to be reported. The oldest are dropped first.
 WAITING_MAX: Final = 2_000
 
-#: Sent tasks that are told of in one call.
+#: Maximum number of sent tasks that one call reports.
 TOLD_MAX: Final = 500
 
 CALL_TIMEOUT_S: Final = 2.0
@@ -47,9 +47,9 @@ def _position(task: SeenTask | TaskSighting) -> int:
 
 
 class SentTasks(PeriodicTask):
-    """What this branch has sent, told to the branch that collects for the broker.
+    """Reports the tasks that this branch has sent to the broker's event leader.
 
-    No event goes over the broker for it: that would cost each task a second message there.
+    It sends no event through the broker, because that would cost a second message for each task.
     """
 
     def __init__(self, collecting: Collecting, members: Members, branch_id: str) -> None:
@@ -60,7 +60,7 @@ class SentTasks(PeriodicTask):
         self._waiting: deque[tuple[BranchId, SentTask]] = deque(maxlen=WAITING_MAX)
 
     def note(self, sent: SentTask, leader: BranchId | None) -> None:
-        """Tell of a task soon, or enter it at once where this branch collects; never waits."""
+        """Queue a task for reporting, or record it at once if this branch leads. Never waits."""
         if leader == self._branch_id:
             self._collecting.enter(sent.broker, sent.as_event(f"cyme@{self._branch_id}"))
         elif leader is not None and self.is_running:
@@ -82,11 +82,11 @@ class SentTasks(PeriodicTask):
 
 
 class TaskMonitor:
-    """What this branch knows of tasks; ``cyme.controller.task_reports`` asks the whole cluster.
+    """The tasks that this branch knows. ``cyme.controller.task_reports`` asks the whole cluster.
 
     Args:
-        feed: Where events of tasks go that somebody watches at this branch.
-        history: Writes down what became of tasks; None where only the latest are remembered.
+        feed: Receives the task events that clients of this branch watch.
+        history: Writes the task history. With None, only recent tasks are kept.
     """
 
     def __init__(
@@ -152,11 +152,11 @@ class TaskMonitor:
             part.stop(timeout_s)
 
     def follow(self, follower: TaskFollower) -> None:
-        """Have somebody told of every event of a task that this branch collects."""
+        """Register a callback for every task event that this branch collects."""
         self._followers.append(follower)
 
     def _shows_arguments(self, node: str) -> bool:
-        """Tell whether the arguments of a worker's tasks may be seen."""
+        """Return whether the arguments of a worker's tasks may be shown."""
         place = self.place_of(node)
         records = (self._records.instance(place.instance or ""), self._records.app(place.app or ""))
         told = (record.spec.show_arguments for record in records if record is not None)
@@ -170,7 +170,7 @@ class TaskMonitor:
     def note_sent(
         self, broker: Broker, *, uuid: str, name: str, app: str, queue: str, url: str
     ) -> None:
-        """Tell whoever collects that this branch has sent a task; never waits."""
+        """Report to the event leader that this branch has sent a task. Never waits."""
         sent = SentTask(
             broker=broker_key(broker),
             uuid=uuid,
@@ -183,7 +183,7 @@ class TaskMonitor:
         self.note_all_sent(broker, [sent])
 
     def note_all_sent(self, broker: Broker, tasks: Iterable[SentTask]) -> None:
-        """Tell the same of several tasks that were sent by one broker."""
+        """Report several tasks that were sent through one broker, like ``note_sent``."""
         leader = self.collecting.leader(broker)
         for sent in tasks:
             self._sent.note(sent, leader)
@@ -192,7 +192,7 @@ class TaskMonitor:
         self.collecting.enter(sent.broker, sent.as_event(f"cyme@{by}"))
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
-        """Return the tasks that this branch knows and are wanted, the newest first."""
+        """Return the matching tasks that this branch knows, the newest first."""
         known = self._newer_than_written()
         latest = nlargest(limit, filter(matcher(wanted, self.place_of), known.values()), _position)
         written = self._written(wanted, limit, known.keys(), timeout_s=timeout_s)
@@ -208,7 +208,7 @@ class TaskMonitor:
     def _newer_than_written(self) -> dict[str, SeenTask]:
         ledgers = self.collecting.ledgers().values()
         heard = chain.from_iterable(ledger.recents for ledger in ledgers)
-        if self.history.is_well:  # it has the others as they are
+        if self.history.is_well:  # the file has the current state of the other tasks
             waiting = (task for task in heard if task.waits_again)
             heard = chain(self.history.unwritten(), waiting)
         return {task.uuid: task for task in heard}
@@ -216,7 +216,7 @@ class TaskMonitor:
     def _written(
         self, wanted: TaskFilter, limit: int, known: Set[str], *, timeout_s: float
     ) -> list[TaskSighting]:
-        """Return what was written, but for tasks of which more is known: that is out of date."""
+        """Return the written tasks, except those in ``known``, whose rows are outdated."""
         found: list[TaskSighting] = []
         deadline = self._clock.monotonic() + timeout_s
         while True:
@@ -229,18 +229,19 @@ class TaskMonitor:
             wanted = replace(wanted, cursor=position_of(last.at, last.uuid))
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return all that this branch knows of tasks; those that it does not know are left out."""
+        """Return the full records of tasks. Tasks that this branch does not know are left out."""
         known = {task.uuid: task for task in self.history.find(uuids, timeout_s=timeout_s)}
         for ledger in self.collecting.ledgers().values():
             for seen in filter(None, map(ledger.recents.find, uuids)):
                 told, written = self.told(seen), known.get(seen.uuid)
-                # Of two that are as new the written one tells more; its moment is a rounded one.
+                # On a tie the written record wins, because it has more fields. Its time is rounded,
+                # so compare positions.
                 if written is None or first_position(written.at) < first_position(told.at):
                     known[seen.uuid] = told
         return list(known.values())
 
     def seen(self, uuid: str) -> SeenTask | None:
-        """Return what was heard of a task lately; never waits."""
+        """Return a recent task from memory. Never waits."""
         found = (ledger.recents.find(uuid) for ledger in self.collecting.ledgers().values())
         return next((task for task in found if task is not None), None)
 
@@ -249,9 +250,9 @@ class TaskMonitor:
         return task.sighting(app=place.app, instance=place.instance)
 
     def place_of(self, node: str) -> WorkerPlace:
-        """Return whose a worker is, by its node name."""
+        """Return the instance, app and branch of a worker, by its node name."""
         name, _, branch = node.partition("@")
-        if name == "cyme":  # a branch that sends
+        if name == "cyme":  # a branch as the sender of a task
             return WorkerPlace(branch=branch)
         instance = self._records.instance_or_tombstone(name)
         if instance is None:

@@ -13,14 +13,14 @@ from cyme.monitoring.vitals import TaskTotals
 STEP_S: Final = 10
 STEPS: Final = 60
 
-#: Rates are those of so many steps, the one that is under way included.
+#: Rates cover this many steps, including the current one.
 RATE_STEPS: Final = 6
 
 _SUCCEEDED, _FAILED = TaskEventKind.SUCCEEDED, TaskEventKind.FAILED
 
 
 class TaskSeries:
-    """Counts of what became of tasks, by the step in which it was heard of; old steps go.
+    """Counts task events by the step in which they arrived, and drops old steps.
 
     ``now`` is in seconds since 1970, UTC.
     """
@@ -31,7 +31,7 @@ class TaskSeries:
     def note(self, kind: TaskEventKind, now: float) -> None:
         step = int(now // STEP_S)
         if step not in self._steps:
-            # A clock that was set anew leaves no more behind than it makes.
+            # Drop distant steps in both directions, so that a clock change leaves none behind.
             self._steps = {at: old for at, old in self._steps.items() if abs(step - at) < STEPS}
             self._steps[step] = Counter()
         self._steps[step][kind] += 1
@@ -56,7 +56,7 @@ class TaskSeries:
 
 
 def merged_totals(parts: Iterable[TaskTotals]) -> TaskTotals:
-    """Return what several collectors know together."""
+    """Add up the totals of several event leaders."""
     known = list(parts)
     succeeded: Counter[int] = Counter()
     failed: Counter[int] = Counter()

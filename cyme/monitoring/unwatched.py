@@ -1,4 +1,4 @@
-"""Queues that nobody watches: for a branch that is not in service."""
+"""A stand-in for the queue monitor, for a branch that is not running."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cyme.monitoring.vitals import QueueVitals
 
 
 class Unwatched:
-    """Knows of no queue, and refuses to ask for one."""
+    """Knows no queues, and refuses requests about a queue."""
 
     def rows(self) -> tuple[QueueVitals, ...]:
         return ()

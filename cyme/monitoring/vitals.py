@@ -1,6 +1,6 @@
-"""How branches, instances, queues and tasks do: plain values, as branches tell each other.
+"""The figures of branches, instances, queues and tasks: plain values that branches exchange.
 
-None stands for what is not known; it is never 0.
+An unknown value is None, never 0.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ class ProcessMemory:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class InstanceVitals:
-    """What an instance's worker takes of its machine, and how busy it is.
+    """The resource usage of an instance's worker, and how busy it is.
 
     Attributes:
-        cpu: Processors that it used lately, all its processes together: 1.0 is one whole
-            processor. None until it was looked at twice.
-        memory_bytes: The resident memory of all its processes together. What they share, as the
-            children of a prefork pool do, counts once for each. None until it was read.
+        cpu: The recent CPU usage of all its processes together; 1.0 is one whole processor. None
+            until it was sampled twice.
+        memory_bytes: The resident memory of all its processes together. Shared memory, as in a
+            prefork pool, counts once for each process. None until it was read.
         earlier_workers: How many earlier workers still finish their tasks. Their memory and their
             processes are included.
         proportional_bytes: The memory of the present worker with shared pages counted once (PSS).
@@ -56,7 +56,7 @@ class InstanceVitals:
 def with_earlier_workers(
     instances: Iterable[InstanceVitals], earlier: Iterable[EarlierWorker]
 ) -> dict[str, InstanceVitals]:
-    """Return the vitals of instances by their names, with what their earlier workers take."""
+    """Return the vitals of instances by name, including the usage of their earlier workers."""
     found = {each.name: each for each in instances}
     for worker in earlier:
         if (vitals := found.get(worker.instance)) is not None:  # it may have been deleted
@@ -71,17 +71,17 @@ def with_earlier_workers(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueVitals:
-    """What waits in a queue, and what comes and goes.
+    """The depth and the rates of a queue.
 
     Attributes:
-        broker: Where it is: the URL, its password masked.
+        broker: The URL of its broker, with the password masked.
         depth: The messages in the queue itself.
         reserved: The tasks of the queue that workers have taken and not begun.
         age_s: How long ago these figures were read, in seconds.
         is_growing: Whether the depth has risen for a while; a single burst does not count.
-        oldest_s: How long the message that waits longest has waited, in seconds.
-        in_rate: Messages that came, per second, lately; ``out_rate`` has those that went.
-        error: Why the rest is not known, in words; empty if it is.
+        oldest_s: The age of the oldest message, in seconds.
+        in_rate: Recent incoming messages per second; ``out_rate`` has the outgoing ones.
+        error: Why the figures are not known; empty if they are.
     """
 
     app: str
@@ -105,19 +105,19 @@ class QueueVitals:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskTotals:
-    """How tasks went lately, as their events tell.
+    """The recent totals of tasks, according to their events.
 
     Attributes:
-        rate: Tasks that ended, well or not, per second over the last minute.
+        rate: Tasks that succeeded or failed, per second over the last minute.
         succeeded: Tasks that succeeded within the ten minutes of ``series``.
         series: For each ten seconds, the oldest first, when they began (seconds since 1970 UTC),
             how many tasks succeeded and how many failed.
-        events: Events that were taken in since the collector began.
-        shed: Events that were left out since then, as there were too many; an estimate, as they
-            were not read.
-        unreadable: Messages since then that were no events.
-        interruptions: How often since then the connection to the broker was lost, and whatever
-            was sent meanwhile with it.
+        events: Events that were recorded since the collector began.
+        shed: Events that were dropped since then because there were too many. It is an estimate,
+            because they were not read.
+        unreadable: Messages since then that were not events.
+        interruptions: How often since then the connection to the broker was lost. The events sent
+            meanwhile are lost too.
     """
 
     rate: float = 0.0
@@ -137,30 +137,30 @@ NO_TASKS = TaskTotals()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskSighting:
-    """What is known of a task by its events; neither its arguments nor its result.
+    """A task as its events show it. It never contains the task's result.
 
     Attributes:
-        name: Its name; empty if the event that tells it was not seen.
+        name: Its name; empty if no event with the name was seen.
         app: The app of the instance, or the one that the task was queued through; None if it is
             not known.
-        instance: The instance that has it, or had it last; None if none took it yet, or a worker
-            did that is none of the cluster's instances.
+        instance: The instance that has it, or had it last; None if none took it yet, or if an
+            unmanaged worker did.
         worker: Celery's node name of the worker that has it, or had it last; empty if none took
             it yet.
-        queue: The queue that it was sent to; None if who sent it did not tell.
-        state: Celery's word for where it stands: ``PENDING``, ``RECEIVED``, ``STARTED``,
-            ``SUCCESS``, ``FAILURE``, ``RETRY``, ``REVOKED`` or ``REJECTED``.
-        at: When the latest was heard of it, seconds since 1970 UTC, as the moments below.
+        queue: The queue that it was sent to; None if the sender did not report it.
+        state: Celery's name for its state (``PENDING``, ``RECEIVED``, ``STARTED``, ``SUCCESS``,
+            ``FAILURE``, ``RETRY``, ``REVOKED`` or ``REJECTED``), or ``LOST``.
+        at: The time of its latest event. All times are seconds since 1970 UTC.
         runtime_s: How long it ran, in seconds, once it has succeeded.
-        exception: What it failed with, or is tried again because of, cut short.
-        url: Of a queued URL: what is requested, without its query, user and password.
+        exception: The exception of its failure or retry, truncated.
+        url: For a queued URL, the requested URL without its query, user and password.
         root: The first task of the workflow that it belongs to; None if that is itself.
         parent: The task that sent it, or that it follows in a chain.
-        release: Which release of the code its worker runs, where that tells.
+        release: Which release of the code its worker runs, if the worker reports that.
         place: The call in the application's code in which it failed.
-        traceback: Where it failed. This and the arguments are told where one task is asked for.
-        args: Its positional arguments, cut short as Celery's events tell them; None unless the
-            settings of its app let them be shown.
+        traceback: Where it failed. This and the arguments are set only in a lookup by id.
+        args: Its positional arguments, truncated as in Celery's events. None unless its app's
+            settings allow showing them.
     """
 
     uuid: str
@@ -191,7 +191,7 @@ class TaskSighting:
 
     @property
     def waited_s(self) -> float | None:
-        """How long it waited to be started since it was sent or, if nobody told, received."""
+        """Seconds from sending to its start, or from its receipt if the sending time is unknown."""
         since = self.received_at if self.sent_at is None else self.sent_at
         if since is None or self.started_at is None:
             return None
@@ -200,12 +200,12 @@ class TaskSighting:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchShare:
-    """What one branch tells of how things do.
+    """One branch's part of the cluster's vitals.
 
     Attributes:
-        queues: How the queues do on the brokers that it collects for all.
-        tasks: How the tasks went whose events it collects, or collected lately.
-        busy: On how many tasks the workers work whose events it collects, by their node names.
+        queues: The queues on the brokers for which it is the event leader.
+        tasks: The totals of the tasks whose events it collects or recently collected.
+        busy: The number of active tasks of each worker whose events it collects, by node name.
         newer_alerts: Alerts of the ``NEWER_KINDS``; an older release ignores this field.
     """
 
@@ -221,11 +221,11 @@ class BranchShare:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchFigures:
-    """What a branch knows by itself of what is its own.
+    """The figures that a branch has about itself, without asking other branches.
 
     Attributes:
         states: How many instances that it owns are in each state.
-        fenced: Whether it may not act, as it does not know yet what it owns.
+        fenced: Whether it may not act because it does not know yet which instances it owns.
     """
 
     branch: BranchVitals
@@ -239,12 +239,12 @@ class BranchFigures:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterVitals:
-    """How everything does, as far as branches told in time.
+    """The vitals of the whole cluster, from the branches that answered in time.
 
     Attributes:
         as_of: When it was gathered, seconds since 1970 UTC.
-        alerts: What somebody should look at, the gravest first and then the newest.
-        missing: The branches that did not tell; nothing is said of what is theirs.
+        alerts: The open alerts, sorted by severity and then the newest first.
+        missing: The branches that did not answer. Their figures are left out.
     """
 
     as_of: float

@@ -1,8 +1,8 @@
-"""What the tasks around a task tell of it: what it sent, and how far its group is.
+"""The relatives of a task: the tasks that it sent, and the progress of its group.
 
-Events name the parent of a task and the first task of all, its root, and those of workers that
-Cyme has started name its group. What a task sends together has one parent, so that counts where no
-group is known.
+Events name a task's parent and the first task of its workflow, the root. Events of workers that
+Cyme started also name its group. Tasks that are sent together have the same parent, so the parent
+is used if no group is known.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from cyme.monitoring.vitals import TaskSighting
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Progress:
-    """How far several tasks are.
+    """The progress of several tasks.
 
     Attributes:
-        failed: How many are over and did not succeed.
+        failed: How many have ended without success.
     """
 
     total: int = 0
@@ -28,13 +28,13 @@ class Progress:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Relatives:
-    """The tasks around a task.
+    """The tasks that are related to a task.
 
     Attributes:
         children: The tasks that it sent, or that follow it in a chain, the oldest first.
-        siblings: How far its group is, or the tasks with the same parent, itself among them; None
-            without any.
-        workflow: How far all are that have the same root.
+        siblings: The progress of its group, or of the tasks with the same parent, including itself.
+            None if it has neither a group nor a parent.
+        workflow: The progress of all tasks with the same root.
     """
 
     children: tuple[TaskSighting, ...]

@@ -1,1 +1,1 @@
-"""Alerts: looks for trouble, tells of it, and brings it to the targets that the operator named."""
+"""Alerts: detects problems, and reports them to the targets that the operator configured."""

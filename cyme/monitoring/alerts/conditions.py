@@ -1,8 +1,8 @@
-"""What is seen at one moment, and who tells of it.
+"""The alert conditions that are true at one moment, and which branch reports each.
 
-Exactly one branch tells of each: the owner of its instances and its database, the collector of a
-broker of that and of its queues, and of a branch that failed the first of the living by a
-rendezvous hash.
+Exactly one branch reports each condition. A branch reports its own instances and its database. The
+event leader of a broker reports the broker and its queues. A failed branch is reported by the first
+living branch in a rendezvous hash.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from cyme.monitoring.leader import LEADING, leader_of
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
 
-#: A queue is not deep any more once it holds less than this part of its threshold.
+#: A queue stops being deep when its depth falls to this fraction of its threshold.
 SHALLOW_PART: Final = 0.8
 
 #: A release that failed is an alert for this long, in seconds, unless another release follows.
@@ -46,11 +46,11 @@ _BY_OWNER: Final = {*OF_INSTANCES.values(), AlertKind.BEAT_DOUBLED, AlertKind.ME
 
 @dataclass(frozen=True, slots=True)
 class Thresholds:
-    """How many messages a queue may hold.
+    """The queue depths above which an alert fires.
 
     Attributes:
-        depth: Any queue; 0 for any number.
-        by_queue: Queues of these names, instead.
+        depth: The default threshold; 0 for no limit.
+        by_queue: Overrides the default, by queue name.
     """
 
     depth: int = 10_000
@@ -62,14 +62,14 @@ class Thresholds:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class AlertSources:
-    """Where trouble is seen.
+    """The sources of alert conditions.
 
     Attributes:
-        trouble_of: Tells what keeps one from doing its work, in words; empty if nothing does.
-        schedules: Returns what is wrong with the schedules that this branch looks at.
-        is_schedule_known: Tells whether all else is well with one, as far as that kind goes.
-        memory_growth_of: Returns how the memory of a worker grows; empty unless it does steadily.
-        clock_fault: Returns how the clock here differs from those of others; empty if it does not.
+        trouble_of: Returns why an instance cannot do its work, or an empty string.
+        schedules: Returns the conditions of the schedules that this branch watches.
+        is_schedule_known: Returns whether enough is known to rule out that alert for a schedule.
+        memory_growth_of: Describes a worker's memory growth; empty unless the growth is steady.
+        clock_fault: Describes how this branch's clock differs from others; empty if it does not.
         diagnosed: Returns the conditions of the latest diagnosis; None before the first.
     """
 
@@ -93,10 +93,10 @@ class AlertSources:
 
 
 class Observed:
-    """What is seen at one moment.
+    """A snapshot of the alert conditions.
 
     Args:
-        is_open: Tells whether an alert was told and is not over.
+        is_open: Returns whether an alert has fired and is not resolved.
     """
 
     def __init__(self, sources: AlertSources, is_open: Callable[[AlertKey], bool]) -> None:
@@ -106,8 +106,8 @@ class Observed:
         self._me = sources.records.branch_id
         self._branches = {info.id: info for info in sources.members.view().branches}
         self._rows = {(row.app, row.name): row for row in sources.queues()}
-        # Of one URL that applications reach in several ways, one that works counts; of several
-        # logins one that is refused does.
+        # If applications reach one URL in several ways, a way that works counts. If a broker has
+        # several logins, a refused login counts.
         views = sorted(sources.brokers.views(), key=lambda each: each[1].up is not False)
         logins = {broker.url: (broker, view) for broker, view in views}
         self._brokers = {
@@ -116,7 +116,7 @@ class Observed:
         }
 
     def conditions(self) -> Iterator[Condition]:
-        """Return all that holds and is this branch's to tell."""
+        """Yield the true conditions that this branch must report."""
         yield from self._sources.diagnosed() or ()
         yield from self._of_applications()
         yield from self._of_releases()
@@ -130,7 +130,7 @@ class Observed:
         yield from self._of_clock()
 
     def unseen(self, key: AlertKey) -> Unseen:
-        """Say why something is not among the conditions."""
+        """Return why a key is not among the conditions."""
         subject, app = key.subject, self._records.app(key.app or "")
         is_mine = True
         is_known = key.kind not in DIAGNOSED or self._sources.diagnosed() is not None
@@ -190,7 +190,7 @@ class Observed:
             if kind := OF_INSTANCES.get(status.state):
                 yield Condition(AlertKey(kind, name, app), status.reason, status.since or None)
             elif trouble := self._sources.trouble_of(name):
-                # It is one trouble with that of being given up, which it may come to.
+                # Use the key of a disabled instance, because this problem may lead to that.
                 yield Condition(AlertKey(AlertKind.INSTANCE_DISABLED, name, app), trouble)
             if reason := self._why_beat_doubled(instance):
                 yield Condition(AlertKey(AlertKind.BEAT_DOUBLED, name, app), reason)
@@ -198,7 +198,7 @@ class Observed:
                 yield Condition(AlertKey(AlertKind.MEMORY_GROWING, name, app), reason)
 
     def _why_beat_doubled(self, instance: Instance) -> str:
-        """Say why the beat that an instance runs is one too many; nothing if it is not."""
+        """Return why an instance's beat is a duplicate, or an empty string."""
         app = self._records.app(instance.app)
         if not _runs_beat(instance, app):
             return ""
@@ -219,14 +219,14 @@ class Observed:
                     AlertKey(AlertKind.BRANCH_FAILED, info.id),
                     f"branch {info.id} has been silent for {info.heard_s:.0f} s",
                     info.since or None,
-                    # Once it is back it speaks of itself anew, so this life fails only once.
+                    # A branch that returns has a new incarnation, so this value is unique.
                     occurrence=f"{info.boot}.{info.incarnation}",
                 )
 
     def _tells_of(self, branch: str) -> bool:
-        """Tell whether this branch is the one to say that another has failed, and that it is back.
+        """Return whether this branch reports the failure and the return of another branch.
 
-        The other one does not know of it.
+        That branch is not a candidate, because it does not know of its failure.
         """
         others = [info for info in self._branches.values() if info.id != branch]
         return leader_of(f"branch {branch}", others) == self._me
@@ -247,8 +247,8 @@ class Observed:
                         f"{most:.0f}"
                     )
                 yield Condition(deep, reason)
-            # Redis counts no consumers; messages that go tell of workers that Cyme does not manage.
-            # RabbitMQ does, and where nobody consumes messages may expire.
+            # Redis does not count consumers, so outgoing messages indicate unmanaged workers.
+            # RabbitMQ counts them, and its messages may leave by expiring without any consumer.
             if row.consumers == 0 and (Broker(row.broker).is_amqp or not row.out_rate):
                 reason = f"{waiting}, and no worker consumes from the queue"
                 yield Condition(AlertKey(AlertKind.QUEUE_UNCONSUMED, row.name, row.app), reason)

@@ -1,11 +1,11 @@
-"""Alerts outlive the branch that told of them: the others have copies, and one of them ends them.
+"""Copies open alerts to other branches, so that one of them can resolve them if a branch is lost.
 
 Laws:
 
-* a branch gives its open alerts to the others when they change, and to each branch that comes;
-* when it has been away for ``AWAY_S``, one of those that have copies says that they are over; what
-  still holds is told by whoever sees it now, by another id;
-* a branch that is back hears what was ended meanwhile, and tells anew what still holds.
+* a branch sends its open alerts to the others when they change, and to each branch that joins;
+* when a branch has been away for ``AWAY_S``, one branch with copies resolves its alerts. If a
+  condition is still true, the branch that now observes it fires a new alert with another id;
+* a branch that returns learns which alerts were resolved, and fires again those that still apply.
 """
 
 from __future__ import annotations
@@ -26,29 +26,28 @@ from cyme.monitoring.leader import leader_of
 
 logger = logging.getLogger(__name__)
 
-#: The alerts of a branch are ended when it has been away for so long, in seconds: most restarts
-#: are quicker.
+#: Seconds that a branch must be away before its alerts are resolved. Most restarts are quicker.
 AWAY_S: Final = 300.0
 
-#: Of one branch so many alerts are copied, the gravest, and so much of each reason, in characters:
-#: all must fit into one message.
+#: Maximum number of copied alerts per branch (the most severe), and maximum characters of each
+#: reason. All copies must fit into one message.
 COPIED_MAX: Final = 1_000
 REASON_CHARS_MAX: Final = 200
 
-#: So many branches are given them at a time, and all have so long to take them, in seconds.
+#: Maximum number of concurrent calls that send copies, and the seconds that all of them may take.
 AT_ONCE_MAX: Final = 16
 GIVE_S: Final = 2.0
 
 #: A branch from one start to the next.
 _Life = tuple[BranchId, int]
 
-#: The ids of open alerts, and how often their branch had spoken of itself: it does anew whenever
-#: others have held it to have failed, be it that it was cut off or stood still.
+#: The ids of open alerts, and their branch's incarnation. The incarnation grows whenever others
+#: have declared the branch failed, after a partition or a stall.
 _Given = tuple[frozenset[str], int]
 
 
 class AlertCopies:
-    """The open alerts of other branches, and what these have of those of this one."""
+    """Keeps other branches' open alerts, and tracks which branches have this branch's alerts."""
 
     def __init__(self, members: Members, here: BranchId) -> None:
         self._members = members
@@ -57,7 +56,7 @@ class AlertCopies:
         self._kept: dict[BranchId, tuple[Sequence[Alert], frozenset[_Life]]] = {}
 
     def give(self, alerts: Sequence[Alert]) -> set[str]:
-        """Give the open alerts to all that lack them; return the ids that were ended elsewhere."""
+        """Send open alerts to the branches that lack them; return the ids resolved elsewhere."""
         copied = tuple(
             replace(alert, reason=alert.reason[:REASON_CHARS_MAX]) for alert in alerts[:COPIED_MAX]
         )
@@ -95,11 +94,11 @@ class AlertCopies:
         return send(tuple(each for each in alerts if each.kind not in NEWER_KINDS))
 
     def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> None:
-        """Keep the open alerts of another branch, in place of those that it gave before."""
+        """Store the open alerts of another branch, replacing its earlier ones."""
         self._kept[branch] = (alerts, self._present())
 
     def left_behind(self) -> Iterator[Alert]:
-        """Yield the alerts that this branch is to end, once: their own branch is away."""
+        """Yield, once each, the alerts of absent branches that this branch must resolve."""
         for branch in [each for each in self._kept if self._is_away(each)]:
             alerts, holders = self._kept.pop(branch)
             able = [info for info in self._branches() if (info.id, info.boot) in holders]
@@ -111,7 +110,7 @@ class AlertCopies:
         return info is None or (info.is_absent and info.heard_s >= AWAY_S)
 
     def _is_told_elsewhere(self, alert: Alert) -> bool:
-        """Tell whether another branch tells of it now, by the same id."""
+        """Return whether another branch now reports the alert with the same id."""
         info = self._members.info(alert.subject) if alert.is_shared else None
         return info is not None and info.state is BranchState.FAILED
 

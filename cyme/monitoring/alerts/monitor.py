@@ -1,4 +1,4 @@
-"""Looks every few seconds for trouble that is this branch's to tell of, and tells it."""
+"""Checks this branch's alert conditions every few seconds, and sends the alerts."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PERIOD_S: Final = 5.0
 
 
 class AlertMonitor(PeriodicTask):
-    """Looks for trouble, and tells of it."""
+    """Checks the conditions, and fires and resolves alerts."""
 
     def __init__(
         self,
@@ -53,19 +53,19 @@ class AlertMonitor(PeriodicTask):
         super().start()
 
     def stop(self, timeout_s: float) -> None:
-        """Look no more; what is to be told has ``timeout_s`` seconds to arrive."""
+        """Stop checking. Waiting alerts have ``timeout_s`` seconds to be delivered."""
         super().stop(timeout_s)
         self._targets.stop(timeout_s)
 
     def resume(self) -> None:
-        """Go on with what an earlier life of this branch told, so that it is over some time."""
+        """Resume the open alerts from before a restart, so that they are eventually resolved."""
         told = EventFilter(kinds=("alert.*",), branches=(self._me,))
         open_alerts: dict[object, Alert] = {}
         for event in self._journal.find(told, ALERTS_MAX):
             kind, alert_id = event.data.get("alert"), str(event.data.get("id"))
             if event.kind == f"alert.{AlertState.RESOLVED}":
                 open_alerts.pop(alert_id, None)
-            elif kind in tuple(AlertKind):  # a later version may know more
+            elif kind in tuple(AlertKind):  # a later version may have more kinds
                 open_alerts[alert_id] = Alert(
                     id=alert_id,
                     kind=AlertKind(str(kind)),
@@ -77,11 +77,11 @@ class AlertMonitor(PeriodicTask):
         self._book.resume(open_alerts.values(), self._sources.clock.monotonic())
 
     def firing(self) -> tuple[Alert, ...]:
-        """Return the trouble that this branch told of and that is not over, the gravest first."""
+        """Return this branch's open alerts, the most severe first."""
         return self._book.firing()
 
     def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> tuple[str, ...]:
-        """Keep the open alerts of another branch; return the ids of those that were ended here."""
+        """Store another branch's open alerts; return the ids of those that were resolved here."""
         self._copies.keep(branch, alerts)
         if not alerts:
             return ()
@@ -90,7 +90,7 @@ class AlertMonitor(PeriodicTask):
         return tuple(alert.id for alert in alerts if alert.id in ended)
 
     def poll(self) -> None:
-        self._share()  # what was ended while this branch was away is not to be told again
+        self._share()  # first, so that alerts resolved during an absence are not sent again
         clock = self._sources.clock
         observed = Observed(self._sources, self._book.is_open)
         conditions = [*observed.conditions(), *self._undelivered()]
@@ -105,7 +105,7 @@ class AlertMonitor(PeriodicTask):
             yield Condition(AlertKey(AlertKind.ALERT_UNDELIVERED, name), reason)
 
     def _share(self) -> None:
-        """Let others have copies of what is open, and end what they ended."""
+        """Copy the open alerts to other branches, and resolve those that they have resolved."""
         self._tell(self._book.end(self._copies.give(self._book.firing())))
 
     def _tell(self, notices: Iterable[Notice]) -> None:
@@ -142,5 +142,5 @@ def _moment(seconds: float) -> str:
 
 
 def _seconds(moment: object) -> float | None:
-    """Return what ``_moment`` was given; None where an earlier version left that out."""
+    """Parse the result of ``_moment``. Returns None if an earlier version omitted the value."""
     return datetime.fromisoformat(moment).timestamp() if isinstance(moment, str) else None

@@ -1,18 +1,20 @@
-"""Alerts: what somebody should look at, when it is said, and when it is said to be over.
+"""Decides when an alert fires and when it is resolved.
 
-Who looks says what holds at a moment (``Condition``); the book decides what of it is told.
+The caller passes the conditions that are true at a moment (``Condition``). ``AlertBook`` returns
+the notices to send.
 
 Laws:
 
-* something is told once it has held for as long as its kind asks, and is over once it has not
-  held for as long;
-* every notice that something is over follows one that it began, and has the same id;
-* what comes back again and again is told at ever longer intervals;
-* what is not known at a moment changes nothing;
-* what another branch tells of by now is over under its id here;
-* what another branch ended is over, and told anew by another id if it still holds;
-* what every branch sees alike has the same id whoever tells of it: that is then forgotten without
-  a word, as the other branch ends it.
+* an alert fires once its condition has been true for a delay, and is resolved once it has been
+  false for a delay. Each kind has its own delays;
+* every resolved notice follows a firing notice with the same id;
+* a flapping condition is reported at growing intervals;
+* a condition whose state is unknown changes nothing;
+* when another branch takes over a condition, this branch resolves its own alert;
+* an alert that another branch resolved stays resolved. If its condition is still true, a new alert
+  fires with another id;
+* a condition that all branches see alike has the same id on every branch. When another branch takes
+  it over, this branch drops it without a notice, because the other branch will resolve it.
 """
 
 from __future__ import annotations
@@ -25,24 +27,24 @@ from typing import Final
 
 from cyme.lazy_dataclasses import dataclass
 
-#: Alerts that a branch knows at a time; what is more is not told.
+#: Maximum number of alerts that a branch tracks. Further conditions are not reported.
 ALERTS_MAX: Final = 10_000
 
-#: What comes back within so long after it held is the same trouble, in seconds.
+#: A condition that returns within this many seconds counts as flapping.
 FLAP_S: Final = 1_800.0
 
-#: It is waited at most so many times longer until such trouble is over.
+#: Flapping multiplies the delay before an alert is resolved by at most this factor.
 FLAP_FACTOR_MAX: Final = 16
 
-#: After a restart it is waited so much longer until trouble is over, in seconds: that a branch has
-#: failed takes a while to be seen again.
+#: Extra seconds before an alert is resolved after a restart, because it takes a while to detect a
+#: failed branch again.
 _SEEN_AGAIN_S: Final = 30.0
 
 _ID_CHARS: Final = 32
 
 
 class AlertKind(StrEnum):
-    """What an alert is about; its subject is a name of that. The gravest come first."""
+    """The kinds of alerts, the most severe first. The subject names the affected object."""
 
     BROKER_LOST = "broker-lost"
     RESULT_BACKEND_LOST = "result-backend-lost"
@@ -69,7 +71,7 @@ class AlertKind(StrEnum):
     ALERT_UNDELIVERED = "alert-undelivered"
 
 
-#: A branch of the release before refuses a message that contains one of these kinds.
+#: A branch of the previous release refuses a message that contains one of these kinds.
 NEWER_KINDS: Final = frozenset(
     {
         AlertKind.RESULT_BACKEND_LOST,
@@ -89,16 +91,17 @@ NEWER_KINDS: Final = frozenset(
 
 
 class AlertState(StrEnum):
-    """Whether something holds, or is over."""
+    """Whether an alert is firing or resolved."""
 
     FIRING = "firing"
     RESOLVED = "resolved"
 
 
 class Unseen(StrEnum):
-    """What this branch can say of something that it does not see to hold.
+    """Why this branch does not observe a condition.
 
-    ``over``: it does not hold; ``unknown``: it cannot tell; ``elsewhere``: others tell of it.
+    ``over``: it is false. ``unknown``: the branch cannot check it. ``elsewhere``: another branch
+    reports it.
     """
 
     OVER = "over"
@@ -106,7 +109,8 @@ class Unseen(StrEnum):
     ELSEWHERE = "elsewhere"
 
 
-#: How long something holds until it is told, and how long it does not until it is over, in seconds.
+#: For each kind, the seconds that a condition must be true before the alert fires, and the seconds
+#: that it must be false before the alert is resolved.
 DELAYS: Final = {
     AlertKind.INSTANCE_DISABLED: (0.0, 10.0),
     AlertKind.INSTANCE_UNRESPONSIVE: (60.0, 30.0),
@@ -137,11 +141,11 @@ DELAYS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class AlertKey:
-    """What an alert is about.
+    """Identifies the problem that an alert is about.
 
     Attributes:
-        subject: The instance, queue or broker (its masked URL), or the branch; of a database the
-            branch whose it is.
+        subject: The instance, queue or broker (its masked URL), or the branch. For a database, it
+            is the database's branch.
     """
 
     kind: AlertKind
@@ -151,12 +155,12 @@ class AlertKey:
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """Something that holds at this moment.
+    """A problem that exists at this moment.
 
     Attributes:
-        reason: What holds and why, in words for an operator; never a secret.
-        since: Since when it does, seconds since 1970 UTC; None if that is not known.
-        occurrence: Of what every branch sees alike, which of the times it is that this holds.
+        reason: Describes the problem to an operator. It never contains a secret.
+        since: When it began, in seconds since 1970 UTC; None if that is not known.
+        occurrence: Identifies this occurrence of a problem that all branches see alike.
     """
 
     key: AlertKey
@@ -167,12 +171,12 @@ class Condition:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Alert:
-    """Something that somebody should look at.
+    """A problem that needs an operator's attention.
 
     Attributes:
-        id: The same for all that is told of this trouble, and never used again.
-        since: Since when, seconds since 1970 UTC.
-        holds: False while the trouble is gone and the alert waits to be resolved.
+        id: The same in all notices of this alert, and never reused.
+        since: When it began, in seconds since 1970 UTC.
+        holds: False while the problem is gone and the alert waits to be resolved.
     """
 
     id: str
@@ -185,7 +189,7 @@ class Alert:
 
     @property
     def is_shared(self) -> bool:
-        """Whether every branch that tells of it gives it the same id."""
+        """Whether every branch that reports it gives it the same id."""
         return self.kind is AlertKind.BRANCH_FAILED
 
 
@@ -193,23 +197,23 @@ _GRAVITY: Final = {kind: place for place, kind in enumerate(AlertKind)}
 
 
 def gravest_first(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
-    """Return alerts in the order in which somebody should look: the gravest, then the newest."""
+    """Return alerts sorted by severity, and then the newest first."""
     return tuple(sorted(alerts, key=lambda each: (_GRAVITY[each.kind], -each.since, each.subject)))
 
 
-#: What is to be told.
+#: A notification to send.
 Notice = tuple[AlertState, Alert]
 
 
 @dataclass(slots=True)
 class _KnownAlert:
-    """What is known of one trouble; moments are monotonic seconds.
+    """The tracked state of one problem. Moments are monotonic seconds.
 
     Attributes:
-        over_since: Since when it has not, None while it does.
-        is_open: Whether it was told and is not over.
-        times: How often it was told, with at most ``FLAP_S`` in between.
-        is_resumed: Whether it was told before a restart, and has not been seen to hold since.
+        over_since: When the condition became false; None while it is true.
+        is_open: Whether the alert has fired and is not resolved.
+        times: How often it has fired, with at most ``FLAP_S`` in between.
+        is_resumed: Whether it fired before a restart and has not been observed since.
     """
 
     alert: Alert
@@ -221,7 +225,7 @@ class _KnownAlert:
 
 
 class AlertBook:
-    """Decides what is told of what holds."""
+    """Turns conditions into firing and resolved notices."""
 
     def __init__(self, cluster: str, branch: str) -> None:
         self._cluster = cluster
@@ -229,7 +233,7 @@ class AlertBook:
         self._known: dict[AlertKey, _KnownAlert] = {}
 
     def firing(self) -> tuple[Alert, ...]:
-        """Return what was told and is not over, the gravest first."""
+        """Return the open alerts, the most severe first."""
         return gravest_first(
             replace(each.alert, holds=each.over_since is None)
             for each in self._known.values()
@@ -237,21 +241,22 @@ class AlertBook:
         )
 
     def is_open(self, key: AlertKey) -> bool:
-        """Tell whether something was told and is not over."""
+        """Return whether an alert has fired and is not resolved."""
         known = self._known.get(key)
         return known is not None and known.is_open
 
     def resume(self, alerts: Iterable[Alert], now: float) -> None:
-        """Take over what was told before a restart and is not over: it goes on under its id."""
+        """Restore the alerts that were open before a restart. They keep their ids."""
         for alert in alerts:
             self._known[AlertKey(alert.kind, alert.subject, alert.app)] = _KnownAlert(
                 alert, now, now + _SEEN_AGAIN_S, is_open=True, times=1, is_resumed=True
             )
 
     def end(self, ids: Collection[str]) -> list[Notice]:
-        """Forget alerts that another branch ended; return what is to be told of that.
+        """Forget the alerts that another branch resolved, and return their notices.
 
-        That they are over is told once more, as they may have been told again since.
+        The resolved notice is sent once more, because the firing notice may have been sent again
+        since.
         """
         ended = {
             key: known.alert
@@ -270,11 +275,11 @@ class AlertBook:
         now: float,
         wall: float,
     ) -> list[Notice]:
-        """Take in what holds at a moment, and return what is to be told.
+        """Update the alerts from the current conditions, and return the notices to send.
 
         Args:
-            conditions: All that this branch sees to hold and has to tell of.
-            unseen: Says of what is not among those why that is.
+            conditions: All true conditions that this branch must report.
+            unseen: Returns why a key is not among the conditions.
             now: Monotonic seconds; ``wall`` is the same moment in seconds since 1970 UTC.
         """
         holding = {condition.key: condition for condition in conditions}
@@ -287,7 +292,7 @@ class AlertBook:
         ]
 
     def _holds(self, condition: Condition, now: float, wall: float) -> Alert | None:
-        """Return the alert of something that holds if it is to be told now."""
+        """Record a true condition, and return its alert if it fires now."""
         key = condition.key
         known = self._known.get(key)
         if known is None:
@@ -296,9 +301,9 @@ class AlertBook:
             known = self._known[key] = _KnownAlert(self._alert(condition, wall), now)
         elif known.over_since is not None and not known.is_open:
             known.alert, known.holds_since = self._alert(condition, wall), now
-        known.alert = replace(known.alert, reason=condition.reason)  # as it is by now
+        known.alert = replace(known.alert, reason=condition.reason)  # keep the reason current
         known.over_since = None
-        if known.is_resumed:  # it may not have arrived
+        if known.is_resumed:  # the firing notice may not have been delivered
             known.is_resumed = False
             return known.alert
         fires_after_s, _ = DELAYS[key.kind]
@@ -309,7 +314,7 @@ class AlertBook:
         return known.alert
 
     def _does_not_hold(self, key: AlertKey, why: Unseen, now: float) -> Alert | None:
-        """Return the alert of something that is not seen to hold if it is over now."""
+        """Record that a condition is not observed, and return its alert if it is resolved now."""
         known = self._known[key]
         if why is Unseen.UNKNOWN:
             return None

@@ -1,1 +1,1 @@
-"""What is sent to HTTP targets that the operator named, tried again until it is taken."""
+"""Delivers requests to the operator's HTTP targets, with retries."""

@@ -1,10 +1,10 @@
-"""Sends to the HTTP targets that the operator named.
+"""Sends requests to the HTTP targets that the operator configured.
 
-A body is signed where the receiver knows a secret: ``X-Cyme-Signature: t=<unix>,v1=<hex>``,
-the HMAC-SHA256 of the time, a dot and the body. The time is that of the attempt, so that a receiver
-may refuse what somebody recorded and sends again.
+If a secret is set, the body is signed: ``X-Cyme-Signature: t=<unix>,v1=<hex>`` is the HMAC-SHA256
+of the time, a dot and the body. The time is that of the attempt, so that a receiver can refuse
+replayed requests.
 
-Redirects are not followed: the operator named the target, and nobody else may name another one.
+Redirects are not followed, because only the operator may choose the target.
 """
 
 from __future__ import annotations
@@ -26,14 +26,14 @@ from urllib.parse import SplitResult, unquote, urlsplit
 import cyme
 from cyme.masking import SECRET_CHARS_MIN, masked_text
 
-#: Connecting, sending and each read of the answer may take so long, in seconds.
+#: Timeout in seconds for connecting, for sending, and for each read of the answer.
 TIMEOUT_S = 10.0
 
-#: So much of an answer is read.
+#: Maximum number of bytes that are read from an answer.
 _ANSWER_BYTES_MAX = 4_096
 _EXCERPT_CHARS_MAX = 300
 
-#: Classes of answers, by their first digit.
+#: Classes of status codes, by their first digit.
 _SUCCESS, _REDIRECTION = 2, 3
 
 #: The answers after which an alert is sent again: timeout, too early, too many requests, any 5xx.
@@ -43,11 +43,11 @@ OTLP_RETRIED = frozenset({429, 502, 503, 504})
 
 
 class NotTaken(Exception):
-    """A target did not take what was sent; says why in words, never with what may be a secret.
+    """A target did not accept a request. The message gives the reason, without any secret.
 
     Attributes:
-        is_final: Whether it never will, so that it is not tried again.
-        retry_after_s: How long the target asks to be left alone (``Retry-After``); else 0.
+        is_final: Whether the failure is permanent, so that the request is not retried.
+        retry_after_s: The delay that the target asks for (``Retry-After``), or 0.
     """
 
     def __init__(self, reason: str, *, is_final: bool = False, retry_after_s: float = 0.0) -> None:
@@ -72,8 +72,8 @@ class HttpSender:
     """Sends to one target.
 
     Args:
-        url: The target, http or https; a user and password in it are sent as Basic.
-        secret: Signs what is sent; None leaves the signature out.
+        url: An http or https URL. A user and password in it are sent as Basic authentication.
+        secret: The signing key. None omits the signature.
         retried: The status codes after which another attempt may succeed.
     """
 
@@ -86,19 +86,19 @@ class HttpSender:
 
     @cached_property
     def _tls(self) -> ssl.SSLContext:
-        """How targets prove themselves; it takes a while to make, and is the same every time."""
+        """The context that verifies targets. It is cached because it is slow to create."""
         return ssl.create_default_context()
 
     @property
     def name(self) -> str:
-        """The target as it may be logged: its host alone, as the path may be a secret."""
+        """The target's name for logs. It omits the path, which may be a secret."""
         return f"{self._parts.scheme}://{_authority(self._parts)}"
 
     def send(self, body: bytes, *, delivery: str) -> None:
         """Try once to deliver JSON.
 
         Args:
-            delivery: Names what is delivered; the same at every attempt.
+            delivery: The id of the delivery, which is the same at every attempt.
         """
         answer = self.post(body, delivery=delivery)
         status = answer.status
@@ -163,7 +163,7 @@ class HttpSender:
 
 
 def signature(secret: bytes, moment: int, body: bytes) -> str:
-    """Return the signature of a body for the moment of an attempt, seconds since 1970."""
+    """Return the signature of a body. ``moment`` is the attempt's time in seconds since 1970."""
     signed = hmac.new(secret, b"%d." % moment + body, hashlib.sha256).hexdigest()
     return f"t={moment},v1={signed}"
 
@@ -186,7 +186,7 @@ def _authority(parts: SplitResult) -> str:
 
 
 def _why(error: Exception) -> str:
-    """Return what an error says, without what may be part of the URL."""
+    """Return the message of an error, without any text that may be part of the URL."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return error.verify_message
     return (error.strerror or str(error) or "no answer") if isinstance(error, OSError) else "bad"

@@ -17,19 +17,19 @@ from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
 
 logger = logging.getLogger(__name__)
 
-#: So much waits at most; beyond, the oldest is dropped.
+#: Maximum number of waiting requests. Beyond it, the oldest is dropped.
 WAITING_MAX: Final = 1_000
 
-#: Between attempts it is waited so long, then twice as long, and so on up to the most; each time
-#: a part of that less, by chance, so that many branches do not come back at the same moment.
+#: Exponential backoff between attempts: the first pause, the longest pause, and the jitter. Jitter
+#: shortens a pause by up to that fraction, so that branches do not retry at the same moment.
 PAUSE_S_FIRST: Final = 1.0
 PAUSE_S_MAX: Final = 300.0
 PAUSE_PART_BY_CHANCE: Final = 0.5
 
-#: What was not taken at so many attempts, over about an hour, is dropped.
+#: A request is dropped after this many attempts, which take about an hour.
 ATTEMPTS_MAX: Final = 20
 
-#: An attempt takes no longer, in seconds, however slowly the target answers.
+#: Maximum seconds for one attempt, however slowly the target answers.
 ATTEMPT_S_MAX: Final = 30.0
 
 
@@ -48,7 +48,7 @@ class Outbox(PeriodicTask):
     """Delivers to one target, one request at a time.
 
     Args:
-        what: What is delivered, as logs name it.
+        what: The name of the requests in log messages.
         keeps_order: Whether later requests wait for one that failed. Otherwise that request goes to
             the end of the line, and a new request waits a second at most, or for ``Retry-After``.
 
@@ -83,16 +83,16 @@ class Outbox(PeriodicTask):
             successor.put(delivery.name, delivery.body)
 
     def stop(self, timeout_s: float) -> None:
-        """Deliver what waits, for at most ``timeout_s`` seconds, and then no more."""
+        """Deliver the waiting requests for at most ``timeout_s`` seconds, and then stop."""
         self._emptied.wait(timeout_s)
         super().stop(timeout_s)
         if self._waiting:
             logger.warning("%d %s were not delivered", len(self._waiting), self._subject)
 
     def put(self, delivery: str, body: bytes) -> None:
-        """Have something delivered; it does not wait."""
+        """Queue a request for delivery. Never waits."""
         if len(self._waiting) >= WAITING_MAX:
-            del self._waiting[1]  # the first one is under way
+            del self._waiting[1]  # the first one is being sent
             self._drop("too many are waiting")
         self._waiting.append(_Delivery(delivery, body))
         self._emptied.clear()
@@ -135,13 +135,13 @@ class Outbox(PeriodicTask):
                 self._sender.send(delivery.body, delivery=delivery.name)
         except NotTaken as exc:
             return exc
-        except Exception as exc:  # there is more to deliver
+        except Exception as exc:  # the other requests must still be delivered
             logger.exception("delivering %s failed", self._subject)
             return NotTaken(type(exc).__name__, is_final=True)
         return None
 
     def _pause(self, pause_s: float, retry_after_s: float) -> None:
-        pause_s *= 1 - PAUSE_PART_BY_CHANCE * random.random()  # noqa: S311 - no secret
+        pause_s *= 1 - PAUSE_PART_BY_CHANCE * random.random()  # noqa: S311 - only jitter
         if retry_after_s:
             gevent.sleep(max(pause_s, min(retry_after_s, RETRY_AFTER_S_MAX)))
         elif self._keeps_order:
@@ -159,7 +159,7 @@ class Outbox(PeriodicTask):
 
     def _drop(self, reason: str) -> None:
         self.dropped += 1
-        if self.dropped.bit_count() == 1:  # a target that takes nothing must not fill the log
+        if self.dropped.bit_count() == 1:  # a target that always fails must not fill the log
             logger.error(
                 "%s were dropped (%s), %d times since the start",
                 self._subject,

@@ -1,7 +1,7 @@
 """The alert targets of a branch: those of ``--alert-url``, and those that the cluster shares.
 
-A shared target is written to a private file before it counts. A branch that knows any sends its
-list to every branch that has not had it yet, and merges the list that comes back.
+A shared target is written to a private file before it takes effect. A branch that knows shared
+targets sends its list to every branch that lacks it, and merges the list that comes back.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ SHARE_PERIOD_S: Final = 5.0
 SHARE_S: Final = 2.0
 SHARE_AT_ONCE_MAX: Final = 16
 
-#: A test is given up after this many seconds.
+#: A test times out after this many seconds.
 TEST_S: Final = 10.0
 
-#: The targets of ``--alert-url`` are named by this and their number.
+#: The targets of ``--alert-url`` are named with this prefix and their number.
 FIXED_PREFIX: Final = "alert-url-"
 
 _TICK_S: Final = 0.001

@@ -1,1 +1,1 @@
-"""The diagnosis: rules that turn what is known into causes, their evidence and their remedies."""
+"""The diagnosis: rules that turn facts into causes, their evidence and their remedies."""

@@ -34,7 +34,7 @@ DIAGNOSED: Final = frozenset({*_KINDS.values(), AlertKind.QUEUE_STUCK}) - {
 
 
 def conditions_of(findings: Iterable[Finding]) -> list[Condition]:
-    """Return the conditions of findings; of several with one key the first gives the reason."""
+    """Return the conditions of findings. If several have one key, the first gives the reason."""
     found: dict[AlertKey, Condition] = {}
     for each in findings:
         if each.cause not in _OBSERVED:

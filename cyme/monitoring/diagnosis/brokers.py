@@ -1,4 +1,4 @@
-"""Rules: does the broker do its part, and is it the right one?"""
+"""Rules: does the broker work, and is it the right one?"""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration, listed
 
-#: How brokers say that they are short of something, and what to do about it.
+#: The errors of a broker that is short of a resource, each with a reason, a command and advice.
 _SHORT_OF: Final = (
     (
         re.compile(r"not allowed when used memory"),
@@ -169,7 +169,7 @@ def sent_elsewhere(case: Case) -> Verdict:
 
 
 def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
-    """Tell whether a queue in another place has this queue's tasks, and no workers of its own."""
+    """Return whether a queue in another place has this queue's tasks and no workers."""
     if stray.name != case.queue.name or not stray.place or stray.has_workers:
         return False
     if stray.task:

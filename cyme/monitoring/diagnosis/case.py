@@ -1,4 +1,4 @@
-"""One queue that may be stuck: what the rules have in common."""
+"""The facts and helpers that all rules share for one queue that may be stuck."""
 
 from __future__ import annotations
 
@@ -13,23 +13,23 @@ from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.reserved import reserved_by_queue
 
-#: A worker that took no task for so long while messages wait is not about to take one, in seconds.
+#: A worker that has taken no task for this many seconds while messages wait counts as stalled.
 PATIENCE_S: Final = 5.0
 
-#: Slots that no task left for so long are busy, in seconds.
+#: Slots count as busy if their tasks have run for this many seconds.
 BUSY_S: Final = 10.0
 
-#: A message that waits longer than this is not done within a minute, whatever else is, in seconds.
+#: A queue whose oldest message has waited this many seconds does not count as about to drain.
 _WAITS_S: Final = 120.0
 MINUTE_S: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
 class Case:
-    """One queue, and the workers that are to consume from it.
+    """One queue, and the workers that should consume from it.
 
     Attributes:
-        workers: Those whose record, or whose own word, names the queue.
+        workers: The workers whose record or whose own answer names the queue.
     """
 
     facts: Facts
@@ -51,7 +51,7 @@ class Case:
 
     @property
     def consuming(self) -> tuple[WorkerFacts, ...]:
-        """The workers that run and do not say that they leave this queue out."""
+        """The running workers, except those that report that they do not consume the queue."""
         return tuple(
             each
             for each in self.running
@@ -65,7 +65,7 @@ class Case:
 
     @property
     def reserved(self) -> int:
-        """The tasks of the queue that workers have taken and not begun."""
+        """The number of the queue's tasks that workers have received and not started."""
         return sum(
             reserved_by_queue(each.queues | {self.queue.name}, each.answer, each.seen)[
                 self.queue.name
@@ -80,9 +80,9 @@ class Case:
 
     @property
     def is_overloaded(self) -> bool:
-        """Whether more than a minute's work waits, and grows or has stood for minutes.
+        """Whether over a minute's work waits, and the backlog grows or has lasted for minutes.
 
-        Two looks a second apart decide nothing here, so that two questions get the same answer.
+        It ignores the two samples that are a second apart, so that repeated diagnoses agree.
         """
         queue = self.queue
         if (queue.oldest_s or 0.0) >= _WAITS_S and (queue.out_rate or 0.0) <= (
@@ -94,13 +94,13 @@ class Case:
     @property
     def _per_minute(self) -> float:
         if any(each.is_heard for each in self.workers):
-            # What left the queue may still wait at a worker, so what counts is what was done.
+            # Count finished tasks, because a task that left the queue may still wait at a worker.
             return self.queue.per_minute
         return (self.queue.out_rate or 0.0) * MINUTE_S
 
     @property
     def waits(self) -> bool:
-        """Whether messages wait, and are not done soon."""
+        """Whether messages wait and will not be done soon."""
         queue = self.queue
         if not queue.depth:
             return False
@@ -112,7 +112,7 @@ class Case:
         return not (drains and (queue.out_rate or 0.0) > (queue.in_rate or 0.0))
 
     def came_by(self, task: HeldTask | TroubledTask) -> bool:
-        """Tell whether a task came by this queue, as far as is known."""
+        """Return whether a task came from this queue, or from an unknown one."""
         return task.queue in {"", self.queue.name}
 
     def one_more(self, worker: WorkerFacts) -> Remedy:
@@ -121,7 +121,7 @@ class Case:
         return Remedy(Action.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1)
 
     def evidence(self, *seen: str) -> tuple[Evidence, ...]:
-        """Return what was seen as evidence, and last what is known of the messages that wait."""
+        """Return the observations as evidence, followed by the figures of the waiting tasks."""
         told = [Evidence(text) for text in seen]
         if self.queue.depth:
             oldest_s = self.queue.oldest_s
@@ -133,7 +133,8 @@ class Case:
         return tuple(told)
 
 
-#: A finding, or in words what it is not; the queue and its app are named for all rules alike.
+#: A finding, a sentence that rules a cause out, or None. The caller adds the queue and its app to
+#: the findings of all rules.
 Verdict = Finding | str | None
 Rule = Callable[[Case], Verdict]
 

@@ -1,4 +1,4 @@
-"""Rules: are the branches and the instances well, and which alerts hold?
+"""Rules: are the branches and the instances healthy, and which alerts are active?
 
 The findings here need no broker. Together with those of the brokers they are the one diagnosis that
 ``cyme status``, ``cyme why`` and the page show.
@@ -32,7 +32,7 @@ class InstanceFacts:
     """An instance whose worker does not run.
 
     Attributes:
-        has_failed: Whether it is being started after a failure, and not at somebody's request.
+        has_failed: Whether it is being started after a failure, and not on request.
     """
 
     worker: WorkerFacts
@@ -202,7 +202,7 @@ def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) ->
 
 
 def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
-    """Tell whether a fresh finding reports the same trouble as an alert."""
+    """Return whether a fresh finding reports the same problem as an alert."""
     if alert.kind is AlertKind.INSTANCE_DISABLED:
         return alert.subject in _down(findings)
     return alert.kind is AlertKind.BROKER_LOST and any(

@@ -1,4 +1,4 @@
-"""Rules: does anybody consume from the queue?"""
+"""Rules: does any worker consume from the queue?"""
 
 from __future__ import annotations
 
@@ -14,16 +14,17 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
 
-#: How alike two names are that one of them may be a slip.
+#: The similarity from which one of two names may be a typo of the other.
 _ALIKE: Final = 0.75
 
-#: A worker is told of a new queue within so long, in seconds.
+#: A worker learns of a new queue within this many seconds.
 SETTLED_S: Final = 20.0
 
-#: Where Celery sends tasks that nothing routes.
+#: Celery's queue for tasks without a route.
 DEFAULT_QUEUE: Final = "celery"
 
-#: How instances are that do not run, and what mends that; of several the first here is told of.
+#: For each state in which an instance does not run, a description and the remedy. If instances are
+#: in several states, the first one here is reported.
 _DOWN: Final = {
     InstanceState.DISABLED: ("is disabled after repeated failures", Action.START),
     InstanceState.BACKOFF: ("failed and waits for its next start", Action.LOGS),
@@ -41,7 +42,7 @@ _COMING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 #: The broker may still count the worker of an instance in one of these states as a consumer.
 _MAY_CONSUME: Final = frozenset(_DOWN) - {InstanceState.STOPPED, InstanceState.DISABLED}
 
-#: How instances are that should run and do not, of which somebody asks who asks about their queues.
+#: The states of instances that should run and do not. A diagnosis of their queues reports them.
 FAILING: Final = frozenset(
     {
         InstanceState.DISABLED,
@@ -53,13 +54,13 @@ FAILING: Final = frozenset(
 
 
 def near(name: str, known: Iterable[str]) -> list[str]:
-    """Return the names that are nearly the same, the nearest first."""
+    """Return the similar names, the closest first."""
     others = sorted(set(known) - {name})
     return get_close_matches(name, others, cutoff=_ALIKE)
 
 
 def slips(name: str) -> list[str]:
-    """Return names that somebody may have sent tasks to in place of this one."""
+    """Return likely misspellings of a queue's name, and the default queue."""
     singular = name.removesuffix("s")
     found = [singular if singular != name else f"{name}s", name.lower(), name.capitalize()]
     found += [name.replace("_", "-"), name.replace("-", "_"), DEFAULT_QUEUE]
@@ -104,7 +105,7 @@ def paused(case: Case) -> Verdict:
 
 
 def not_running(case: Case) -> Verdict:
-    """All instances that are to consume from the queue are stopped, or do not come up."""
+    """All instances that should consume from the queue are stopped or fail to start."""
     if not case.workers:
         return None
     if case.running:
@@ -125,7 +126,7 @@ def not_running(case: Case) -> Verdict:
 
 
 def no_consumer(case: Case) -> Verdict:
-    """Nobody consumes from the queue."""
+    """No worker consumes from the queue."""
     queue = case.queue
     if consumers := _consumers(case):
         return consumers
@@ -137,7 +138,7 @@ def no_consumer(case: Case) -> Verdict:
 
 
 def _consumers(case: Case) -> str:
-    """Return who consumes from the queue, in words; empty if nobody is known to."""
+    """Describe the queue's consumers, or return an empty string if none is known."""
     queue = case.queue
     if case.consuming:
         return f"{does(names(case.consuming), 'consume')} from {queue.name}"
@@ -152,13 +153,13 @@ def _consumers(case: Case) -> str:
 
 
 def _nobody(case: Case) -> Finding:
-    """Return the finding that no worker was told to consume from the queue."""
+    """Return the finding that no worker is configured to consume from the queue."""
     queue = case.queue
     alike = near(queue.name, (name for each in case.facts.workers for name in each.queues))
     others = [each for each in case.facts.workers if alike and alike[0] in each.queues]
     apps = {queue.app} if queue.app else {each.app for each in case.facts.workers}
     own = [each for each in case.facts.workers if {each.app} == apps]
-    # Who is busy takes nothing from it soon.
+    # Prefer workers with a free slot, because a busy worker would not take the tasks soon.
     able = sorted(others or own, key=lambda each: not each.has_free_slot)
     slip = f"; {does(names(others), 'consume')} from {alike[0]}" if others else ""
     app = queue.app or next((each.app for each in able), "")
@@ -175,13 +176,13 @@ def _nobody(case: Case) -> Finding:
 
 
 def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> Remedy:
-    """Return the remedy that has an instance consume from a queue, which its app must know."""
+    """Return the remedy that adds a consumer. An undeclared queue is declared in the app first."""
     action = Action.CONSUME if is_declared else Action.DECLARE_AND_CONSUME
     return Remedy(action, app=app, instances=tuple(instances[:1]), queue=queue)
 
 
 def _left_out(case: Case) -> Finding:
-    """Return the finding that workers run without the consumer that they are to have."""
+    """Return the finding that workers run without a consumer that they should have."""
     worker = case.running[0]
     if refusal := worker.refused.get(case.queue.name):
         return Finding(
@@ -210,7 +211,7 @@ def _left_out(case: Case) -> Finding:
 
 
 def unknown(case: Case) -> Iterator[str]:
-    """Yield what cannot be found out of the queue, and why."""
+    """Yield the facts about the queue that cannot be determined, and why."""
     queue = case.queue
     if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
         yield (
@@ -220,7 +221,7 @@ def unknown(case: Case) -> Iterator[str]:
 
 
 def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
-    """Yield which queues cannot be read, for each reason."""
+    """Yield one text for each error, naming the queues that it makes unreadable."""
     by_error: dict[str, list[str]] = {}
     for queue in queues:
         if queue.error:
@@ -230,5 +231,5 @@ def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
 
 
 def _worker(case: Case) -> str:
-    """Return whose consumers are known: those of all where the broker counts them."""
+    """Return the noun for the known consumers. Only AMQP brokers count unmanaged ones too."""
     return "worker" if case.facts.driver == "amqp" else "managed worker"

@@ -1,11 +1,11 @@
-"""From what is known to why queues are stuck.
+"""Applies the rules to the facts of a broker, to find out why queues are stuck.
 
 Laws:
 
-* what is told as a cause was seen; what was only concluded says so, and comes after it;
-* a queue that drains, or is shorter than its workers do in a minute, is not stuck;
-* where the broker does not answer nothing else is looked for: all follows from that;
-* a question about a part finds nothing that the question about everything would not.
+* a certain cause was observed. An inferred cause is marked as uncertain and comes later;
+* a queue is not stuck if it drains, or if its workers can empty it within a minute;
+* if the broker does not answer, no other cause is checked, because that explains everything;
+* a diagnosis of a part finds nothing that the diagnosis of everything would not find.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.vitals import TaskSighting
 
 RULES: Final[tuple[Rule, ...]] = (
-    lambda _case: "the broker answers and accepts messages",  # or nothing else would be asked
+    lambda _case: "the broker answers and accepts messages",  # otherwise no rule would run
     queue_unreachable,
     key_taken,
     not_running,
@@ -142,7 +142,7 @@ def _of_names(facts: Facts) -> Iterator[Finding]:
 
 
 def _of_queue(case: Case) -> Diagnosis:
-    # From a paused queue nobody is to consume, so nothing else is amiss.
+    # No worker should consume from a paused queue, so the other rules do not apply.
     verdicts = [rule(case) for rule in ((paused,) if case.queue.is_paused else RULES)]
     findings = [each for each in verdicts if isinstance(each, Finding)]
     queue = case.queue
@@ -159,7 +159,7 @@ def _of_queue(case: Case) -> Diagnosis:
 
 
 def _state(case: Case) -> str:
-    """Return how a queue is that is not stuck, in a sentence."""
+    """Describe in one sentence the state of a queue that is not stuck."""
     queue = case.queue
     if queue.depth is None:
         return ""
@@ -183,11 +183,11 @@ def _state(case: Case) -> str:
 
 
 def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
-    """Return why a task is not done: what is true of its queue matters while it waits there.
+    """Return why a task is not done. The findings of its queue apply while it waits there.
 
     Args:
-        facts: What is known; ``task`` is its id.
-        queues: What was found of its queue, or of all where its queue is not known.
+        facts: ``facts.task`` is the task's id.
+        queues: The diagnosis of its queue, or of all queues if its queue is not known.
     """
     for worker in facts.workers:
         for task in worker.tasks:
@@ -221,7 +221,7 @@ def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) 
 
 
 def over(task: TaskSighting, now: float) -> str:
-    """Return what became of a task in a sentence; empty if it is not over."""
+    """Describe in one sentence how a task ended; empty if it has not ended."""
     if task.state not in _OVER:
         return ""
     ago = "" if task.ended_at is None else f" {duration(max(0.0, now - task.ended_at))} ago"

@@ -1,6 +1,7 @@
 """Rule: does a beat send the task of a schedule too?
 
-No event names a beat. It shows as tasks that nobody else sent, at the period of the schedule.
+No event identifies a beat. A beat shows as tasks without a known sender that arrive at the period
+of the schedule.
 """
 
 from __future__ import annotations
@@ -14,21 +15,22 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.words import duration, listed
 from cyme.monitoring.recent_tasks import SeenTask
 
-#: So many intervals in a row must equal the period; short ones do so more easily by chance.
+#: This many consecutive intervals must equal the period. Short periods need more, because they
+#: match by chance more easily.
 INTERVALS_MIN: Final = 3
 SHORT_INTERVALS_MIN: Final = 5
 SHORT_S: Final = 30.0
 
-#: An interval may differ from the period by so many seconds, or by this part of it.
+#: An interval may differ from the period by this many seconds, or by this fraction of the period.
 TOLERANCE_S: Final = 0.25
 TOLERANCE_PART: Final = 0.02
 
-#: The place of the version in a UUID. Celery draws version 4, and the runs of Cyme have version 5.
+#: The position of the version in a UUID. Celery uses version 4, and Cyme's runs have version 5.
 _VERSION: Final = slice(14, 15)
 
 
 def comes_every(tasks: Iterable[SeenTask], period_s: float, now: float) -> bool:
-    """Tell whether the latest of some tasks came at a period, from a sender other than Cyme."""
+    """Return whether the latest tasks arrived periodically from a sender other than Cyme."""
     moments = sorted(
         moment
         for task in tasks

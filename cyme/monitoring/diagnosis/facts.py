@@ -1,6 +1,6 @@
-"""What is known when somebody asks why a queue is stuck: plain values.
+"""The input of a diagnosis: plain values.
 
-None stands for what is not known; it is never 0.
+An unknown value is None, never 0.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ class QueueFacts:
     """A queue.
 
     Attributes:
-        depth_before: How many waited about a second earlier.
+        depth_before: The depth about a second earlier.
         consumers: How many consumers the broker counts; None where it does not count them.
-        done_lately: Tasks of it that its workers ended within the last minute.
-        per_minute: How many they do in a minute, as these show.
-        error: Why the broker does not tell of it, in words; empty if it does.
+        done_lately: How many of its tasks its workers finished within the last minute.
+        per_minute: Their throughput per minute, computed from those tasks.
+        error: Why the broker does not report the queue; empty if it does.
         age_s: How long ago the broker reported these figures, in seconds.
-        is_growing: Whether more messages have come than gone for a while.
+        is_growing: Whether more messages have arrived than left for a while.
         consumed_at: Where else workers consume from a queue of that name: ``w1 on URL``.
         length_max: The ``x-max-length`` that it is declared with.
         rejects: Whether it rejects new messages at that length, and does not drop the oldest.
@@ -60,21 +60,21 @@ class WorkerFacts:
     """The worker of an instance.
 
     Attributes:
-        queues: The queues that it is to consume from, its direct one included.
-        state: Where the instance stands, as its supervisor says.
-        state_s: For how long, in seconds.
-        lost_branch: The branch that it is on where that has failed; empty if it has not.
-        heard_s: How old that is, in seconds.
-        changed_s: How long ago the instance was changed, in seconds: its worker is told of it then.
-        answer: What it says of itself; None if it did not answer.
-        is_silent: Whether it has not answered for a while, as its tasks keep it from that.
-        is_heard: Whether its events come.
-        seen: The tasks that it holds as its events tell.
-        took_s: How long ago it took a task last, in seconds; None if no event tells.
+        queues: The queues that it should consume from, its direct one included.
+        state: The state of the instance, as its supervisor reports it.
+        state_s: How long it has been in that state, in seconds.
+        lost_branch: Its branch if that has failed; else empty.
+        heard_s: The age of the reported state, in seconds.
+        changed_s: Seconds since the instance was changed, which is when its worker was updated.
+        answer: Its own report; None if it did not answer.
+        is_silent: Whether it has not answered for a while, because its tasks block it.
+        is_heard: Whether its events arrive.
+        seen: Its tasks according to its events.
+        took_s: Seconds since it last received a task; None if no event shows that.
         done_lately: How many tasks it ended within the last minute.
         slots: How many tasks it was started to run at a time.
-        timeouts: How often RabbitMQ ended a delivery to it lately, as its log tells.
-        losses: How often a process of its pool was killed lately, as its log tells.
+        timeouts: How often RabbitMQ ended a delivery to it recently, according to its log.
+        losses: How often a process of its pool was killed recently, according to its log.
         late_starts: How many processes of its pool did not start in time, according to its log.
         refused: Why the broker refused queues to it, by their names, according to its log.
     """
@@ -108,12 +108,12 @@ class WorkerFacts:
 
     @property
     def runs(self) -> bool:
-        """Whether it runs, by its own word or its supervisor's."""
+        """Whether it runs, according to itself or its supervisor."""
         return self.answer is not None or self.is_silent or self.state is InstanceState.RUNNING
 
     @property
     def tasks(self) -> tuple[HeldTask, ...]:
-        """The tasks that it holds, by its own word if it gave it."""
+        """Its tasks, from its own answer or else from its events."""
         return self.seen if self.answer is None else self.answer.tasks
 
     @property
@@ -133,7 +133,7 @@ class WorkerFacts:
 
     @property
     def slots_max(self) -> int | None:
-        """How many tasks it can run at a time, by its own word if it gave it."""
+        """How many tasks it can run at a time, from its own answer if that has the number."""
         return (self.answer.slots if self.answer else None) or self.slots
 
     @property
@@ -149,10 +149,10 @@ class WorkerFacts:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TroubledTask:
-    """A task that came to a worker more than once, or whose worker has ended.
+    """A task that was delivered more than once, or whose worker has ended.
 
     Attributes:
-        deliveries: How often workers received it, without tries that it asked for itself.
+        deliveries: How often workers received it, not counting its own retries.
     """
 
     uuid: str
@@ -262,16 +262,16 @@ class BackendFault:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Facts:
-    """What is known of one broker, its queues and their workers.
+    """The facts about one broker, its queues and their workers.
 
     Attributes:
         now: When this was gathered, seconds since 1970 UTC.
-        driver: What kind it is: ``amqp``, ``redis`` or another.
+        driver: The kind of broker: ``amqp``, ``redis`` or another.
         failure: Why it does not answer, in words; empty if it does.
         instances: The instances that are asked about by their names.
-        tasks: Tasks of theirs that had trouble lately.
+        tasks: Tasks that were recently delivered more than once.
         lost: Tasks that ended with their worker after the last success of their name.
-        stranded: Tasks that a worker had when it ended, and that Redis still holds to be its.
+        stranded: Tasks that a worker had when it ended, and that Redis still assigns to it.
         sizes: How many instances apps have.
         usual_s: How long tasks usually run, in seconds, by name.
         longest_s: How long the longest of them ran lately, in seconds, by name.
@@ -281,7 +281,7 @@ class Facts:
         known_tasks: The names of the tasks of the apps on this broker.
         beats: The node names of the unmanaged workers that run a beat.
         has_schedules: Whether Cyme sends schedules on this broker.
-        gaps: What could not be asked, in words.
+        gaps: Descriptions of the facts that could not be gathered.
     """
 
     now: float
@@ -319,5 +319,5 @@ class Facts:
         return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))
 
     def age(self, moment: float | None) -> float:
-        """Return how long ago something was, in seconds; clocks of machines differ a little."""
+        """Return the seconds since a moment. Never negative, although clocks differ a little."""
         return 0.0 if moment is None else max(0.0, self.now - moment)

@@ -4,7 +4,7 @@ Laws:
 
 * a name is compared with its own earlier tasks, never with a fixed rate;
 * chance raises no alarm: the difference must pass a G-test at about one in two million;
-* a name that only fails is a finding however long it has done so;
+* a name that only fails is a finding, however long that has lasted;
 * the finding ends as soon as enough tasks in a row have succeeded.
 """
 
@@ -25,32 +25,32 @@ from cyme.monitoring.outcomes import STEP_S, NameOutcomes
 #: The tasks of each of these last periods are compared with all before them, in seconds.
 WINDOWS_S: Final = (600.0, 120.0, 30.0)
 
-#: It takes so many failures, or fewer where no task has succeeded.
+#: Minimum number of failures, and the lower minimum if no task has succeeded.
 FAILURES_MIN: Final = 5
 ONLY_FAILURES_MIN: Final = 3
 
-#: The rate must be so many times the usual one, and so much above it.
+#: The rate must be this many times the usual rate, and exceed it by this much.
 FACTOR_MIN: Final = 2.0
 RISE_MIN: Final = 0.1
 
-#: The value of the G-test from which a difference is no chance.
+#: The G-test statistic from which a difference is significant.
 G_MIN: Final = 25.0
 
-#: Failures in a row are chance where the usual rate gives them at least this probability.
+#: Consecutive failures count as chance if the usual rate gives them at least this probability.
 CHANCE_MIN: Final = 0.01
 
-#: Retries are a finding when no task has succeeded for so long, in seconds.
+#: Retries are a finding when no task has succeeded for this many seconds.
 RETRYING_S: Final = 30.0
 
 
 def may_be_failing(outcomes: NameOutcomes, now: float) -> bool:
-    """Tell whether a name has had enough trouble lately to be compared with its history."""
+    """Return whether a name has failed often enough recently to be compared with its history."""
     failed = sum(step.failed for step in outcomes.steps) + outcomes.retries
     return now - outcomes.failed_at < WINDOWS_S[0] and failed >= ONLY_FAILURES_MIN
 
 
 def fails_now_and_then(its: NameOutcomes, earlier: Tally, now: float) -> bool:
-    """Tell whether a name had both failures and successes before the last minutes."""
+    """Return whether a name had both failures and successes before the last minutes."""
     before = earlier + tally_of(its) - tally_of(its, since=now - WINDOWS_S[0])
     return before.failed >= ONLY_FAILURES_MIN and before.succeeded > 0
 
@@ -80,7 +80,7 @@ def tasks_failing(failing: FailingName, now: float) -> Finding | None:
 
 
 def _recent(its: NameOutcomes, now: float) -> Iterator[tuple[Tally, str]]:
-    """Yield the latest tasks in several ways, the failures in a row first."""
+    """Yield several tallies of the latest tasks: the consecutive failures, then each window."""
     whole = tally_of(its)
     yield Tally(failed=min(its.failures, whole.failed)), "lately"
     for window_s in WINDOWS_S:

@@ -1,4 +1,4 @@
-"""What a diagnosis says: plain values, as branches tell each other."""
+"""The result of a diagnosis: plain values that branches send to each other."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from cyme.monitoring.diagnosis.remedies import Remedy
 
 
 class Cause(StrEnum):
-    """Why something is not well; a cause comes before the causes that it explains.
+    """The cause of a problem. A cause is listed before the causes that it explains.
 
     A new cause that the diagnosis of a broker can find needs an entry in ``compatibility``.
     """
@@ -61,13 +61,13 @@ class Cause(StrEnum):
 
 _ORDER: Final = {cause: place for place, cause in enumerate(Cause)}
 
-#: These are effects of other causes, so they come last, even after causes that were only concluded.
+#: These are effects of other causes, so they come last, even after uncertain causes.
 _EFFECTS: Final = frozenset({Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING, Cause.QUEUE_DEEP})
 
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """Something that was seen."""
+    """An observation that supports a finding."""
 
     text: str
     age_s: float = 0.0
@@ -75,17 +75,17 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Finding:
-    """A cause, and what speaks for it.
+    """A cause and its evidence.
 
     Attributes:
         queue: The queue that is stuck; empty where it is not about one.
         broker: The masked URL of the broker, where the broker itself is the cause.
         name: The name of the task, schedule or unmanaged worker that it is about, if any.
         reason: The cause in one sentence.
-        remedy: The action that mends it or shows more; None if Cyme has no such action.
+        remedy: The action that fixes it or shows more; None if Cyme has no such action.
         command: The remedy as a command line, or a command of another program; may be empty.
-        advice: What keeps it from coming back, in words; empty if there is nothing to say.
-        is_certain: Whether it was seen, and not only concluded.
+        advice: How to prevent it from happening again; may be empty.
+        is_certain: Whether it was observed, and not only inferred.
         newer_cause: Carries the cause between branches; see ``compatibility``.
     """
 
@@ -111,13 +111,13 @@ class Finding:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Diagnosis:
-    """What was found out.
+    """The result of a diagnosis.
 
     Attributes:
-        findings: What keeps tasks from being done, the cause first; empty if nothing is stuck.
-        ruled_out: What it is not, in words.
-        unknown: What could not be found out, and why, in words.
-        is_whole: Whether all brokers were looked at that it is about.
+        findings: The problems that block tasks, the root cause first; empty if nothing is stuck.
+        ruled_out: Sentences that rule out causes.
+        unknown: The facts that could not be determined, and why.
+        is_whole: Whether all brokers in its scope were checked.
         depth: The messages in the queues that it is about.
         reserved: The tasks of these queues that workers have taken and not begun.
     """
@@ -153,18 +153,18 @@ class Diagnosis:
 
 
 def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
-    """Rank whatever stops a queue now before the fate of some tasks, and effects last."""
+    """Sort causes that stop a queue before those that affect single tasks, and effects last."""
     place = _ORDER[finding.cause]
     is_of_tasks = place >= _ORDER[Cause.QUEUE_SHARED]
     return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, place
 
 
 def together(parts: Iterable[Diagnosis]) -> Diagnosis:
-    """Return several diagnoses as one: the gravest cause first, and each only once."""
+    """Merge diagnoses. The most severe cause comes first, and duplicates are removed."""
     told = list(parts)
     findings: dict[object, Finding] = {}
     for each in (finding for part in told for finding in part.findings):
-        # A worker may be why several queues are stuck.
+        # One worker may be the cause of several stuck queues.
         key = each.cause, each.app, each.reason, each.command, each.instances
         if key not in findings or len(each.evidence) > len(findings[key].evidence):
             findings[key] = each

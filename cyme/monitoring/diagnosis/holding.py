@@ -1,4 +1,4 @@
-"""Rules: what do the workers do that consume from the queue?"""
+"""Rules: do the queue's workers hold back tasks, or fail to take them?"""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
 
-#: Tasks that a rate limit keeps at their worker for so long are held up, in seconds.
+#: A rate limit is a finding if it keeps tasks at their worker for this many seconds.
 LIMITED_S: Final = 120.0
 
 _RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
 _UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
 
-#: Tasks that are told of one by one.
+#: Maximum number of tasks that a finding lists.
 _TOLD_MAX: Final = 5
 
 
 def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
-    """Return since when a worker runs a task, and how long it usually takes."""
+    """Describe how long a worker has been running a task, and how long that usually takes."""
     usual_s = facts.usual_s.get(task.name)
     usually = "" if usual_s is None else f", usually {duration(usual_s)}"
     return (
@@ -34,7 +34,7 @@ def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
 
 
 def tasks_held(case: Case) -> Verdict:
-    """One worker holds tasks that others could do."""
+    """One worker has reserved tasks that idle workers could run."""
     idle = [
         each for each in case.consuming if each.answer and each.has_free_slot and not each.tasks
     ]
@@ -77,7 +77,7 @@ def tasks_held(case: Case) -> Verdict:
 
 
 def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
-    """Tell whether no slot of a busy worker is about to come free, as far as is known."""
+    """Return whether no slot of a busy worker is expected to become free soon."""
     for task in worker.active:
         runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
         if runs_s < BUSY_S or (usual_s < MINUTE_S and runs_s <= facts.longest(task.name)):
@@ -86,7 +86,7 @@ def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
 
 
 def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
-    """Return the tasks that wait for their rate limit: workers list them nowhere, events do."""
+    """Return the tasks that wait for their rate limit. Only events show them, not the answer."""
     told = {each.uuid for each in answer.tasks}
     return [
         each
@@ -199,6 +199,6 @@ def consumer_stalled(case: Case) -> Verdict:
 
 
 def _idles(worker: WorkerFacts) -> bool:
-    """Tell whether a worker has had nothing to do for a while, and has run for as long."""
+    """Return whether a worker has been running but idle for a while."""
     took_s = worker.state_s if worker.took_s is None else worker.took_s
     return worker.has_free_slot and not worker.tasks and took_s >= PATIENCE_S

@@ -17,19 +17,20 @@ from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.seen import UNRECEIVED_FROM_S
 from cyme.monitoring.diagnosis.words import counted, duration, listed
 
-#: A queue is full from this part of its limit on: workers take a few messages between two looks.
+#: A queue is full from this fraction of its limit, because workers take a few messages between two
+#: polls.
 FULL_PART: Final = 0.9
 
 #: A smaller limit is a way to keep only the latest messages, and is reached on purpose.
 LIMIT_MIN: Final = 10
 
-#: It takes so many expired messages, or so many failures of a worker with the same task.
+#: Minimum number of expired messages, or of a worker's failures with the same task.
 LOSSES_MIN: Final = 3
 
-#: Tasks that are found lost within so long of each other ended with one worker, in seconds.
+#: Tasks that are found lost within this many seconds of each other ended with the same worker.
 _TOGETHER_S: Final = 3.0
 
-#: Tasks that a finding lists.
+#: Maximum number of tasks that a finding lists.
 _TASKS_MAX: Final = 200
 
 
@@ -81,7 +82,7 @@ def messages_expire(case: Case) -> Verdict:
 
 
 def lost_with_worker(case: Case) -> Verdict:
-    """A worker fails again and again while it runs tasks of one name, which are lost with it."""
+    """A worker fails repeatedly while it runs tasks of one name, and those tasks are lost."""
     for worker in case.workers:
         by_name: dict[str, list[TroubledTask]] = {}
         for task in case.facts.lost:
@@ -118,7 +119,7 @@ def _occasions(tasks: Sequence[TroubledTask]) -> int:
 
 
 def other_consumer(case: Case) -> Verdict:
-    """A program that is no Celery worker takes the tasks of Cyme's workers."""
+    """A program that is not a Celery worker takes the tasks of Cyme's workers."""
     queue = case.queue
     others = (queue.consumers or 0) - len(case.workers)
     tasks = [each for each in case.facts.unreceived if each.queue == queue.name]

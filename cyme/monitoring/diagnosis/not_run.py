@@ -12,13 +12,13 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, listed
 
-#: Such tasks are a finding for so long, in seconds.
+#: Such tasks stay a finding for this many seconds.
 LATELY_S: Final = 600.0
 
-#: Expired tasks are a finding from this part of the tasks of their name on.
+#: Expired tasks are a finding if they are at least this fraction of the tasks of their name.
 EXPIRED_PART: Final = 0.1
 
-#: A finding lists so many ids.
+#: Maximum number of task ids that a finding lists.
 TASKS_MAX: Final = 200
 
 _REFUSED: Final = {

@@ -1,4 +1,4 @@
-"""Rules: does the broker deliver tasks again and again?"""
+"""Rules: does the broker deliver tasks repeatedly?"""
 
 from __future__ import annotations
 
@@ -12,22 +12,22 @@ from cyme.monitoring.diagnosis.findings import Cause, Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration
 
-#: RabbitMQ's ``consumer_timeout``, unless its configuration says otherwise, in seconds.
+#: RabbitMQ's default ``consumer_timeout``, in seconds.
 CONSUMER_TIMEOUT_S: Final = 1800.0
 
 #: From this version of RabbitMQ on, that timeout applies to quorum queues alone.
 _QUORUM_TIMEOUT_ONLY: Final = (4, 3)
 
-#: Celery's ``visibility_timeout`` on Redis, unless the application says otherwise, in seconds.
+#: Celery's default ``visibility_timeout`` on Redis, in seconds.
 VISIBILITY_TIMEOUT_S: Final = 3600.0
 
-#: A task that came to workers so often, and did not end, is not just unlucky.
+#: This many deliveries of an unfinished task are not a coincidence.
 DELIVERIES_MIN: Final = 3
 
-#: A task that came so often goes round in a circle.
+#: A task that was delivered this many times is in a loop.
 LOOPS_MIN: Final = 10
 
-#: Tasks that are told of one by one.
+#: Maximum number of tasks that the evidence lists.
 _TOLD_MAX: Final = 5
 
 
@@ -81,7 +81,7 @@ def visibility_timeout(case: Case) -> Verdict:
     """Redis delivers a task again while a worker still has it."""
     if case.facts.driver != "redis":
         return None
-    # Only what workers say themselves counts: the events of one that was killed end with its tasks.
+    # Count only the workers' own answers, because a killed worker's events still show its tasks.
     told = [each.answer.tasks for each in case.consuming if each.answer is not None]
     copies = Counter(task.uuid for tasks in told for task in tasks)
     often = {each.uuid: each.deliveries for each in case.facts.tasks}
@@ -103,7 +103,7 @@ def _limit_s(worker: WorkerFacts) -> float:
 
 
 def _held_s(case: Case, task: HeldTask) -> float:
-    """Return for how long a worker has a task before it acknowledges it, at least."""
+    """Return a lower bound for the seconds that a worker keeps a task unacknowledged."""
     if task.holding is Holding.SCHEDULED:
         return max(0.0, (task.eta or 0.0) - case.facts.now)
     return case.facts.age(task.began_at)
@@ -139,7 +139,7 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
 
 
 def task_ends_workers(case: Case) -> Verdict:
-    """One task ends each worker that takes it, or goes back to its queue each time."""
+    """One task crashes each worker that takes it, or is requeued each time."""
     workers = {each.instance: each for each in case.workers}
     for task in case.facts.tasks:
         worker = workers.get(task.instance)

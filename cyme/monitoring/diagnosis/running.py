@@ -1,4 +1,4 @@
-"""What workers do at this moment, and how that compares with what is usual."""
+"""The current tasks of workers, with their usual run times."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskNow:
-    """A task that a worker holds.
+    """A task that a worker has received and not finished.
 
     Attributes:
         since: When it began to run, seconds since 1970 UTC; None before.
@@ -29,11 +29,11 @@ class TaskNow:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerTasks:
-    """What the worker of an instance does.
+    """The current tasks of an instance's worker.
 
     Attributes:
-        answers: Whether it said so itself; else it is what its events tell.
-        tasks: The tasks that it holds, those that run first.
+        answers: Whether the worker answered. Otherwise the figures come from its events.
+        tasks: Its tasks, the running ones first.
     """
 
     instance: str
@@ -53,10 +53,10 @@ def worker_tasks(
     usual_s: Mapping[str, float],
     now: float,
 ) -> WorkerTasks:
-    """Return what a worker does.
+    """Return the current tasks of a worker.
 
     Args:
-        seen: What its events tell that it holds.
+        seen: Its tasks according to its events.
     """
     held = seen if answer is None else answer.tasks
     waiting = [each for each in held if each.holding is Holding.RESERVED]

@@ -1,4 +1,4 @@
-"""What events of tasks, and the logs of workers, tell of the workers and queues asked about."""
+"""Derives facts about workers and queues from task events and the logs of workers."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ from cyme.monitoring.recent_tasks import SeenTask
 
 _LATELY_S: Final = 60.0
 
-#: How an event tells that a worker does not know a task: ``NotRegistered('shop.mail')``.
+#: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
 _NOT_REGISTERED: Final = "NotRegistered("
 
 #: The file of Celery in which a task waits for a result.
 _RESULTS: Final = "celery/result.py"
 
-#: RabbitMQ ended the channel, as a delivery was not acknowledged in time.
+#: RabbitMQ closed the channel, because a delivery was not acknowledged in time.
 _TIMEOUT: Final = re.compile(r"delivery acknowledgement on channel \d+ timed out")
 
 #: Celery's pool found one of its processes killed.
@@ -34,14 +34,14 @@ _KILLED: Final = re.compile(r"Process '[^']*' pid:\d+ exited with 'signal")
 #: A process of the pool did not start within ``worker_proc_alive_timeout``.
 _LATE_START: Final = "Timed out waiting for UP message"
 
-#: A worker goes on without a queue; the traceback after that line ends with RabbitMQ's reason.
+#: A worker continues without a queue. The traceback after that line ends with RabbitMQ's reason.
 _LEFT_OUT: Final = re.compile(r"the queue (.+) cannot be declared and is left out")
 _REFUSAL: Final = re.compile(r"\(\d{3}\) ([A-Z_]+ - .*)")
 
-#: A task is missed once no worker has reported it for so long, in seconds.
+#: A task counts as missing once no worker has reported it for this many seconds.
 UNRECEIVED_FROM_S: Final = 30.0
 
-#: A task that is missed or lost is evidence for so long, in seconds.
+#: A missing or lost task counts as evidence for this many seconds.
 MISSED_FOR_S: Final = 600.0
 
 _HELD: Final = {
@@ -52,12 +52,12 @@ _HELD: Final = {
 
 @dataclass(slots=True)
 class WorkerSeen:
-    """What events tell of one worker.
+    """The state of one worker according to its events.
 
     Attributes:
-        took_at: When it took a task last, seconds since 1970 UTC.
-        done: When it began each task that it ended within the last minute, by queue, seconds since
-            1970 UTC; those of which the queue is not known stand under the empty name.
+        took_at: When it last received a task, in seconds since 1970 UTC.
+        done: The start times of the tasks that it finished within the last minute, by queue, in
+            seconds since 1970 UTC. Tasks with an unknown queue are under the empty name.
     """
 
     tasks: list[HeldTask] = field(default_factory=list)
@@ -65,7 +65,7 @@ class WorkerSeen:
     done: dict[str, list[float]] = field(default_factory=dict)
 
     def done_of(self, queue: str) -> list[float]:
-        """Return the same of a queue, with those that may be of it."""
+        """Return ``done`` for a queue, including the tasks whose queue is unknown."""
         return self.done.get(queue, []) + self.done.get("", [])
 
 
@@ -101,12 +101,12 @@ def _was_done(task: SeenTask) -> bool:
 
 
 def per_minute(began: Sequence[float], now: float) -> float:
-    """Return how many tasks are done in a minute, where those were begun at these moments."""
+    """Return the tasks per minute, given the start times of the finished tasks."""
     return _LATELY_S * len(began) / max(1.0, now - min(began)) if began else 0.0
 
 
 def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
-    """Return the tasks that came to workers more than once, and have not ended."""
+    """Return the unfinished tasks that were delivered more than once."""
     return [
         TroubledTask(
             uuid=task.uuid,
@@ -124,7 +124,7 @@ def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
 def stranded(
     delivered: Iterable[DeliveredTask], tasks: Iterable[SeenTask], now: float
 ) -> list[TroubledTask]:
-    """Return the tasks that a worker had when it ended, and that no other one can take yet."""
+    """Return the tasks that a worker had when it ended, and that no other worker can take yet."""
     left = {task.uuid: task for task in tasks if task.kind is TaskEventKind.REQUEUED}
     return [
         TroubledTask(
@@ -162,7 +162,8 @@ def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[
     """Return the tasks that were sent a while ago, and that no worker has reported.
 
     Args:
-        missed_at: When events may have been missed last; earlier tasks may have been received.
+        missed_at: The last time that events may have been missed; earlier tasks may have been
+            received.
     """
     since = max(missed_at, now - MISSED_FOR_S)
     return [
@@ -200,7 +201,7 @@ def parents(tasks: Iterable[SeenTask]) -> frozenset[str]:
 
 
 def awaits_result(threads: Iterable[Thread]) -> bool:
-    """Tell whether all tasks of a process wait for results, as its stacks show."""
+    """Return whether the stacks of a process show that all its tasks wait for results."""
     running = [each for each in threads if each.runs_a_task]
     return bool(running) and all(
         any(frame.file.endswith(_RESULTS) for frame in each.frames) for each in running
@@ -235,7 +236,7 @@ def _name_in(exception: str) -> str:
 
 
 def timeouts_in(text: str) -> int:
-    """Return how often RabbitMQ ended a delivery; a traceback tells the same more than once."""
+    """Return how often RabbitMQ timed out a delivery, ignoring repeats in a traceback."""
     return len({line[:20] for line in text.splitlines() if _TIMEOUT.search(line)})
 
 

@@ -18,20 +18,20 @@ from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, does, duration, listed
 from cyme.monitoring.reserved import queue_of
 
-#: A task that runs so many times longer than usual, so many times longer than any other of its
-#: name lately, and so long at least, may hang.
+#: A task may hang if it has run ``LONGER`` times its usual time, ``LONGER_THAN_ALL`` times the
+#: longest recent run of its name, and at least ``LONG_S`` seconds.
 LONGER: Final = 5.0
 LONGER_THAN_ALL: Final = 2.0
 LONG_S: Final = 60.0
 
-#: Tasks that are named one by one.
+#: Maximum number of tasks that a finding lists.
 _TOLD_MAX: Final = 5
 
 _Running = Sequence[tuple[WorkerFacts, HeldTask]]
 
 
 def slots_busy(case: Case) -> Verdict:
-    """All slots are busy, and the tasks that wait are not begun within a minute."""
+    """All slots are busy, and the waiting tasks will not start within a minute."""
     blocked = next((each for each in case.consuming if _is_blocked(case.facts, each)), None)
     if blocked is not None:
         return _blocks(case, blocked)
@@ -112,9 +112,9 @@ def _all_busy(case: Case) -> Finding | None:
 
 
 def _is_held_up(case: Case, running: _Running, same_s: float) -> bool:
-    """Tell whether the tasks that run keep the others waiting for a minute or more.
+    """Return whether the running tasks keep the others waiting for a minute or more.
 
-    Tasks that take as long as they usually do, and less than a minute, are a queue that drains.
+    A queue still drains if its tasks take their usual time and that is less than a minute.
     """
     facts = case.facts
     is_ordinary = any(
@@ -157,7 +157,7 @@ def _deadlock(case: Case, running: _Running, *, is_certain: bool) -> Finding:
 
 
 def pool_stalled(case: Case) -> Verdict:
-    """A worker has taken tasks, and its pool begins none."""
+    """A worker has received tasks, and its pool starts none."""
     for worker in case.consuming:
         is_idle = not worker.active and all(each.began_at is None for each in worker.seen)
         has_waited = min(worker.took_s or 0.0, worker.state_s) >= SETTLED_S
@@ -215,7 +215,7 @@ def slots_unused(case: Case) -> Verdict:
 
 
 def _leaves_slots(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> bool:
-    """Tell whether the free slots of a worker are more than the gap between two tasks."""
+    """Return whether a worker's slots stay free for longer than the gap between two tasks."""
     queue, prefetch = case.queue, answer.prefetch
     is_filled = bool(queue.depth and queue.depth_before)
     is_full_of_others = limited(worker, answer) or (prefetch and answer.scheduled >= prefetch)
@@ -231,7 +231,7 @@ def _leaves_slots(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> bool
 
 
 def _is_blocked(facts: Facts, worker: WorkerFacts) -> bool:
-    """Tell whether one task keeps a worker from all others, as greenlets do that wait in C code."""
+    """Return whether one task blocks a whole worker, as a greenlet that waits in C code does."""
     if worker.answer is not None or not worker.is_silent or (worker.slots or 1) == 1:
         return False
     is_sure = worker.state is InstanceState.UNRESPONSIVE
@@ -260,7 +260,7 @@ def _blocks(case: Case, worker: WorkerFacts) -> Finding:
 
 
 def _silent(case: Case, worker: WorkerFacts) -> Finding:
-    """Return the finding that a worker does what it cannot tell of, as solo ones do."""
+    """Return the finding for a worker that cannot answer while it is busy, such as a solo one."""
     return Finding(
         cause=Cause.SLOTS_BUSY,
         reason=f"{worker.instance} is busy, and does not answer meanwhile.",
@@ -276,7 +276,7 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
 
 
 def hangs(facts: Facts, task: HeldTask) -> bool:
-    """Tell whether a task runs much longer than others of its name."""
+    """Return whether a task runs much longer than others of its name."""
     usual_s = facts.usual_s.get(task.name)
     return usual_s is not None and facts.age(task.began_at) > max(
         LONG_S, LONGER * usual_s, LONGER_THAN_ALL * facts.longest(task.name)

@@ -11,7 +11,7 @@ from cyme.monitoring.diagnosis.words import counted, duration, listed
 def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
     """Return the finding of a worker that discards tasks, sends them twice, or competes for them.
 
-    A worker that alone serves a queue of an app, and does so well, is no finding.
+    A worker is not a finding if it is the only consumer of an app's queue and works correctly.
     """
     if worker.state is Presence.GONE:
         return None

@@ -1,4 +1,4 @@
-"""How durations, numbers and lists read in a sentence."""
+"""Formats durations, numbers and lists for sentences."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ _MINUTE_S: Final = 60
 _HOUR_S: Final = 60 * _MINUTE_S
 _DAY_S: Final = 24 * _HOUR_S
 
-#: From so many of a unit on, the next larger one is too coarse no more.
+#: A unit is used only for at least this many of it. Below that, it is too coarse.
 _FEW: Final = 2
 
-#: So many names are told in a sentence.
+#: Maximum number of names that a sentence lists.
 NAMES_MAX: Final = 5
 
 
@@ -30,14 +30,14 @@ def counted(count: int, noun: str) -> str:
 
 
 def listed(names: Sequence[str]) -> str:
-    """Return names as a sentence lists them, not too many of them."""
+    """Join names for a sentence. Names beyond ``NAMES_MAX`` are only counted."""
     if len(names) > NAMES_MAX:
         return f"{', '.join(names[:NAMES_MAX])} and {len(names) - NAMES_MAX} more"
     return " and ".join(part for part in (", ".join(names[:-1]), *names[-1:]) if part)
 
 
 def does(names: Sequence[str], verb: str) -> str:
-    """Return who does something: ``w1 runs``, ``w1 and w2 run``."""
+    """Return names with a verb that agrees with them: ``w1 runs``, ``w1 and w2 run``."""
     if len(names) == 1:
         verb = "has" if verb == "have" else f"{verb}s"
     return f"{listed(names)} {verb}"

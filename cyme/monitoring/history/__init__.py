@@ -1,1 +1,1 @@
-"""What became of each task, kept for days in a file of the branch."""
+"""The task history: the outcome of each task, kept for days in a file of the branch."""

@@ -1,4 +1,4 @@
-"""What the history tells of the last hours, for charts."""
+"""Reads the figures for charts from the task history."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ SELECT app, name, {_FIGURES}
 FROM minutes WHERE {_WITHIN} AND {{where}} GROUP BY app, name
 """
 
-#: A queue that several apps know stands there once for each.
+#: A queue that several apps know has one row for each app.
 _DEPTHS: Final = f"""
 SELECT (minute - minute % :step) * 60 AS at, max(depth) AS depth, max(oldest) AS oldest_s FROM (
     SELECT minute, sum(depth) AS depth, max(oldest) AS oldest FROM (
@@ -76,23 +76,23 @@ ORDER BY 3 DESC LIMIT {ROWS_MAX}
 
 
 def chart(path: Path, wanted: ChartFilter, now: float, timeout_s: float) -> tuple[ChartPoint, ...]:
-    """Return what a history knows, the oldest step first; those without anything are left out.
+    """Return the points of a chart, the oldest first. Steps without data are left out.
 
     Raises:
-        sqlite3.Error: It cannot be read, or not in time.
+        sqlite3.Error: The history cannot be read, or the query timed out.
     """
     with reading(path, timeout_s) as db:
         return _points(db, wanted, _last_hours(wanted, now))
 
 
 def names(path: Path, wanted: ChartFilter, now: float, timeout_s: float) -> tuple[NameFigures, ...]:
-    """Return the same for each name of tasks; raises as ``chart``."""
+    """Return the figures for each task name. Raises the same errors as ``chart``."""
     with reading(path, timeout_s) as db:
         return _names(db, wanted, _last_hours(wanted, now))
 
 
 def period(path: Path, minutes: Minutes, timeout_s: float) -> PeriodFigures:
-    """Return the figures of all tasks and queues in a period; raises as ``chart``."""
+    """Return the figures of all tasks and queues in a period. Raises like ``chart``."""
     everything = ChartFilter()
     with reading(path, timeout_s) as db:
         return PeriodFigures(
@@ -111,7 +111,7 @@ def _last_hours(wanted: ChartFilter, now: float) -> Minutes:
 def _points(
     db: sqlite3.Connection, wanted: ChartFilter, minutes: Minutes
 ) -> tuple[ChartPoint, ...]:
-    # Which tasks are wanted leaves the queues' depths as they are.
+    # A filter on task names does not apply to the depths of queues.
     return added_up(
         ChartPoint(**row)
         for query, its in ((_TASKS, wanted), (_DEPTHS, replace(wanted, names=None)))

@@ -1,10 +1,10 @@
-"""The history of tasks as the branch uses it: written and read in native threads.
+"""The branch's interface to the task history, which is written and read in native threads.
 
 Laws:
 
-* nobody who tells of a task waits, and nothing is kept for the disk without a bound;
-* what is not written yet is known all the same: ``unwritten`` returns it;
-* where the file cannot be used, the branch does without it.
+* a caller that records a task never waits, and the write buffer is bounded;
+* a task that is not written yet is still available, from ``unwritten``;
+* if the file cannot be used, the branch works without it.
 """
 
 from __future__ import annotations
@@ -35,17 +35,17 @@ from cyme.monitoring.vitals import QueueVitals, TaskSighting
 
 logger = logging.getLogger(__name__)
 
-#: Tasks are written so often, in seconds, and so many at a time.
+#: Seconds between two writes, and the maximum number of tasks in a batch.
 WRITE_S: Final = 2.0
 BATCH_MAX: Final = 1_000
 
-#: A task that is not over is written after so many rounds, so that most are written once.
+#: An unfinished task is written only after this many rounds, so that most tasks are written once.
 ROUNDS_OPEN: Final = 5
 
-#: Tasks that wait to be written; then the oldest are not written any more.
+#: Maximum number of tasks that wait to be written. Beyond it, the oldest are dropped.
 UNWRITTEN_MAX: Final = 20_000
 
-#: Queues are looked up so often, in seconds.
+#: Seconds between two samples of the queues.
 QUEUES_S: Final = 60.0
 
 T = TypeVar("T")
@@ -53,7 +53,7 @@ T = TypeVar("T")
 
 @dataclass(frozen=True, slots=True)
 class _Unwritten:
-    """A task that waits to be written, since which round, and where it failed."""
+    """A task that waits to be written, the round in which it was queued, and its traceback."""
 
     task: SeenTask
     round: int
@@ -61,13 +61,13 @@ class _Unwritten:
 
 
 class TaskHistory:
-    """What became of each task.
+    """Records the outcome of each task, and searches the records.
 
     Args:
-        told: Returns a task as it is told, with the instance that has it and its app.
+        told: Converts a task to a ``TaskSighting`` with its instance and its app.
 
     Attributes:
-        is_well: Whether all tasks are in the file but those that are ``unwritten``.
+        is_well: Whether all tasks are in the file except those that are ``unwritten``.
     """
 
     def __init__(
@@ -87,11 +87,11 @@ class TaskHistory:
         self._round = 0
         self.is_well = writer is not None
         self._thread: ThreadPool | None = None
-        # Searches have one thread, too: what each thread takes of the memory stays with it.
+        # Searches use a single thread too, because each thread keeps the memory that it allocates.
         self._reader: ThreadPool | None = None
         self._is_read = BoundedSemaphore()
         self._log = RateLimitedLog(logger, clock)
-        # At once, as a file of an earlier version is searched only once it was brought up to date.
+        # Write at once, because a file of an earlier version is searchable only after its upgrade.
         self._writing = PeriodicTask(
             self.write,
             period_s=WRITE_S,
@@ -99,7 +99,7 @@ class TaskHistory:
             is_due=writer is not None and writer.path.exists(),
         )
 
-    # --- life -----------------------------------------------------------------------------------
+    # --- lifecycle ------------------------------------------------------------------------------
 
     def start(self) -> None:
         if self._writer is not None:
@@ -107,7 +107,7 @@ class TaskHistory:
             self._writing.start()
 
     def stop(self, timeout_s: float) -> None:
-        """Write what waits, in so many seconds, and close the file."""
+        """Write the waiting tasks within ``timeout_s`` seconds, and close the file."""
         if self._writer is None or self._thread is None:
             return
         reader, self._reader = self._reader, None
@@ -123,11 +123,11 @@ class TaskHistory:
     # --- writing --------------------------------------------------------------------------------
 
     def note(self, task: SeenTask, event: TaskEvent) -> None:
-        """Have a task written soon of which something was heard."""
+        """Queue a task for writing after one of its events."""
         if self._writer is None:
             return
         before = self._unwritten.get(task.uuid)
-        # Always a new one, as the one before may be on its way to the disk.
+        # Always create a new entry, because the previous one may be in the middle of a write.
         self._unwritten[task.uuid] = _Unwritten(
             task,
             self._round if before is None else before.round,
@@ -137,7 +137,7 @@ class TaskHistory:
             del self._unwritten[next(iter(self._unwritten))]
 
     def write(self, *, whole: bool = False) -> None:
-        """Write what waits, and what is not over if that has waited for a while."""
+        """Write the finished tasks, and the unfinished ones that have waited for a while."""
         self._round += 1
         ready = [
             each
@@ -146,7 +146,7 @@ class TaskHistory:
         ]
         batches = [ready[at : at + BATCH_MAX] for at in range(0, len(ready), BATCH_MAX)]
         if not batches and not 0 <= self._clock.wall() - self._queues_at < QUEUES_S:
-            batches = [[]]  # queues are written, and what is old is removed, all the same
+            batches = [[]]  # still write the queues and remove old tasks
         for batch in batches:
             self.is_well = self._write(batch)
             if not self.is_well:
@@ -156,7 +156,7 @@ class TaskHistory:
                     del self._unwritten[each.task.uuid]
 
     def _write(self, batch: Sequence[_Unwritten]) -> bool:
-        """Write a batch; tell whether that went well."""
+        """Write a batch, and return whether that succeeded."""
         writer, thread = self._writer, self._thread
         assert writer is not None
         assert thread is not None
@@ -187,20 +187,20 @@ class TaskHistory:
     # --- reading --------------------------------------------------------------------------------
 
     def unwritten(self) -> Collection[SeenTask]:
-        """Return the tasks of which something was heard since they were written."""
+        """Return the tasks that have had an event since they were last written."""
         return [each.task for each in self._unwritten.values()]
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
-        """Return the written tasks that are wanted, the newest first; none if it cannot be read."""
+        """Return the matching written tasks, the newest first; none if the file is unreadable."""
         return self._read(search.search, wanted, limit, timeout_s=timeout_s, otherwise=[])
 
     def count(self, wanted: TaskFilter, left_out: Sequence[str], *, timeout_s: float) -> TaskCount:
-        """Count the written tasks that are wanted, except those of some ids."""
+        """Count the matching written tasks, except those with the ids in ``left_out``."""
         nothing = TaskCount(is_exact=self._writer is None or not self._writer.path.exists())
         return self._read(search.count, wanted, left_out, timeout_s=timeout_s, otherwise=nothing)
 
     def find(self, uuids: Sequence[str], *, timeout_s: float) -> list[TaskSighting]:
-        """Return all that is written of tasks, or will be soon."""
+        """Return the full records of tasks, including those that are not written yet."""
         waiting = self._unwritten
         written = [uuid for uuid in uuids if uuid not in waiting]
         found = [self._row(waiting[uuid]) for uuid in uuids if uuid in waiting]
@@ -215,7 +215,7 @@ class TaskHistory:
         """
         if self._writer is None or not self.is_well:
             return []
-        # Before the file is read, since a task may move there meanwhile.
+        # Collect these before reading the file, because a task may be written meanwhile.
         waiting = [self._row(self._unwritten[uuid]) for uuid in since if uuid in self._unwritten]
         read: tuple[list[TaskSighting], float] | None = ([], 0.0)
         if self._writer.path.exists():

@@ -1,8 +1,8 @@
-"""The tables of the history, how its file is opened, and how a task stands in them.
+"""The tables of the history, how its file is opened, and how a task is stored.
 
-A task is a row of small numbers. What many tasks have in common stands once: their names, queues,
-workers and states in ``labels``, long texts in ``texts`` by their hash. The key of a task is its
-position (``cyme.monitoring.positions``): rows are in the order of time without an index for it.
+A task is a row of small numbers. Values that many tasks share are stored once: names, queues,
+workers and states in ``labels``, and long texts in ``texts`` by their hash. The key of a task is
+its position (``cyme.monitoring.positions``), so rows are in time order without an extra index.
 """
 
 from __future__ import annotations
@@ -23,19 +23,19 @@ from cyme.monitoring.vitals import TaskSighting
 
 logger = logging.getLogger(__name__)
 
-#: Marks a file as one of these: "cyme" in ASCII, and the version of the tables.
+#: Identify a history file: "cyme" in ASCII, and the version of the tables.
 APPLICATION_ID: Final = 0x63796D65
 VERSION: Final = 2
 
-#: What each connection keeps of the file in memory, in KiB.
+#: The page cache of each connection, in KiB.
 CACHE_KIB: Final = 512
 
-#: A reader and the writer wait for each other at most so long, in seconds.
+#: Maximum seconds that a reader and the writer wait for each other.
 BUSY_S: Final = 5.0
 
 WAL_BYTES_KEPT_MAX: Final = 16 * 1024 * 1024
 
-#: What is left behind of a file that cannot be used.
+#: The suffix that an unusable file gets.
 ASIDE: Final = ".damaged"
 
 _DAMAGED: Final = {sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_SCHEMA}
@@ -52,7 +52,7 @@ _GROUPS: Final = """
 CREATE INDEX tasks_by_group ON tasks (in_group) WHERE in_group IS NOT NULL;
 """
 
-#: Each step leads from one version to the next.
+#: The migrations, each from one version to the next.
 _STEPS: Final = {
     1: f"""
 ALTER TABLE labels RENAME TO labels_before;
@@ -100,7 +100,7 @@ CREATE TABLE depths (
 
 
 def connect(path: Path) -> sqlite3.Connection:
-    """Open a history to write to; one that cannot be used is set aside for a new one.
+    """Open a history for writing. An unusable file is set aside and replaced with a new one.
 
     Raises:
         sqlite3.Error: It cannot be opened, and neither can a new one.
@@ -116,7 +116,7 @@ def connect(path: Path) -> sqlite3.Connection:
 
 
 def connect_to_read(path: Path) -> sqlite3.Connection:
-    """Open a history to search it; raises ``sqlite3.Error`` if that cannot be."""
+    """Open a history for reading, or raise ``sqlite3.Error``."""
     uri = f"{path.absolute().as_uri()}?mode=ro"
     db = sqlite3.connect(uri, uri=True, timeout=BUSY_S, check_same_thread=False)
     db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
@@ -124,7 +124,7 @@ def connect_to_read(path: Path) -> sqlite3.Connection:
 
 
 def is_damaged(error: sqlite3.Error) -> bool:
-    """Tell whether an error means that a file is no history, or not any more."""
+    """Return whether an error means that the file is damaged or is not a history."""
     return (getattr(error, "sqlite_errorcode", 0) & 0xFF) in _DAMAGED
 
 
@@ -154,7 +154,7 @@ def _prepare(db: sqlite3.Connection) -> None:
     if is_new:
         db.execute("PRAGMA auto_vacuum = INCREMENTAL")
     db.execute("PRAGMA journal_mode = WAL")
-    # A power cut may take the last seconds along, but damages nothing.
+    # A power failure may lose the last seconds, but does not corrupt the file.
     db.execute("PRAGMA synchronous = NORMAL")
     db.execute(f"PRAGMA journal_size_limit = {WAL_BYTES_KEPT_MAX}")
     db.execute(f"PRAGMA cache_size = -{CACHE_KIB}")
@@ -191,7 +191,7 @@ _UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is
 
 
 def packed_id(uuid: str) -> bytes | str:
-    """Return an id as it is kept: 16 bytes where it is a UUID as Celery writes them."""
+    """Return the stored form of an id: 16 bytes if it is a UUID in Celery's format."""
     try:
         packed = UUID(uuid)
     except ValueError:
@@ -200,12 +200,12 @@ def packed_id(uuid: str) -> bytes | str:
 
 
 def told_id(kept: bytes | str) -> str:
-    """Return the id that is kept as ``packed_id`` returned it."""
+    """Return the id that ``packed_id`` packed."""
     return kept if isinstance(kept, str) else str(UUID(bytes=kept))
 
 
 def text_id(text: str | None) -> int | None:
-    """Return the key of a text, None for none."""
+    """Return the key of a text, or None if the text is empty or None."""
     if not text:
         return None
     digest = blake2b(text.encode("utf-8", "replace"), digest_size=_HASH_BYTES).digest()
@@ -213,7 +213,7 @@ def text_id(text: str | None) -> int | None:
 
 
 def ms_before(at: float, moment: float | None) -> int | None:
-    """Return by how many milliseconds a moment was before another, None for none."""
+    """Return how many milliseconds ``moment`` was before ``at``, or None without a moment."""
     return None if moment is None else round((at - moment) * 1000)
 
 

@@ -1,8 +1,8 @@
 """Finds tasks in the history, the newest first, however rare they are.
 
-The newest rows are looked through first, as most of what is wanted is there. What is not is found
-by the indexes: each set of labels that fits, and each text, has its tasks in the order of time.
-Arguments have no index: the rows are read from the newest on, until the time is used up.
+A search scans the newest rows first, because most matches are there. It finds the rest through the
+indexes, which list the tasks of each set of labels and each text in time order. Arguments have no
+index: the search scans the rows from the newest until its time is used up.
 """
 
 from __future__ import annotations
@@ -22,21 +22,21 @@ from cyme.monitoring.positions import moment_at
 from cyme.monitoring.task_filter import COUNTED_MAX, TaskCount, TaskFilter, bounds_of, has_argument
 from cyme.monitoring.vitals import TaskSighting
 
-#: So many of the newest rows are looked through before the indexes are asked; of those fewer in
-#: which a text is looked for, as that takes longer.
+#: Number of newest rows that are scanned before the indexes are used. A text search scans fewer,
+#: because it is slower.
 NEWEST_ROWS: Final = 2_000
 NEWEST_READ: Final = 400
 
-#: Texts that fit what is looked for, at most; tasks that have others alone are not found.
+#: Maximum number of matching texts. Tasks that have only further matching texts are not found.
 TEXTS_MAX: Final = 1_000
 
-#: SQLite looks at the clock after so many of its steps.
+#: SQLite checks the deadline after this many steps.
 _STEPS: Final = 20_000
 
-#: The tasks come first: SQLite would rather sort all those of some labels.
+#: CROSS JOIN makes ``tasks`` the outer table. Otherwise SQLite would sort all tasks of some labels.
 _FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
 
-#: The fields of a filter that are columns of ``labels``, but for the ``s`` of the plural.
+#: The fields of a filter that are columns of ``labels``. The column names lack the plural ``s``.
 _LABELS: Final = ("names", "queues", "workers", "instances", "apps", "states", "releases")
 
 _LIKE: Final = "LIKE :text ESCAPE '\\'"
@@ -46,18 +46,18 @@ _FITS: Final = f"""
 ({_LABELS_FIT} OR uuid = :uuid OR exception IN {_TEXTS_FIT} OR url IN {_TEXTS_FIT})
 """
 
-#: LIKE leaves few rows for the function, which is slow. It knows the case of ASCII letters only.
+#: LIKE filters first, because the function is slow. LIKE ignores case only for ASCII letters.
 _ARGUMENTS_FIT: Final = """
 ((args LIKE :loose ESCAPE '\\' OR kwargs LIKE :loose ESCAPE '\\')
     AND has_argument(:plain, args, kwargs))
 """
 
-#: Reading arguments may take this part of the time of a search.
+#: The fraction of a search's time that the scan of arguments may take.
 _ARGUMENTS_PART: Final = 0.7
 
 
 def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSighting]:
-    """Return all that is kept of tasks; errors as in ``search``."""
+    """Return the full records of tasks. Raises the same errors as ``search``."""
     query = f"SELECT {COLUMNS}, {DETAILS} {_FROM} WHERE uuid = ?"
     with reading(path, timeout_s) as db:
         rows = [db.execute(query, (packed_id(uuid),)).fetchone() for uuid in uuids]
@@ -67,7 +67,7 @@ def find(path: Path, uuids: Sequence[str], timeout_s: float) -> list[TaskSightin
 def find_with_oldest(
     path: Path, uuids: Sequence[str], timeout_s: float
 ) -> tuple[list[TaskSighting], float]:
-    """Return the same, and the time of the oldest task in the file; infinity if it has none."""
+    """Return the result of ``find`` and the time of the oldest task, or infinity for no tasks."""
     found = find(path, uuids, timeout_s / 2)
     with reading(path, timeout_s / 2) as db:
         (oldest,) = db.execute("SELECT min(position) FROM tasks").fetchone()
@@ -75,10 +75,10 @@ def find_with_oldest(
 
 
 def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list[TaskSighting]:
-    """Return the tasks that are wanted, the newest first, at most ``limit``.
+    """Return at most ``limit`` matching tasks, the newest first.
 
     Raises:
-        sqlite3.Error: The file cannot be read, or that would take longer than it may.
+        sqlite3.Error: The file cannot be read, or the search timed out.
     """
     began = time.monotonic()
     with reading(path, timeout_s) as db:
@@ -97,7 +97,7 @@ def search(path: Path, wanted: TaskFilter, limit: int, timeout_s: float) -> list
 
 
 def count(path: Path, wanted: TaskFilter, left_out: Sequence[str], timeout_s: float) -> TaskCount:
-    """Count the tasks that are wanted, except those of some ids; errors as in ``search``."""
+    """Count the matching tasks, except those in ``left_out``. Raises like ``search``."""
     with reading(path, timeout_s) as db:
         return _Search(db, wanted, COUNTED_MAX).count(left_out)
 
@@ -108,7 +108,7 @@ def _limit_time(db: sqlite3.Connection, deadline: float) -> None:
 
 @contextmanager
 def reading(path: Path, timeout_s: float) -> Iterator[sqlite3.Connection]:
-    """Open a history within a block, in which no query may take longer than that together."""
+    """Open a history for a block. All queries in the block share the timeout."""
     deadline = time.monotonic() + timeout_s
     with closing(schema.connect_to_read(path)) as db:
         _limit_time(db, deadline)
@@ -156,7 +156,7 @@ class _Search:
         return found
 
     def with_arguments(self, found: Sequence[int]) -> list[int]:
-        """Add the tasks whose arguments fit to those found, as far back as there is time."""
+        """Add the tasks whose arguments match, searching back until the time is used up."""
         first = found[-1] if len(found) >= self._limit else self._from
         positions = set(found)
         # A cursor reads one row ahead, so an interruption would lose the row that it has found.
@@ -187,13 +187,13 @@ class _Search:
         return TaskCount(found - self._db.execute(query, values).fetchone()[0])
 
     def _by_indexes(self, until: int, limit: int) -> list[int]:
-        """Return the newest tasks before a position to which one of several indexes leads."""
-        found: list[int] = []  # a heap, so that the oldest goes first
+        """Return the newest matching tasks before a position, merged from several indexes."""
+        found: list[int] = []  # a heap, so that the oldest is evicted first
         known: set[int] = set()
         for latest, column, value in sorted(self._sources(until), reverse=True):
             first = found[0] + 1 if len(found) >= limit else self._from
             if latest < first:
-                break  # and so are all tasks of the others
+                break  # the remaining sources have only older tasks
             fits = "true" if column == "labels" else self._has_labels
             self._values["value"] = value
             for position in self._newest(f"tasks.{column} = :value AND {fits}", first, until):
@@ -207,9 +207,9 @@ class _Search:
         return sorted(found, reverse=True)
 
     def _sources(self, until: int) -> Iterator[tuple[int, str, int]]:
-        """Yield columns that have an index, and what stands there in tasks that are wanted.
+        """Yield ``(latest, column, value)`` for each indexed value that matching tasks have.
 
-        Before them stands the position of the latest such task before ``until``.
+        ``latest`` is the position of the latest such task before ``until``.
         """
         fits = _LABELS_FIT if self._wanted.text else "true"
         chosen = {"labels": f"SELECT id FROM labels WHERE {self._has_labels} AND {fits}"}
@@ -227,7 +227,7 @@ class _Search:
             )
 
     def _newest(self, where: str, first: int, until: int) -> list[int]:
-        """Return the newest tasks between two positions for which something is true."""
+        """Return the newest tasks between two positions that satisfy an SQL condition."""
         rows = self._db.execute(
             f"SELECT position {_FROM} WHERE {where} AND position >= :first AND position < :until"
             " ORDER BY position DESC LIMIT :limit",

@@ -2,10 +2,10 @@
 
 Laws:
 
-* a task has one row: what is known of it later takes the place of what was known before;
+* a task has one row, and later data replaces earlier data;
 * each end of a task is added once to the figures of its minute, so a retry does not change them;
-* what was kept for long enough goes in small steps, so that nothing waits for it;
-* whatever goes wrong costs what was to be written and nothing else.
+* expired rows are removed in small steps, so that the removal delays nothing;
+* a failure loses only the data that was being written.
 """
 
 from __future__ import annotations
@@ -39,25 +39,26 @@ DAY_S: Final = 86_400
 #: Version 0.1.0 counts tasks once a minute, so its file may lack those of this many last minutes.
 MINUTES_OPEN: Final = 4
 
-#: Old tasks that are removed at a time, at least; twice as many as were written, if that is more.
+#: Minimum number of old tasks to remove per write. A write removes up to twice as many tasks as it
+#: adds, if that is more.
 PRUNED_MIN: Final = 500
 
-#: What a task takes of the file at least, all its indexes together.
+#: The minimum bytes that a task takes in the file, including its indexes.
 TASK_BYTES: Final = 100
 
-#: Pages that are given back to the disk at a time.
+#: Number of pages that are returned to the file system at a time.
 PAGES_FREED: Final = 256
 
-#: What no task has any more is looked for so often, in seconds.
+#: Seconds between two sweeps for rows that no task refers to.
 SWEEP_S: Final = 3600.0
 
-#: A file with this part of its greatest size may have lost tasks to make room.
+#: A file that has reached this fraction of its maximum size may have lost tasks to make room.
 FULL_PART: Final = 0.5
 
-#: So much of the disk is left to others, in bytes.
+#: Bytes of the disk that the history leaves free.
 DISK_LEFT: Final = 64 * 1024 * 1024
 
-#: A task that claims to have run for longer, in seconds, ran for so long.
+#: Longer run times are capped at this many seconds.
 RUN_S_MAX: Final = 1e9
 
 _INSERT_LABELS: Final = "INSERT OR IGNORE INTO labels VALUES (NULL, ?, ?, ?, ?, ?, ?, ?)"
@@ -102,7 +103,7 @@ SELECT {COLUMNS}, {DETAILS} FROM tasks JOIN labels ON labels.id = tasks.labels W
 
 
 class HistoryWriter:
-    """The one who writes a history; all of it waits for the disk, so it is for a native thread."""
+    """Writes a history. Its methods wait for the disk, so call them in a native thread."""
 
     def __init__(self, path: Path, *, kept_s: float, bytes_max: int) -> None:
         self.path = path
@@ -114,21 +115,21 @@ class HistoryWriter:
     def write(
         self, tasks: Sequence[TaskSighting], now: float, queues: Iterable[QueueVitals] | None = None
     ) -> None:
-        """Write tasks, and remove what is too old.
+        """Write tasks, and remove expired ones.
 
         Args:
             now: Seconds since 1970, UTC.
-            queues: How the queues do, once a minute.
+            queues: The figures of the queues, passed once a minute.
 
         Raises:
-            sqlite3.Error: Nothing was written. A file that is damaged is set aside by then.
+            sqlite3.Error: Nothing was written. A damaged file has been set aside.
             OSError: The same.
         """
         if shutil.disk_usage(self.path.parent).free < DISK_LEFT:
             why = f"its disk has less than {DISK_LEFT // 2**20} MB left"
             raise OSError(errno.ENOSPC, why, str(self.path))
         if self._db is not None and not self.path.exists():
-            self.close()  # somebody has removed it, perhaps to make room
+            self.close()  # the file was removed, perhaps to free space
         is_first = self._db is None
         db = self._db = self._db or schema.connect(self.path)
         try:
@@ -148,7 +149,7 @@ class HistoryWriter:
             raise
 
     def complete_since(self, now: float, oldest: float) -> float:
-        """Return the time after which no task was removed; ``oldest`` is that of the first one."""
+        """Return the time after which no task was removed. ``oldest`` is the first task's time."""
         try:
             is_full = self.path.stat().st_size >= FULL_PART * self._bytes_max
         except OSError:
@@ -185,7 +186,7 @@ class HistoryWriter:
         self, db: sqlite3.Connection, now: float, queues: Iterable[QueueVitals]
     ) -> None:
         minute = int(now // MINUTE_S)
-        # An empty queue needs no row; that all were looked at has one of its own.
+        # An empty queue needs no row. One row with empty names records that all were sampled.
         rows: list[tuple[object, ...]] = [(minute, "", "", "", 0, 0)]
         rows += [
             (minute, each.broker, each.name, each.app, each.depth, each.oldest_s)
@@ -210,7 +211,7 @@ class HistoryWriter:
             self._sweep(db, now)
 
     def _sweep(self, db: sqlite3.Connection, now: float) -> None:
-        """Remove what no task has any more."""
+        """Remove expired figures, and the texts and labels that no task uses."""
         minute = int((now - periods.KEPT_S) // MINUTE_S)
         db.execute("DELETE FROM minutes WHERE minute < ?", (minute,))
         db.execute("DELETE FROM depths WHERE minute < ?", (minute,))
@@ -222,7 +223,7 @@ class HistoryWriter:
         )
 
     def _give_back(self, db: sqlite3.Connection) -> None:
-        """Make the file smaller that has more than it may have, by what is free in it."""
+        """Shrink a file that exceeds its maximum size by releasing free pages."""
         if _sizes(db)[0] > self._bytes_max:
             db.execute(f"PRAGMA incremental_vacuum({PAGES_FREED})").fetchall()
 
@@ -243,7 +244,7 @@ def _sizes(db: sqlite3.Connection) -> tuple[int, int]:
 
 
 def _labels(task: TaskSighting) -> tuple[str, ...]:
-    """Return what a task has in common with others."""
+    """Return the values that a task shares with other tasks."""
     told = (task.name, task.queue, task.worker, task.instance, task.app, task.state, task.release)
     return tuple(each or "" for each in told)
 
@@ -271,7 +272,7 @@ def _row(task: TaskSighting, labels: int) -> tuple[object, ...]:
 
 
 def _with_known(db: sqlite3.Connection, task: TaskSighting) -> TaskSighting:
-    """Return a task with what was written of it before, where that is not told again."""
+    """Fill the missing fields of a task from its earlier row."""
     is_whole = task.name and (task.traceback or not task.exception)
     row = None if is_whole else db.execute(_KNOWN, (packed_id(task.uuid),)).fetchone()
     if row is None:

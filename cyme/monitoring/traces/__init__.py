@@ -1,1 +1,1 @@
-"""Tasks as spans of OpenTelemetry, with nothing in the application."""
+"""Exports tasks as OpenTelemetry spans, without instrumenting the application."""

@@ -1,4 +1,4 @@
-"""Sends the tasks that are over as spans, some at a time."""
+"""Sends finished tasks as spans, in batches."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ from cyme.monitoring.vitals import TaskSighting
 
 PERIOD_S: Final = 2.0
 
-#: Tasks of one request, and those that wait for the next; the oldest go first.
+#: Maximum number of tasks in one request, and of waiting tasks. The oldest are dropped first.
 TASKS_MAX: Final = 500
 WAITING_MAX: Final = 10_000
 
 
 def collector_outbox(url: str) -> Outbox:
-    """Return the outbox for a collector of OpenTelemetry, which retries as OTLP/HTTP prescribes."""
+    """Return the outbox for an OpenTelemetry collector. It retries as OTLP/HTTP prescribes."""
     sender = HttpSender(url, secret=None, retried=OTLP_RETRIED)
     return Outbox(sender, what="traces", keeps_order=False)
 
 
 class TraceExporter(PeriodicTask):
-    """Gathers tasks that are over, and hands them to what delivers them."""
+    """Gathers finished tasks and passes them to an outbox."""
 
     def __init__(self, outbox: Outbox, told: Callable[[SeenTask], TaskSighting]) -> None:
         super().__init__(self.export, period_s=PERIOD_S, what="exporting traces")
@@ -46,7 +46,7 @@ class TraceExporter(PeriodicTask):
         super().start()
 
     def stop(self, timeout_s: float) -> None:
-        """Export what waits, for at most so many seconds, and then no more."""
+        """Export the waiting tasks for at most ``timeout_s`` seconds, and then stop."""
         super().stop(timeout_s)
         self.export()
         self._outbox.stop(timeout_s)

@@ -1,10 +1,10 @@
 """Tasks as spans, in the JSON of OTLP.
 
-All tasks that follow from one are a trace: Celery tells the first one's id with each. A task has
-two spans, since an operator looks for what is between them: the time that it waited, and then the
-time that it ran. What it sends becomes a part of that.
+All tasks that descend from one task form a trace; Celery reports the root's id with each. A task
+has two spans, because an operator needs to tell the two times apart: the time that it waited, and
+the time that it ran. The tasks that it sends are children of the second span.
 
-The form is that of the OpenTelemetry Protocol, section "JSON Protobuf Encoding"; the names are
+The format is that of the OpenTelemetry Protocol, section "JSON Protobuf Encoding". The names are
 those of the semantic conventions for messaging.
 """
 
@@ -27,17 +27,17 @@ _ERROR: Final = 2
 
 _KINDS: Final = {str: "stringValue", int: "intValue"}
 
-#: A task that ended so has failed.
+#: A task that ended in one of these states has failed.
 _FAILED: Final = frozenset({"FAILURE", "REJECTED", "LOST"})
 
-#: What tasks are called whose app is not known.
+#: The service name for tasks whose app is not known.
 _SERVICE: Final = "celery"
 
 Json = Mapping[str, object]
 
 
 def request_of(tasks: Iterable[TaskSighting], version: str) -> Json:
-    """Return the body of a request that exports tasks, all of which are over."""
+    """Return the body of a request that exports finished tasks."""
     spans: dict[str, list[Json]] = defaultdict(list)
     for task in tasks:
         spans[task.app or _SERVICE] += spans_of(task)
@@ -53,7 +53,7 @@ def request_of(tasks: Iterable[TaskSighting], version: str) -> Json:
 
 
 def spans_of(task: TaskSighting) -> list[Json]:
-    """Return the spans of a task; nothing of one that never ran and whose end is not known."""
+    """Return the spans of a task, or none if its end is not known."""
     ended_at = task.ended_at
     if ended_at is None:
         return []
@@ -117,7 +117,7 @@ def _failure(task: TaskSighting, at: float) -> Json:
 
 
 def _trace_id(root: str) -> str:
-    """Return the id of a trace: that of its first task, where it is a UUID."""
+    """Return the id of a trace: the root task's id if that is a UUID, or else its hash."""
     plain = root.replace("-", "").lower()
     is_uuid = len(plain) == 2 * TRACE_ID_BYTES and not plain.strip("0123456789abcdef")
     return plain if is_uuid else _digest(root, TRACE_ID_BYTES)
