@@ -1,7 +1,8 @@
 """Use cases that adopt a worker which no branch has started (``cyme.models.adoptions``).
 
-A branch on the worker's machine does all of it. It writes each step into a file before it acts, so
-it continues after a restart. If it never returns, the old worker, the twin or both keep running.
+A branch on the worker's machine performs the whole adoption. It writes each step to a file before
+it acts, so it continues after a restart. If it never returns, the old worker, the twin or both keep
+running.
 """
 
 from __future__ import annotations
@@ -40,12 +41,12 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: An application has most of this time to load, in seconds.
+#: Timeout of an adoption request, in seconds. Most of it is for loading the application.
 ADOPT_S: Final = 90.0
 ASK_S: Final = 5.0
 WRITE_S: Final = 15.0
 
-#: The branch looks for the old worker this often, in seconds, by the age of the last step.
+#: Pairs of (age limit of the last step, interval between checks for the old worker), in seconds.
 LOOKS_S: Final = ((60.0, 1.0), (600.0, 5.0))
 LOOK_S_MAX: Final = 60.0
 KEPT_S: Final = 7 * 86_400.0
@@ -60,7 +61,7 @@ class Adoptions(UseCases):
         super().__init__(controller)
         self._file = controller.parts.adoptions or AdoptionFile()
         self._foreign = controller.parts.foreign_workers
-        self._planning = Semaphore()  # so that two twins get neither one worker nor one name
+        self._planning = Semaphore()  # two twins must not share a worker or a name
         self._writing = Semaphore()
         self._signalled: set[Process] = set()
         self.watch = PeriodicTask(
@@ -93,7 +94,7 @@ class Adoptions(UseCases):
         dry_run: bool,
         caller: Caller,
     ) -> Adoption:
-        """Start the twin of a worker; the branch then does the rest by itself."""
+        """Start the twin of a worker. The branch finishes the adoption in the background."""
         require(caller, Role.ADMIN, _ACTION)
         if node is None and pid is None:
             raise InvalidRequest.of("node", "is missing; name the worker by its node name or pid")
@@ -180,7 +181,7 @@ class Adoptions(UseCases):
         return next((each for each in found if each.process == process), None)
 
     def _replaced(self, worker: ForeignWorker) -> str:
-        """Return why a worker that has returned needs no second twin; empty for another worker."""
+        """Return why a worker that came back needs no second twin; empty for any other worker."""
         for each in self._file.all():
             has_ended = each.state not in {*_UNDER_WAY, AdoptionState.FAILED}
             if has_ended and self._twin(each) is not None and each.is_return(worker):
@@ -237,13 +238,13 @@ class Adoptions(UseCases):
         now, twin = self._clock.wall(), self._twin(before)
         assert self._foreign is not None, "only a branch with workers has adoptions"
         is_alive = self._foreign.is_alive(before.process)
-        # A user who goes back stops or deletes the twin, and starts the old worker on purpose.
+        # To roll back, a user stops or deletes the twin and starts the old worker on purpose.
         is_off = twin is None or not self._find.effective(twin).is_enabled
         is_given_up = is_off and before.state is not AdoptionState.FAILED
         if before.state is AdoptionState.STARTING:
             status = None if twin is None else self._controller.statuses.of(twin).status
             after = after_start(before, status, now)
-            if is_alive:  # a worker that appears after its end may be its successor
+            if is_alive:  # only a worker that appears after it ends can be its successor
                 after = replace(after, others=tuple(each.process for each in workers))
         elif before.state is AdoptionState.STOPPING and is_alive:
             after = before
@@ -257,7 +258,7 @@ class Adoptions(UseCases):
         self._act(before, after, twin)
 
     def _act(self, before: Adoption, after: Adoption, twin: Instance | None) -> None:
-        """Make a step durable. An action that can be repeated comes first, and the signal last."""
+        """Make a step durable. Idempotent actions come before the write, and the signal after."""
         assert self._foreign is not None
         is_new = after.state is not before.state
         if is_new and after.state is AdoptionState.FAILED:
@@ -278,7 +279,7 @@ class Adoptions(UseCases):
             self._signalled.discard(after.process)
 
     def _hand_beat_over(self, adoption: Adoption, twin: Instance) -> None:
-        """Give the twin ``-B`` when the old beat is gone, and take it back when that returns."""
+        """Give the twin ``-B`` when the old beat is gone, and remove it if that beat returns."""
         now = twin.spec.arguments or ""
         is_sent = runs_beat(now) or self._find.app(twin.app).follows_beat
         if adoption.state is AdoptionState.DONE and not is_sent:
@@ -343,7 +344,7 @@ EVENTS: Final[Mapping[AdoptionState, str]] = {
 
 
 def _rank(candidate: Candidate, here: str) -> tuple[bool, ...]:
-    """Order the branches of one machine: first the one that has begun, then those that can."""
+    """Rank the branches of a machine: first the one already adopting, then those that can."""
     return (
         not candidate.is_known,
         bool(candidate.obstacle),
@@ -353,7 +354,7 @@ def _rank(candidate: Candidate, here: str) -> tuple[bool, ...]:
 
 
 def _is_meant(candidate: Candidate, node: str | None, pid: int | None, branch: str | None) -> bool:
-    # Beside a node name, the pid may be the one that a worker in a container has reported.
+    # With a node name, the pid may be the one that a worker reported from inside a container.
     pids = (candidate.process.pid, candidate.reported_pid if node else None)
     return (
         node in (None, candidate.node, candidate.node.partition("@")[0])

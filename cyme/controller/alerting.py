@@ -39,7 +39,7 @@ class Alerting(UseCases):
         targets.share()
 
     def test(self, name: str, *, caller: Caller) -> TargetAnswer:
-        """Send a test from this branch. Its success resolves ``alert-undelivered`` everywhere."""
+        """Send a test from this branch. A success resolves ``alert-undelivered`` everywhere."""
         require(caller, Role.OPERATOR, "test alert targets")
         now = f"{datetime.fromtimestamp(self._clock.wall(), UTC):%Y-%m-%dT%H:%M:%SZ}"
         answer = self._targets().test(name, f"This is a test by {caller.name}.", now)

@@ -1,10 +1,11 @@
 """Use cases of the runs that an application sends itself, because its code takes part in sending.
 
-The holder of the lease first commits the run at the broker, and then has the application send it.
-So a run is sent once at most, as by beat, and no lock is taken for a run that is not due.
+The branch with the lease first commits the run at the broker, and then asks the application to send
+it. So a run is sent at most once, as with beat, and no lock is taken for a run that is not due.
 
-The application stays loaded for that: on the holder's machine or, if it is not there, on another.
-Loading may be repeated and moved to another branch. Sending is never repeated.
+The application stays loaded for this: on the lease holder's machine if it is installed there, and
+otherwise on another machine. Loading may be repeated or moved to another branch. Sending is never
+repeated.
 """
 
 from __future__ import annotations
@@ -40,27 +41,28 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: The holder of a lease keeps its applications loaded, and current, so often, in seconds.
+#: Interval at which the lease holder checks that its applications are loaded and current, in
+#: seconds.
 KEEP_LOADED_S: Final = 9.0
 
-#: An application may take so long to load, and to send one run, in seconds.
+#: Timeouts for loading an application and for sending one run, in seconds.
 LOAD_S: Final = 60.0
 SEND_S: Final = 30.0
 
-#: Another branch has so long to answer at all, in seconds: it may have died a moment ago.
+#: Timeout for a quick call to another branch, in seconds. The branch may have just died.
 ANSWER_S: Final = 3.0
 
-#: Code that did not load is read again after so long, in seconds.
+#: Delay before code that failed to load is tried again, in seconds.
 RETRY_S: Final = 60.0
 
-#: The event leader remembers so many runs that were sent under another id, or not at all.
+#: Number of runs, sent under another id or declined, that the event leader remembers.
 NOTED_MAX: Final = 10_000
 
 
 class ApplicationRuns(UseCases):
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
-        self._senders: dict[str, BranchId] = {}  # the branch that had each application last
+        self._senders: dict[str, BranchId] = {}  # the last branch that loaded each application
         self._loading: dict[str, gevent.Greenlet] = {}
         self._kept_until: dict[str, float] = {}
         self._greenlets = Group()
@@ -73,16 +75,16 @@ class ApplicationRuns(UseCases):
     # --- at the holder of the lease --------------------------------------------------------------
 
     def send(self, run: Run) -> Sending:
-        """Have a run sent that is committed at the broker.
+        """Send a run that is already committed at the broker.
 
         Raises:
-            CymeError: It was not sent, or that is not known.
+            CymeError: The run was not sent, or the outcome is unknown.
         """
         app = self._find.app(run.schedule.app)
         sending = self.send_by_application(app, run.schedule, run.id, run.due, LOAD_S + SEND_S)
         if sending.is_declined or sending.id not in ("", run.id):
             leader = self._owners.leader_of(self._find.broker_of(app))
-            with suppress(CymeError):  # it then reports the run as not sent
+            with suppress(CymeError):  # the leader then reports the run as not sent
                 self._owners.at(
                     leader, self.note_run_here, run=run.id, sent_as=sending.id, timeout_s=ANSWER_S
                 )
@@ -109,12 +111,12 @@ class ApplicationRuns(UseCases):
     def send_by_application(
         self, app: App, schedule: Schedule, task_id: str, due: float, timeout_s: float
     ) -> Sending:
-        """Have the application send the task of a schedule, once."""
+        """Send the task of a schedule through the application, at most once."""
         deadline = self._deadlines.after(timeout_s)
         try:
             sender = self._sender_of(app, is_to_be_current=False, timeout_s=min(LOAD_S, timeout_s))
         except NotSupported:
-            # Only branches of an earlier version have the application, and they would send this.
+            # Only older branches have the application. They would send the stored message too.
             return self.send_stored(app, schedule, task_id, due, self._deadlines.left_s(deadline))
         return self._owners.at(
             sender,
@@ -125,7 +127,7 @@ class ApplicationRuns(UseCases):
         )
 
     def keep_loaded(self, apps: Iterable[str]) -> None:
-        """Keep the applications loaded whose runs this branch will have to hand to them."""
+        """Keep those of the apps' applications loaded that must send their runs themselves."""
         now = self._clock.monotonic()
         self._loading = {name: each for name, each in self._loading.items() if not each.dead}
         self._kept_until = {name: at for name, at in self._kept_until.items() if at > now}
@@ -145,7 +147,7 @@ class ApplicationRuns(UseCases):
             logger.info("cannot load %s to send its scheduled runs: %s", app.name, exc.detail)
 
     def _sender_of(self, app: App, *, is_to_be_current: bool, timeout_s: float) -> BranchId:
-        """Return a branch that has the application loaded; raise the first reason why none has."""
+        """Return a branch that has the application loaded, or raise the first failure."""
         deadline = self._deadlines.after(timeout_s)
         failures: list[CymeError] = []
         for branch in self._candidates(app):
@@ -169,7 +171,7 @@ class ApplicationRuns(UseCases):
         raise failures[0] if failures else Unavailable("No branch has the application's code.")
 
     def _candidates(self, app: App) -> list[BranchId]:
-        """Return the branches that may have an application, the likeliest first."""
+        """Return the branches that may have the application, the most likely first."""
         here = self._records.branch_id
         owners = [instance.owner for instance in self._records.instances_of(app.name)]
         every = dict.fromkeys([self._senders.get(app.name, here), here, *owners])
@@ -195,19 +197,19 @@ class ApplicationRuns(UseCases):
     def send_run_here(self, app: App, run: RunRequest, *, timeout_s: float) -> Sending:
         code = self.code_of(app, is_to_be_current=False, timeout_s=timeout_s)
         sending = self._gateway.send_run(code, run, timeout_s=min(SEND_S, timeout_s))
-        if sending.parameter == "name":  # nothing was called, and newer code may have the task
+        if sending.parameter == "name":  # nothing was sent, and newer code may have the task
             self.load_run_sender_here(app, is_to_be_current=True, timeout_s=timeout_s)
             return self._gateway.send_run(code, run, timeout_s=min(SEND_S, timeout_s))
         return sending
 
     def code_of(self, app: App, *, is_to_be_current: bool, timeout_s: float) -> AppCode:
-        """Return the application with the version of its files that has loaded last."""
+        """Return the application's source, with the version of its files that loaded last."""
         applications, now = self._controller.applications, self._clock.monotonic()
         if is_to_be_current and now >= self._retry_at.get(app.name, 0.0):
             try:
                 applications.load_here(applications.spec_in_use(None, app), timeout_s)
             except CymeError:
-                self._retry_at[app.name] = now + RETRY_S  # the loaded code goes on
+                self._retry_at[app.name] = now + RETRY_S  # the code loaded before stays in use
         source = applications.sender_of(app, timeout_s)
         application = self._records.said(applications.spec_in_use(None, app))
         return AppCode(app.name, source, hash(application and application.files))
@@ -221,7 +223,7 @@ class ApplicationRuns(UseCases):
             self._noted.popitem(last=False)
 
     def task_of(self, run: str) -> str:
-        """Return the id of a run's task, which a hook may choose; empty where it declined."""
+        """Return the task id of a run, which a hook may choose; empty if the hook declined."""
         return self._noted.get(run, run)
 
     def chosen_ids(self) -> frozenset[str]:
@@ -231,7 +233,7 @@ class ApplicationRuns(UseCases):
 
 def _request(schedule: Schedule, task_id: str, due: float, now: float) -> RunRequest:
     plan = plan_of(schedule.message)
-    is_own = not schedule.source  # else its entry has the options, objects among them
+    is_own = not schedule.source  # else the options, even objects, come from its beat entry
     task = TaskRequest(
         id=task_id,
         name=schedule.task,

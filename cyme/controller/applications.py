@@ -25,18 +25,18 @@ from cyme.models.load_failures import LoadFailure
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 
-#: How long one branch may take to answer, in seconds.
+#: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0
 
 T = TypeVar("T")
 
-#: Stands for the interpreter of whichever branch loads an application for which none was named.
+#: Placeholder for the interpreter of the loading branch, if the spec names no interpreter.
 OWN_PYTHON = ""
 
 
 class Applications(UseCases):
     def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
-        """Return what the workers of an app run with; it is loaded for that where it changed."""
+        """Return the settings of an app's workers. Reloads the application if its code changed."""
         record = self._find.app(app)
         error = ""
         try:
@@ -60,7 +60,7 @@ class Applications(UseCases):
         )
 
     def load_failures(self, app: str | None = None, *, timeout_s: float) -> Sequence[LoadFailure]:
-        """Return which applications do not load, on all branches that answer."""
+        """Return the applications that fail to load, from all branches that answer."""
         instances = self._records.instances() if app is None else self._records.instances_of(app)
         others = {each.owner for each in instances}.intersection(self._owners.others())
         answers = self._owners.gather(sorted(others), self.load_failures_here, timeout_s=timeout_s)
@@ -72,7 +72,7 @@ class Applications(UseCases):
 
     @remote(writes=False)
     def load_failures_here(self) -> Sequence[LoadFailure]:
-        """Return which applications of this branch's instances do not load."""
+        """Return the applications of this branch's instances that fail to load."""
         return () if self._parts.learning is None else self._parts.learning.failures()
 
     @remote(writes=False)
@@ -86,18 +86,18 @@ class Applications(UseCases):
 
     @remote(writes=False)
     def application_here(self, app: str, instance: str | None = None) -> Application | None:
-        """Return what this branch knows of the application of an app, or of one instance."""
+        """Return the known settings of the application of an app, or of one instance."""
         record = self._records.app(app)
         its = self._records.instance(instance) if instance is not None else None
         told, learning = told_spec(its, record), self._parts.learning
         if learning is not None and learning.is_stand_in(told):
-            return None  # the caller, an earlier release, would conclude that the new code loads
+            return None  # the caller, an older Cyme, would conclude that the new code loads
         said = self._records.said(told)
-        # When its files changed is of no use on another machine.
+        # The modification times of the files are useless on another machine.
         return replace(said, files=()) if said is not None else None
 
     def learn(self) -> None:
-        """Ask other branches for what this one does not know of the applications of theirs."""
+        """Ask other branches for the application settings that this branch lacks."""
         if self._parts.learning is None:
             return
         for app in self._records.apps():
@@ -107,15 +107,16 @@ class Applications(UseCases):
                 self._ask_others(app, instance, [instance])
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
-        """Know what the application of an app says, whichever branch has to be asked.
+        """Make sure that this branch knows the settings of an app's application.
 
-        Without that its tasks would go to another broker than it consumes from. It is loaded here
-        if no branch knows and, if it ``is_to_be_current``, where its code has changed. Unless it
-        is to be current, its last good answers do where new code does not load.
+        Without them, tasks could go to a different broker than the workers consume from. This
+        branch asks the owners of the app's instances, and loads the application itself if none of
+        them knows the settings. With ``is_to_be_current``, it also reloads changed code. Without
+        it, the last good settings are accepted if the new code does not load.
 
         Raises:
-            WorkerStartFailed: It cannot be loaded here.
-            DeadlineExceeded: It takes longer to load.
+            WorkerStartFailed: The application cannot be loaded here.
+            DeadlineExceeded: The application is still loading.
         """
         learning = self._parts.learning
         if learning is None or app.spec.celery_app is None:
@@ -144,14 +145,14 @@ class Applications(UseCases):
         return machine is None or not machine.lacks(spec.python, spec.workdir)
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
-        """Return the spec of an instance or an app, with its last good code while it is behind."""
+        """Return the spec of an instance or app, with the last good code until new code loads."""
         learning = self._parts.learning
         return told_spec(instance, app) if learning is None else learning.spec_in_use(instance, app)
 
     def load_here(self, told: WorkerSpec, timeout_s: float) -> None:
-        """Load an application on this machine where its code has changed; raises as ``insist_on``.
+        """Load an application on this machine if its code changed. Raises like ``insist_on``.
 
-        It goes on being loaded when this caller has no more time, for the next one.
+        After a timeout, loading continues in the background for the next caller.
         """
         if self._parts.learning is None:
             return
@@ -164,18 +165,18 @@ class Applications(UseCases):
             raise failure
 
     def break_off(self, told: WorkerSpec) -> None:
-        """Have an application that is being loaded loaded anew by who asks next."""
+        """Abort a load in progress, so that the next caller starts a new one."""
         if self._parts.learning is not None:
             self._parts.learning.break_off_for(told)
 
     def insist_on_queues(self, app: str, queues: Iterable[str], timeout_s: float) -> None:
-        """Know what the application of an app says if it alone may declare one of the queues."""
+        """Call ``insist_on`` if a queue has no record, as the application may declare it."""
         record = self._records.app(app)
         if record is not None and any(self._records.queue(app, name) is None for name in queues):
             self.insist_on(record, timeout_s)
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
-        """Ask the branches that own instances; return whether one of them knew."""
+        """Ask the owners of the instances; return whether one of them knew the application."""
         learning = self._parts.learning
         owners = sorted({each.owner for each in known} - {self._records.branch_id})
         if learning is None or not owners or not learning.is_due(instance, app):
@@ -195,30 +196,30 @@ class Applications(UseCases):
         try:
             try:
                 return self._owners.at(owner, self.last_good_here, timeout_s=ASK_S, **names)
-            except NotSupported:  # an earlier release, which answers for the present code alone
+            except NotSupported:  # an older Cyme, which reports only the current code
                 said = self._owners.at(owner, self.application_here, timeout_s=ASK_S, **names)
                 spec = told_spec(instance, app)
                 return None if said is None else LastGood(spec=spec, application=said)
         except CymeError:
-            return None  # it is away for the moment
+            return None  # the owner is unreachable for now
 
-    # --- where its tasks are sent from, and their results read -----------------------------------
+    # --- sending tasks and reading results -------------------------------------------------------
 
     def source_of(self, app: App) -> ApplicationSource | None:
-        """Return what it takes to ask a user's application of its tasks; None if there is none."""
+        """Return how to load the application of an app or its instances; None if there is none."""
         instances = (None, *self._records.instances_of(app.name))
         every = (self.spec_in_use(instance, app) for instance in instances)
         told = next((spec for spec in every if spec.celery_app is not None), WorkerSpec())
         return source_of(told, OWN_PYTHON)
 
     def sender_of(self, app: App, timeout_s: float) -> ApplicationSource:
-        """Return the application of an app, to be run on this machine as what sends tasks.
+        """Return how to run an app's application on this machine to send tasks.
 
-        Where it names no broker it is given that of its workers.
+        An application that names no broker gets the broker of its workers.
 
         Raises:
-            NotSupported: The app runs no application of its own.
-            WorkerStartFailed: It cannot be loaded.
+            NotSupported: The app has no application of its own.
+            WorkerStartFailed: The application cannot be loaded.
         """
         source = self.source_of(app)
         if source is None:
@@ -233,7 +234,7 @@ class Applications(UseCases):
     def at(
         self, app: App, perform: Callable[..., T], /, *, timeout_s: float, **arguments: object
     ) -> T:
-        """Have a call that takes an ``app`` performed where its application is: here, if it is."""
+        """Call ``perform`` with ``app`` on a branch that has the application, preferably here."""
         return self._owners.at(
             self._reader_of(app), perform, app=app, timeout_s=timeout_s, **arguments
         )
@@ -249,7 +250,7 @@ class Applications(UseCases):
         return next((owner for owner in owners if not self._owners.is_absent(owner)), here)
 
     def results_of(self, app: App) -> str | None:
-        """Return where the results of an app are kept, None for back to the sender."""
+        """Return the result backend of an app; None if results go back to the sender."""
         return result_backend_of(
             replace(app.spec, broker=self._find.broker_of(app)),
             self._default_broker,
@@ -267,14 +268,14 @@ def _with_variable(source: ApplicationSource, name: str, value: str) -> Applicat
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ApplicationInUse:
-    """What the workers of an app run with."""
+    """The settings that the workers of an app run with."""
 
-    #: What its Celery application says, None if it has none or cannot be loaded.
+    #: The settings of the Celery application; None if there is none or it cannot be loaded.
     application: Application | None
     settings: Sequence[SettingInUse]
-    doubts: Sequence[str]  # what somebody should know who expects it to run as it is
+    doubts: Sequence[str]  # warnings for a user who expects the application to run unchanged
     restarts: RestartStrategy
-    error: str  # why it cannot be loaded; empty if it can
+    error: str  # why the application cannot be loaded; empty if it can
     load_failures: Sequence[LoadFailure] = ()  # on the branches that run its instances
 
 

@@ -25,7 +25,7 @@ APPS_MAX = 10_000
 
 
 class Apps(UseCases):
-    """Apps: the defaults of their instances, and the broker that all in them share."""
+    """An app sets the defaults of its instances, and the broker that they share."""
 
     def names(self) -> list[str]:
         return [app.name for app in self.all()]
@@ -42,11 +42,11 @@ class Apps(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> Written[App]:
-        """Create an app, or change it.
+        """Create or change an app.
 
-        ``changes`` are fields of ``WorkerSpec``; what is not given stays, None resets. An app keeps
-        the URL of the broker that it was created with, be it the default one. A change that
-        restarts workers starts a release.
+        ``changes`` are fields of ``WorkerSpec``. An omitted field is unchanged, and None resets a
+        field. An app keeps the broker URL that it was created with, even if that was the default. A
+        change that restarts workers starts a release.
         """
         require(caller, Role.OPERATOR, "create or change apps")
         deadline = self._deadlines.after(timeout_s)
@@ -82,10 +82,10 @@ class Apps(UseCases):
         )
 
     def implied(self, name: str, changes: Mapping[str, object]) -> App:
-        """Return the app that an instance with some changes brings with it.
+        """Return the app that is created implicitly with its first instance.
 
-        Its stamp is the least that there may be: what anybody has said of the app counts more,
-        even if this branch has not heard of it yet.
+        The app has the lowest possible stamp, so any explicit write of the app wins, even a write
+        that has not reached this branch yet.
         """
         deleted = self._records.app_or_tombstone(name)
         before = deleted.stamp if deleted is not None else EPOCH_STAMP
@@ -102,15 +102,15 @@ class Apps(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> None:
-        """Delete an app, its queues and schedules; with ``force`` its instances too.
+        """Delete an app with its queues and schedules; with ``force``, its instances too.
 
-        Those of a branch that has failed or left are deleted here. Should that come back, it
-        learns so.
+        This branch deletes the instances of a branch that has failed or left. That branch learns of
+        the deletion if it returns.
         """
         require(caller, Role.OPERATOR, "delete apps")
         deadline = self._deadlines.after(timeout_s)
         check_match("app", self._find.app(name), if_match)
-        # No lock is held while others work, as they might wait for this branch meanwhile.
+        # No lock is held during calls to other branches, which might be waiting for this one.
         gone = self._owners.at_all_owners(
             self._of_present_branches(self._deletable(name, force=force)),
             self.delete_instances_here,
@@ -136,7 +136,7 @@ class Apps(UseCases):
     def delete_instances_here(
         self, app: str, names: tuple[str, ...], *, caller: Caller, timeout_s: float
     ) -> tuple[Instance, ...]:
-        """Delete instances that this branch owns with their app, all or none."""
+        """Atomically delete instances of this branch, as part of deleting their app."""
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(app, deadline, alone=True):
             living = [name for name in names if self._records.instance(name) is not None]
@@ -146,7 +146,7 @@ class Apps(UseCases):
     def _delete(
         self, instances: Iterable[Instance], rest: Iterable[Record], caller: Caller, deadline: float
     ) -> tuple[Instance, ...]:
-        """Delete instances with their app; ``rest`` are the tombstones of what else it had."""
+        """Delete instances with their app; ``rest`` has the tombstones of its other records."""
         deleted = tuple(map(self._writes.tombstone, instances))
         self._writes.commit([*deleted, *rest], deadline)
         kind, action = "instance.deleted", "deleted with its app"
@@ -155,7 +155,7 @@ class Apps(UseCases):
         return deleted
 
     def delete_left(self, name: str, *, by: Caller, timeout_s: float) -> None:
-        """Delete what this branch has made in an app that another one has deleted since."""
+        """Delete the records that this branch created in an app that another branch deleted."""
         deadline, here = self._deadlines.after(timeout_s), self._records.branch_id
         with self._writes.holding_app(name, deadline, alone=True):
             if self._records.app(name) is not None:
@@ -171,7 +171,7 @@ class Apps(UseCases):
                 self._delete(instances, rest, by, deadline)
 
     def _deletable(self, app: str, *, force: bool) -> list[Instance]:
-        """Return the instances that are to be deleted with their app, if they may be."""
+        """Return the instances to delete with an app; raise ``Conflict`` if that needs force."""
         instances = self._records.instances_of(app)
         if instances and not force:
             remedy = Remedy("force")

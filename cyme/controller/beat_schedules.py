@@ -26,35 +26,35 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: An application may take so long to load and tell, in seconds.
+#: Timeout for an application to load and report its schedules, in seconds.
 READ_S: Final = 60.0
 
-#: What changed is looked for so often, in seconds.
+#: Interval between checks for changes, in seconds.
 FOLLOW_S: Final = 10.0
 
-#: An application that cannot be loaded is tried again after so long, in seconds: each try takes a
-#: second or more of a processor.
+#: Delay before an application that failed to load is tried again, in seconds. Each attempt takes a
+#: second or more of CPU time.
 RETRY_S: Final = 60.0
 
-#: The tables are told so often when schedules ran last, in seconds.
+#: Interval at which the times of the last runs are written to the tables, in seconds.
 NOTE_S: Final = 60.0
 
-#: So many schedules are named in an event.
+#: Maximum number of schedules that an event names.
 TOLD_MAX: Final = 100
 
-#: Who changes schedules where their application does.
+#: The caller for schedule changes that follow a change in the application.
 FOLLOWING: Final = Caller(Role.OPERATOR, "the application")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TakenOver:
-    """What became of an entry of beat."""
+    """The outcome of taking over one beat entry."""
 
-    entry: str  # as the application names it
+    entry: str  # the entry's name in the application
     name: str
     done: str  # ``created``, ``changed``, ``deleted``, ``kept`` or ``refused``
     why: str = ""  # why it is refused, or why the application sends each run itself
-    #: When a run was due last that beat did not send any more; it is sent now. None for none.
+    #: The due time of the last run that beat missed, which Cyme sends now; None if there is none.
     missed: float | None = None
 
 
@@ -70,7 +70,7 @@ class BeatSchedules(UseCases):
     def take_over(
         self, app: str, *, dry_run: bool, caller: Caller, timeout_s: float
     ) -> Sequence[TakenOver]:
-        """Send what beat sent for an application, from where beat has stopped."""
+        """Take over an application's periodic tasks, continuing from where beat stopped."""
         require(caller, Role.OPERATOR, "take over schedules")
         record = self._find.app(app)
         take = self.take_beat_over_here
@@ -105,7 +105,7 @@ class BeatSchedules(UseCases):
             self._follow(app)
 
     def _follow(self, app: App) -> None:
-        """Have a branch that has the application compare it; tell once where it cannot."""
+        """Ask a branch that has the application to check for changes. Record a failure once."""
         try:
             self._controller.applications.at(app, self.follow_beat_here, timeout_s=READ_S)
         except CymeError as exc:
@@ -120,7 +120,7 @@ class BeatSchedules(UseCases):
 
     @remote(writes=True)
     def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
-        """Change the schedules of an app where its application has changed since the last time."""
+        """Update the schedules of an app if its application changed since the last check."""
         self._insist_on(app, timeout_s)
         said = self._records.said(app.spec)
         code, version = self._read.get(app.name, (None, ""))
@@ -128,15 +128,16 @@ class BeatSchedules(UseCases):
             self._controller.schedules.renew(app, timeout_s=timeout_s)
         if not app.follows_beat:
             self._read[app.name] = said, ""
-        elif code is not said or version:  # else it stands in the code, which is the same
+        elif code is not said or version:  # without a version, only new code changes the entries
             is_new = code is not said
             self._take(app, is_new=is_new, dry_run=False, caller=FOLLOWING, timeout_s=timeout_s)
             self._note_runs(app, timeout_s)
 
     def _insist_on(self, app: App, timeout_s: float) -> None:
-        """Have the application loaded where its code has changed.
+        """Reload the application if its code changed.
 
-        Where that is broken, who loaded it before goes on reading the tables, as beat would.
+        If the new code is broken, a branch that loaded the old code keeps reading the tables, as
+        beat would.
         """
         if self._reload_at.get(app.name, 0.0) > self._clock.monotonic():
             return
@@ -150,7 +151,7 @@ class BeatSchedules(UseCases):
     def _take(
         self, app: App, *, is_new: bool, dry_run: bool, caller: Caller, timeout_s: float
     ) -> Sequence[TakenOver]:
-        """Read what beat would send unless it is known and the code is not new; write it down."""
+        """Read beat's entries, unless they and the code are unchanged, and store them."""
         source = self._controller.applications.sender_of(app, timeout_s)
         said = self._records.said(app.spec)
         _, known = self._read.get(app.name, (None, ""))
@@ -158,20 +159,20 @@ class BeatSchedules(UseCases):
             source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s
         )
         taken = self._write(app, told, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
-        if not dry_run:  # what was not written is read again
+        if not dry_run:  # a dry run wrote nothing, so the entries must be read again
             self._read[app.name] = said, told.version
         return taken
 
     def _write(
         self, app: App, told: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float
     ) -> list[TakenOver]:
-        """Make the schedules of an app what its application says; those made by users stay."""
+        """Make an app's schedules match its application. Schedules that users created stay."""
         if told.entries is None:
             return []
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(app.name, deadline, alone=True):
             known = self._find.app(app.name)
-            # Schedules are made after that, since runs of before are the matter of others.
+            # Stamp the app first. Runs from before the schedules were created are not Cyme's.
             app_records = (
                 [] if known.follows_beat else [self._writes.next_version(known, follows_beat=True)]
             )
@@ -183,7 +184,7 @@ class BeatSchedules(UseCases):
         return taken
 
     def _compared(self, app: App, told: BeatSchedule) -> tuple[list[TakenOver], list[Record]]:
-        """Return what is to be done with each entry, and the records that do it."""
+        """Return the outcome for each entry, and the records to commit."""
         now = self._clock.wall()
         before = {each.name: each for each in self._records.schedules_of(app.name)}
         taken: list[TakenOver] = []
@@ -204,7 +205,7 @@ class BeatSchedules(UseCases):
             except InvalidRequest as exc:
                 why = exc.detail
                 taken.append(TakenOver(entry=entry.name, name=name, done="refused", why=why))
-                continue  # one that was sent until now is among those that are gone
+                continue  # its schedule, if any, stays in ``before`` and is deleted
             before.pop(name, None)
             done = "kept" if after is known else "created" if known is None else "changed"
             hook = plan_of(after.message).hook
@@ -222,7 +223,7 @@ class BeatSchedules(UseCases):
         return taken, [*records, *map(self._writes.tombstone, gone)]
 
     def _note_runs(self, app: App, timeout_s: float) -> None:
-        """Write into the tables when schedules ran last."""
+        """Write the time of each schedule's last run to the tables of django-celery-beat."""
         noted_at, now = self._noted.get(app.name, 0.0), self._clock.wall() - LATE_S_MAX
         if now < noted_at + NOTE_S:
             return
@@ -231,7 +232,7 @@ class BeatSchedules(UseCases):
             due = last_due(each, now, 1) if each.source == "django" else []
             if due and due[0] > noted_at:
                 row = row_of(each.message)
-                ran |= {row: due[0]} if row else {}  # those that stand in the code have none
+                ran |= {row: due[0]} if row else {}  # entries defined in code have no row
         if ran:
             source = self._controller.applications.sender_of(app, timeout_s)
             self._gateway.note_beat_runs(source, ran, timeout_s=timeout_s)
@@ -252,7 +253,7 @@ class BeatSchedules(UseCases):
         self._tell_refused(app, {each.entry: each.why for each in taken if each.done == "refused"})
 
     def _tell_refused(self, app: App, refused: Mapping[str, str]) -> None:
-        """Record once why entries are not sent; that without a name stands for what changes."""
+        """Record each refusal once. The key ``""`` means that changes cannot be detected."""
         before, self._refused[app.name] = self._refused.get(app.name, {}), refused
         new = [entry for entry, why in refused.items() if before.get(entry) != why]
         if new:

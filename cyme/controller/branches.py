@@ -29,16 +29,17 @@ from cyme.models.records import App, BranchId, Instance, WorkerSpec
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: Branches are asked what their machines have, the emptiest first: so many, for so long in seconds.
+#: Placement asks at most this many branches for their resources, the emptiest first, and waits this
+#: many seconds.
 ASKED_MAX: Final = 32
 
 ASK_S: Final = 1.0
-#: What the machine of a branch lacks that does not answer in time.
+#: The missing resource that is reported for a branch that does not answer in time.
 SILENT: Final = "it does not answer"
 
 
 class Branches(UseCases):
-    """The branches as this one knows them, and the room on them; arguments as of ``Controller``."""
+    """The branches that this branch knows, and their capacity."""
 
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
@@ -64,7 +65,7 @@ class Branches(UseCases):
         return self._records.count_owned(branch)
 
     def vitals(self, branch: str) -> BranchVitals | None:
-        """Return how a branch does at this moment, None if it cannot be asked."""
+        """Return the current vitals of a branch; None if it is unreachable."""
         id_ = self.get(branch).id
         try:
             return self._owners.at(id_, self.vitals_here, timeout_s=VITALS_TIMEOUT_S)
@@ -84,7 +85,7 @@ class Branches(UseCases):
         )
 
     def is_fenced(self) -> bool:
-        """Tell whether this branch waits to learn what it owns, and leaves its workers alone."""
+        """Return whether this branch leaves its workers alone until it learns what it owns."""
         return not self._members.is_unfenced()
 
     def check_unfenced(self) -> None:
@@ -94,14 +95,14 @@ class Branches(UseCases):
                 "synchronizing with the cluster. Try again."
             )
 
-    # --- which one takes an instance -------------------------------------------------------------
+    # --- placement -------------------------------------------------------------------------------
 
     def place(
         self, name: str, spec: WorkerSpec, *, wanted: str | None, without: Iterable[str] = ()
     ) -> BranchId:
-        """Return the branch that an instance is to be on.
+        """Choose the branch for an instance.
 
-        ``wanted`` is the branch that the caller named, None for any that is not in ``without``.
+        ``wanted`` is the branch that the caller named. None allows any branch not in ``without``.
         """
         if wanted is not None and not self._parts.takes(info := self.get(wanted)):
             raise Conflict(
@@ -122,7 +123,7 @@ class Branches(UseCases):
         return place(candidates, wanted=wanted, labels=labels, needs=needs, seed=name)
 
     def _candidates(self) -> list[Candidate]:
-        """Return the living branches, as far as records and their profiles say."""
+        """Return the live branches, described only by the records and their profiles."""
         infos = [info for id_ in self._members.ids() if (info := self._members.info(id_))]
         return [
             Candidate(
@@ -137,16 +138,16 @@ class Branches(UseCases):
         ]
 
     def candidates_for(self, instances: Iterable[Instance]) -> list[Candidate]:
-        """Return the living branches with what their machines have for instances.
+        """Return the live branches, with the resources that their machines have for instances.
 
-        Each instance is given with its effective spec.
+        Each instance must carry its effective spec.
         """
         return self._with_resources(self._candidates(), {needs_of(each.spec) for each in instances})
 
     def _with_resources(
         self, candidates: list[Candidate], needs: Iterable[Needs]
     ) -> list[Candidate]:
-        """Return candidates with what the machines have of those that take instances."""
+        """Return the candidates with their resources. Only branches with room are asked."""
         open_ = [each for each in candidates if each.free > 0 and not each.drained]
         asked = sorted(open_, key=lambda each: (each.fullness(), each.branch))[:ASKED_MAX]
         wanted = tuple(needs)
@@ -160,13 +161,13 @@ class Branches(UseCases):
                     branch, self.resources_here, needs=wanted, timeout_s=ASK_S
                 )
             except NotSupported:
-                del told[branch]  # it is of an earlier version
+                del told[branch]  # an older Cyme
             except CymeError:
                 return
 
         for_all(asked, ask, at_once_max=ASKED_MAX, timeout_s=ASK_S)
         known = [each for each in told.values() if each is not silent]
-        # A branch that does not say is not to seem better than those that do.
+        # A branch that reports nothing must not look better than the branches that report.
         worst = min(known, key=lambda each: each.processors / (1 + each.load), default=UNKNOWN)
         assumed = replace(worst, instances=0, slots=0, missing=())
         return [_equipped(each, told.get(each.branch, assumed), wanted) for each in candidates]
@@ -181,13 +182,13 @@ class Branches(UseCases):
             load=round(self._parts.load()),
             memory_bytes=self._parts.machine.memory_bytes(),
             instances=instances,
-            # What was created at this moment has no worker yet.
+            # An instance that was just created has no worker yet.
             slots=max(instances, sum(each.slots or 1 for each in self._supervisor.vitals())),
             missing=tuple(self._parts.machine.lacks(each.python, each.workdir) for each in needs),
         )
 
     def _count_bound(self, branch: BranchId) -> int:
-        """Return how many instances a branch owns, and those that are coming if it is this one."""
+        """Return how many instances a branch owns. For this branch, count incoming ones too."""
         owned = self._records.count_owned(branch)
         return owned + len(self.taking) if branch == self._records.branch_id else owned
 
@@ -207,13 +208,13 @@ class Branches(UseCases):
             self.taking.discard(instance)
 
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
-        """Check that this branch can speak to an instance's broker beside those in use."""
+        """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""
         broker = effective_spec(instance, app, self._default_broker, self._records.said).broker
         if broker == self._default_broker:
             return
         owned = [each for each in self._records.instances_owned() if each.name != instance.name]
         if any(self._find.effective(other).broker == broker for other in owned):
-            return  # as a rule the first one has it already
+            return  # the usual case: the first instance already uses this broker
         others = {self._find.effective(other).broker for other in owned}
         if len(others | {self._default_broker}) >= BROKERS_MAX:
             raise TooLarge(
@@ -223,7 +224,7 @@ class Branches(UseCases):
 
 
 def _equipped(candidate: Candidate, resources: Resources, needs: Sequence[Needs]) -> Candidate:
-    """Return a branch with what its machine has, and what it lacks of several needs."""
+    """Return the candidate with its resources, and with what it lacks for each need."""
     lacking = zip(needs, resources.missing, strict=False)
     missing = {need: lacks for need, lacks in lacking if lacks}
     return replace(candidate, resources=resources, missing=missing)

@@ -1,4 +1,4 @@
-"""Works out from the records which apps, queues and workers there are on each broker."""
+"""Derives from the records the apps, queues and workers of each broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The result of a cancel, and the sentences that say where it falls short."""
+"""The result of a cancel, with warnings about the tasks that it may have missed."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from cyme.lazy_dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Cancelled:
-    """The result of a cancel, or its forecast.
+    """The result of a cancel, or the forecast of a dry run.
 
     Attributes:
         count: Tasks that will not run, and running tasks that were ended.
         terminated: The running tasks among them.
-        running: Tasks that had begun and go on.
+        running: Tasks that had started and keep running.
         missed: Tasks that were found waiting and ran before their worker knew of the cancel.
         unread: Messages in RabbitMQ that were not read, and that the cancel reaches if they match.
-        out_of_reach: How many more tasks at most may match and run all the same.
+        out_of_reach: An upper bound on further tasks that may match and still run.
         unreached: The brokers that did not answer.
-        is_complete: Whether all tasks that match are cancelled, and ended if that was asked for.
-        warnings: The reasons why not, and other things to know, in sentences.
+        is_complete: Whether all matching tasks are cancelled, and ended if that was requested.
+        warnings: Sentences that explain why the cancel is incomplete, and other notes.
     """
 
     count: int = 0
@@ -51,7 +51,7 @@ def combined(parts: Iterable[Cancelled]) -> Cancelled:
 
 
 def shortfall(warning: str, out_of_reach: int = 0) -> Cancelled:
-    """Return a result that says that tasks may run although they match."""
+    """Return an incomplete result: some matching tasks may still run."""
     return Cancelled(out_of_reach=out_of_reach, is_complete=False, warnings=(warning,))
 
 

@@ -43,14 +43,14 @@ T = TypeVar("T")
 
 UNDER_WAY: Final = tuple(str(state) for state in TaskState if not state.is_final)
 
-#: Queues are read for at most this part of the time; for one id at most this many seconds.
+#: Time for reading queues: a fraction of the timeout or, for a single id, seconds.
 READING_PART: Final = 0.5
 READING_FOR_ID_S: Final = 3.0
 
-#: Workers have this long to answer a question, in seconds.
+#: Timeout for a worker's answer, in seconds.
 ANSWER_S: Final = 3.0
 
-#: Workers are asked this often whether terminated tasks have ended, and this long, in seconds.
+#: Interval and total time of polling workers until terminated tasks have ended, in seconds.
 ENDING_POLL_S: Final = 0.25
 ENDING_S: Final = GRACE_S + 2.0
 
@@ -60,7 +60,7 @@ EVENT_S: Final = 0.5
 #: Celery's default of ``worker_prefetch_multiplier``.
 PREFETCH_MULTIPLIER: Final = 4
 
-#: Cancelled tasks may still wait this long afterwards, so it matters if they are forgotten.
+#: A cancelled task may stay in a queue this long, so forgetting its id earlier gives a warning.
 RECENT_S: Final = 24 * 3600.0
 
 
@@ -68,8 +68,8 @@ class CancelRun:
     """One cancel on one broker.
 
     Args:
-        publish: Gives ids to all branches and to the broker's workers, and returns the problems.
-            Its second argument are ids that were cancelled earlier and must be kept.
+        publish: Sends ids to all branches and to the broker's workers, and returns the problems.
+            Its second argument lists ids that were cancelled earlier and must be kept.
     """
 
     def __init__(
@@ -97,7 +97,7 @@ class CancelRun:
         request = self._request
         search = self._new_search()
         with ExitStack() as passes:
-            # Tasks run until they are cancelled, so the wait for the ping costs no extra time.
+            # Tasks keep starting until they are cancelled, so ping workers while reading queues.
             finding = gevent.spawn(self._find_workers, {each.worker for each in search.unseen()})
             passes.callback(finding.kill)
             if request.includes_queues:
@@ -108,10 +108,10 @@ class CancelRun:
             if not request.dry_run:
                 lasting = filter(None, [request.lasting_id])
                 ids = list(dict.fromkeys([*lasting, *matches, *doubtful]))
-                del ids[max(1, _room(search)) :]  # the id of a group stands for the others
+                del ids[max(1, _room(search)) :]  # a group's id covers its tasks
                 self._reports.append(self._publish(ids, self._to_renew(search, ids)))
             outcomes = self._outcomes(matches)
-            with suppress(CymeError):  # RabbitMQ takes its messages back when a connection ends
+            with suppress(CymeError):  # RabbitMQ requeues the messages when a connection ends
                 passes.close()
         outcomes = self._await_terminations(matches, outcomes)
         counts = tally(self._request, matches, self._holdings, outcomes)
@@ -159,7 +159,7 @@ class CancelRun:
         return any(map(self._includes, queues))
 
     def _includes(self, queue: str) -> bool:
-        """Return whether a task that matches can be in a queue."""
+        """Return whether a queue can contain a matching task."""
         wanted, apps = self._request.wanted, self._plan.queues.get(queue)
         if wanted.queues is not None and queue not in wanted.queues:
             return False
@@ -234,7 +234,7 @@ class CancelRun:
     def _ask(
         self, nodes: Sequence[str], ask: Callable[[Broker, Sequence[str]], Mapping[str, T]]
     ) -> dict[str, T]:
-        """Ask workers, each as its application reaches the broker."""
+        """Ask workers, each with the broker settings of its own application."""
         answers: dict[str, T] = {}
 
         def ask_on(broker: Broker) -> None:
@@ -246,7 +246,7 @@ class CancelRun:
         return answers
 
     def _chosen(self, search: CancelSearch) -> tuple[dict[str, Match], list[str]]:
-        """Return the tasks to cancel, and ids that events name but that seem to be gone."""
+        """Return the tasks to cancel, and the ids of tasks in events that seem to be gone."""
         matches, doubtful = dict(search.matches), list[str]()
         unseen = [each for each in search.unseen() if self._is_on_broker(each)]
         if any(
@@ -277,9 +277,9 @@ class CancelRun:
         return task.app in self._plan.tasks or (not task.app and task.queue in self._plan.queues)
 
     def _within(self, matches: Mapping[str, Match], room: int) -> dict[str, Match]:
-        """Return as many matches as can be cancelled, those first that would run first."""
+        """Return as many matches as can be cancelled, preferring those that workers have."""
         if self._request.lasting_id is not None and self._are_all_current():
-            return dict(matches)  # the one id stands for them all
+            return dict(matches)  # the one id covers them all
         limit = min(room, self._request.wanted.limit if self._request.uuid is None else room)
         usable = [uuid for uuid in matches if is_task_id(uuid)]
         first = sorted(usable, key=lambda uuid: not matches[uuid].node)[:limit]
@@ -297,7 +297,7 @@ class CancelRun:
         return all(self._holdings.get(node, Holdings()).is_current for node in self._nodes)
 
     def _to_renew(self, search: CancelSearch, ids: Sequence[str]) -> Sequence[str]:
-        """Return the earlier ids that must not make room for the new ones."""
+        """Return the ids cancelled earlier that must not be evicted for the new ones."""
         cancelled = self._controller.cancelled
         excess = cancelled.count + len(ids) - cancelled_tasks.COUNT_MAX
         if excess <= 0:
@@ -314,10 +314,10 @@ class CancelRun:
             )
         return waiting
 
-    # --- what happened ---------------------------------------------------------------------------
+    # --- outcomes --------------------------------------------------------------------------------
 
     def _outcomes(self, matches: Mapping[str, Match]) -> dict[str, CancelOutcome]:
-        """Return the answers of the workers that can give them; of a dry run, the forecast."""
+        """Return the outcomes from workers that can report them; for a dry run, a forecast."""
         nodes = [node for node, its in self._holdings.items() if its.is_current]
         if not self._request.dry_run:
             return self._ask_outcomes(nodes) if matches else {}
@@ -350,7 +350,7 @@ class CancelRun:
             outcomes = outcomes | self._ask_outcomes(ending)
         return outcomes
 
-    # --- what could not be seen ------------------------------------------------------------------
+    # --- warnings --------------------------------------------------------------------------------
 
     def _unread_report(self, search: CancelSearch) -> Cancelled:
         request, unread = self._request, self._unread.total()
@@ -405,7 +405,7 @@ class CancelRun:
 
 
 def _room(search: CancelSearch) -> int:
-    """Return how many ids can be kept beside those that still matter."""
+    """Return how many new ids fit beside those of cancelled tasks that still wait."""
     return max(0, cancelled_tasks.COUNT_MAX - len(search.still_waiting))
 
 

@@ -1,6 +1,6 @@
-"""Finds the tasks on one broker that a cancel is about, wherever they are.
+"""Finds the tasks on one broker that match a cancel.
 
-A message does not say when it was sent, so a filter that workers apply later would also cancel
+A message does not record when it was sent, so a filter that workers apply later would also cancel
 later tasks. The search therefore collects ids, from three sources:
 
 1. the queues;
@@ -36,8 +36,8 @@ class CancelRequest:
 
     @property
     def lasting_id(self) -> str | None:
-        """The id by which workers recognize all of the tasks, also those that are not found."""
-        # A smaller limit means some of a group's tasks, and its id would cancel them all.
+        """The id by which workers recognize all the tasks, even those that the search misses."""
+        # A smaller limit selects only some tasks of a group, but the group's id would cancel all.
         is_group = self.wanted == TaskFilter(group=self.wanted.group, limit=SELECTED_MAX)
         return self.uuid or (self.wanted.group if is_group else None)
 
@@ -52,7 +52,7 @@ class CancelRequest:
 
 
 class Match(NamedTuple):
-    """A task that matches, and the worker that has it; empty if it is in a queue."""
+    """A matching task and the node of its worker. ``node`` is empty for a task in a queue."""
 
     task: OpenTask
     node: str
@@ -62,13 +62,13 @@ class CancelSearch:
     """Collects the matches.
 
     Args:
-        known: The open tasks that match according to their events, whatever their time.
+        known: The open tasks that match according to their events, ignoring the time range.
         cancelled: The ids that are cancelled already.
         heard_of: Returns the latest events of any task.
 
     Attributes:
         matches: The tasks that were seen in a queue or at a worker.
-        undated: Tasks that match unless by their time, which is not known.
+        undated: Tasks that match the other filters, but whose time is unknown.
         still_waiting: Tasks that were cancelled earlier, and that no worker has discarded yet.
     """
 
@@ -138,7 +138,7 @@ class CancelSearch:
         if not (node or task.queue or self._apps_of(task, node)):
             return False  # another application on the same Redis has taken it
         heard = self._known.get(task.uuid) or self._heard_of(task.uuid)
-        # Events know more: a URL, a release, the exception of a retry, a group on an old worker.
+        # Events add the URL, the release, a retry's exception, and the group on an old worker.
         sighting = replace(
             heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0),
             name=task.name,

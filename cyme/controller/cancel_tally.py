@@ -1,4 +1,4 @@
-"""Counts the result of a cancel from the workers' answers, and says what they leave open."""
+"""Counts the result of a cancel from the workers' answers, and warns of what is uncertain."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def tally(
 ) -> Cancelled:
     """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it."""
     reports = []
-    # A task runs until its worker, which must have listed it, says otherwise.
+    # A task counts as running until a worker that listed it reports another outcome.
     running = {uuid: its.node for uuid, its in matches.items() if its.task.runs}
     terminated, ended = set[str](), set[str]()
     for node, outcome in outcomes.items():
@@ -37,7 +37,7 @@ def tally(
             reports.append(shortfall(warning))
     waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
     waiting -= terminated | running.keys()
-    # Such a worker may begin the tasks that it has; ``caveats`` counts them as out of reach.
+    # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
     unsafe = {node for node, its in holdings.items() if its.runs_revoked}
     waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
     for node, count in Counter(running.values()).items() if request.terminate else ():
@@ -81,12 +81,12 @@ def caveats(
     prefetch: int | None,
     broker_shows_taken: bool,
 ) -> Iterator[Cancelled]:
-    """Yield the ways in which a worker may run tasks that match.
+    """Yield warnings about the matching tasks that a worker may still run.
 
     Args:
-        holdings: Its answer; None if it gave none.
-        prefetch: How many messages it takes at most; None if Cyme does not manage it.
-        broker_shows_taken: Whether its messages were read at the broker.
+        holdings: The worker's answer; None if it gave none.
+        prefetch: The most messages that it reserves; None if Cyme does not manage it.
+        broker_shows_taken: Whether its reserved messages were read at the broker.
     """
     if prefetch is None and holdings is None:
         yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")

@@ -12,7 +12,7 @@ from cyme.models.records import App, Instance, Queue
 
 
 class Consumers(UseCases):
-    """Consumers; every instance also consumes from its direct queue, always."""
+    """The queues of instances. Every instance also always consumes from its direct queue."""
 
     def of(self, app: str | None, instance: str) -> list[str]:
         """Return the queues that an instance consumes from, without the direct one, sorted."""
@@ -21,7 +21,7 @@ class Consumers(UseCases):
     def add(
         self, app: str | None, instance: str, queue: str, *, caller: Caller, timeout_s: float
     ) -> bool:
-        """Have an instance consume from a queue; tell whether that is new."""
+        """Make an instance consume from a queue; return whether that is a change."""
         require(caller, Role.OPERATOR, "add consumers")
         record = self._find.instance(instance, app)
         written = self._owners.at_owner(
@@ -47,7 +47,7 @@ class Consumers(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Written[Instance]:
-        """Add a consumer; ``context`` is what the asking branch knows of the app and the queue."""
+        """Add a consumer; ``context`` has the calling branch's records of the app and queue."""
         deadline = self._deadlines.after(timeout_s)
         self._owners.merge(context)
         if not self._find.owned(instance, app).queues:
@@ -63,7 +63,7 @@ class Consumers(UseCases):
                     f"The instance {instance!r} consumes from {QUEUES_PER_INSTANCE_MAX} queues "
                     "already. Cancel one first, or use another instance."
                 )
-            # Once it names queues, these are all that its next worker consumes from.
+            # An instance that names queues consumes only from those, so keep its current ones.
             queues = tuple(sorted({*self._find.queues_consumed(record), name}))
             after = self._writes.next_version(record, queues=queues)
             self._writes.commit([after], deadline)

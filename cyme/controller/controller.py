@@ -57,11 +57,11 @@ from cyme.models.records import App
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.store.cancelled_tasks import CancelledTasks
 
-#: Of the time that another branch waits so much is kept for the answer, at most so many seconds:
-#: it is to hear why something took too long before it gives up itself.
+#: The fraction of a calling branch's timeout that is reserved for the reply, and its maximum in
+#: seconds. The caller then learns why a call took too long before it times out itself.
 ANSWER_PART = 0.1
 ANSWER_S_MAX = 0.5
-#: So much of the name of an unknown call stands in the answer.
+#: Maximum number of characters of an unknown call's name that the error quotes.
 NAME_CHARS_TOLD = 64
 
 #: Every call that a branch performs for another, by name.
@@ -150,7 +150,7 @@ class Controller:
         self._served = {name: each for each in use_cases for name in CALLS if hasattr(each, name)}
 
     def stop(self, timeout_s: float) -> None:
-        """Wait for asynchronous writes that are under way, at most ``timeout_s`` seconds."""
+        """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
         self.draining.stop()
         self.own_serializers.stop(timeout_s)
         self.application_runs.stop(timeout_s)
@@ -163,16 +163,16 @@ class Controller:
         return Trial(self._records, broker, self.branches.get, caller, now)
 
     def tell_session(self, kind: str, caller: Caller, reason: str) -> None:
-        """Record that somebody began or ended to use the page (``session.began``, ``.ended``)."""
+        """Record the start or end of a session on the page (``session.began``, ``.ended``)."""
         self._journal.record(kind, reason, by=caller.name, role=caller.role.label)
 
     def leads_events_of(self, app: App) -> bool:
-        """Tell whether this branch reads the events of the broker of an app."""
+        """Return whether this branch is the event leader of an app's broker."""
         broker = self.find.broker_of(app)
         return self.telemetry.collecting.leader(broker) == self._records.branch_id
 
     def later(self, write: Callable[[], None]) -> None:
-        """Run a write soon, in a greenlet of its own; its failure is logged.
+        """Run a write in a background greenlet. A failure is logged.
 
         Raises:
             Overloaded: Too many such writes are under way.
@@ -180,13 +180,13 @@ class Controller:
         self.background.run(write)
 
     def perform(self, method: str, arguments: Mapping[str, object], *, timeout_s: float) -> object:
-        """Perform a call for another branch, and return what it returns.
+        """Perform a call for another branch, and return its result.
 
         Raises:
             NotSupported: There is no such call.
-            ProtocolError: It takes other arguments.
-            NotOwner: It is about a record that another branch owns by now.
-            CymeError: Whatever the call raises.
+            ProtocolError: The call takes other arguments.
+            NotOwner: Another branch now owns the record.
+            CymeError: Any error of the call itself.
         """
         call = CALLS.get(method)
         if call is None:
@@ -202,7 +202,7 @@ class Controller:
         return getattr(self._served[method], method)(timeout_s=ours_s, **arguments)
 
     def ready(self) -> list[str]:
-        """Return why this branch should not be sent requests; nothing when it should."""
+        """Return the reasons why this branch is not ready for requests; empty if it is ready."""
         reasons = []
         if not self._records.loaded:
             reasons.append("the records are not read yet")

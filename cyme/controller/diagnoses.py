@@ -1,7 +1,8 @@
 """The one diagnosis behind ``cyme status``, ``cyme why``, the page's Overview and the alerts.
 
 The event leader of each broker diagnoses its queues, workers and tasks. The branch that is asked
-adds the findings about branches and instances. A question about a subject gets a part of the same.
+adds the findings about branches and instances. A question about one subject gets a subset of the
+same findings.
 """
 
 from __future__ import annotations
@@ -33,20 +34,21 @@ from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 
-#: All of it together takes no longer, in seconds.
+#: Timeout for a whole diagnosis, in seconds.
 TIMEOUT_S: Final = 3.0
 
-#: Of that, branches have so long to say what they know of a task, and workers whether they hold it.
+#: Parts of that timeout: for branches to report a task's events, and for workers to list their
+#: tasks.
 TASKS_S: Final = 0.8
 HOLDERS_S: Final = 0.8
 
-#: Brokers that are asked about at a time.
+#: Number of brokers that are diagnosed concurrently.
 AT_A_TIME: Final = 16
 
-#: Of all that is stuck on a broker so much is told.
+#: Maximum number of findings in a diagnosis without a subject.
 FINDINGS_MAX: Final = 50
 
-#: Tasks of a name whose queues are looked at.
+#: Maximum number of recent tasks of one name whose queues are checked.
 _NAMED_MAX: Final = 20
 
 _TASK_ID: Final = re.compile(r"[0-9a-fA-F]{8}-?(?:[0-9a-fA-F]{4}-?){3}[0-9a-fA-F]{12}")
@@ -56,10 +58,11 @@ _LATE: Final = Diagnosis(unknown=("the state of a broker (it took too long)",), 
 
 class Diagnoses(UseCases):
     def why(self, subject: str = "", app: str | None = None) -> Diagnosis:
-        """Return why something is stuck, if it is; without a subject, why anything is.
+        """Return why a subject is stuck, if it is; without a subject, diagnose everything.
 
-        That is the name of a queue, an instance, an app, a schedule or a task, or a task's id.
-        ``app`` chooses among queues or schedules of one name; alone it is the subject.
+        The subject is the name of a queue, instance, app, schedule or task, or a task id. ``app``
+        chooses among queues or schedules of the same name. Without a subject, the app is the
+        subject.
         """
         if self._parts.inspections is None:
             raise NotSupported(
@@ -103,7 +106,7 @@ class Diagnoses(UseCases):
     def _with_cluster(
         self, ask: Callable[[], Diagnosis], concerns: Callable[[Finding], bool] | None = None
     ) -> Diagnosis:
-        """Return the diagnosis of brokers with the findings of the cluster, or some of these."""
+        """Return the brokers' diagnosis plus the cluster's findings that pass ``concerns``."""
         gathering = gevent.spawn(self._controller.facts.cluster.gather)
         try:
             brokers = ask()
@@ -116,7 +119,7 @@ class Diagnoses(UseCases):
         return replace(brokers, findings=tuple(wanted))
 
     def _concerns(self, subject: str, app: str | None = None) -> Callable[[Finding], bool]:
-        """Return a test for the findings of the cluster that concern a queue, instance or app."""
+        """Return a predicate for the cluster's findings about a queue, instance or app."""
         instances = {
             each.name: each.app
             for each in self._records.instances()
@@ -168,7 +171,7 @@ class Diagnoses(UseCases):
         return ""
 
     def _of_schedule(self, schedule: Schedule, deadline: float) -> Diagnosis:
-        """Return why the last run of a schedule is not done: mostly its queue is stuck."""
+        """Return why the last run of a schedule is not done. Usually its queue is stuck."""
         name = f"The schedule {schedule.name!r}"
         if not schedule.is_enabled:
             return Diagnosis(state=f"{name} is paused.")
@@ -193,14 +196,15 @@ class Diagnoses(UseCases):
         *,
         timeout_s: float,
     ) -> Diagnosis:
-        """Return why queues of a broker are stuck that this branch watches for all.
+        """Diagnose queues of a broker whose event leader is this branch.
 
-        Without ``queues`` it is all of them. Who asks may mean some instances, or a task's id.
+        ``queues`` is None for all queues. ``instances`` and ``task``, a task id, name the subject
+        of the question.
         """
         wanted = None if queues is None else frozenset(queues)
         key = self._records.place_of(key)
         known = [each for each in self._places(wanted, instances) if each.key == key]
-        # The other apps on the broker may take tasks from these queues, or own queues alike.
+        # Other apps on the broker may take tasks from these queues, or have similar queues.
         others = [
             replace(each, queues=frozenset() if known and wanted is not None else wanted)
             for each in self._places(None)
@@ -270,10 +274,10 @@ class Diagnoses(UseCases):
         rest = Diagnosis(unknown=gaps, is_whole=not gaps)
         return together([*(told[key] for key in by_key if key in told), rest])
 
-    # --- what is meant --------------------------------------------------------------------------
+    # --- resolving the subject ------------------------------------------------------------------
 
     def _named(self, subject: str) -> list[Asked]:
-        """Return where a queue is, or the queues of an instance or an app."""
+        """Return the brokers and queues that the name of a queue, instance or app refers to."""
         if found := self._places(frozenset({subject}), (subject,)):
             return found
         if (instance := self._records.instance(subject)) is not None:
@@ -298,7 +302,7 @@ class Diagnoses(UseCases):
         return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
-        """Return the queues of tasks; None if neither events nor workers tell of any."""
+        """Return the queues of tasks; None if neither events nor workers report any."""
         names = {each.queue for each in tasks if each.queue}
         holders = {each.instance for each in tasks if each.instance and not each.queue}
         if not names and not holders:
@@ -312,14 +316,14 @@ class Diagnoses(UseCases):
         return frozenset(names) or None
 
     def _schedule(self, subject: str) -> Schedule | None:
-        """Return the schedule of a name, which may stand behind that of its app."""
+        """Return the schedule that is named ``name`` or ``app/name``."""
         app, _, name = subject.rpartition("/")
         apps = [app] if app else [each.name for each in self._records.apps()]
         found = (self._records.schedule(each, name) for each in apps)
         return next((each for each in found if each is not None), None)
 
     def _wherever(self, queues: frozenset[str] | None) -> list[Asked]:
-        """Return the brokers that know some of the queues, and all for those that none knows."""
+        """Return the brokers that know some of the queues, and all brokers for unknown queues."""
         found = self._places(queues)
         unknown = (queues or frozenset()).difference(*(each.queues or () for each in found))
         return [*found, *(replace(each, queues=unknown) for each in self._places(None) if unknown)]

@@ -64,27 +64,27 @@ from cyme.urls import masked
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: Workers that are asked what they do, and how many brokers or backends are asked at a time.
+#: Maximum number of workers that are inspected, and of backends that are checked concurrently.
 WORKERS_MAX: Final = 100
 AT_A_TIME: Final = 16
 
-#: So much of the time that there is may be used for questions.
+#: The fraction of the timeout that may be spent on gathering facts.
 GATHER_PART: Final = 0.75
 
-#: Workers have so long to answer, and a result backend to take a connection, in seconds.
+#: Timeouts for workers to answer and for a result backend to accept a connection, in seconds.
 INSPECT_S: Final = 1.2
 BACKEND_S: Final = 1.5
 
-#: Stacks that one diagnosis reads, how long a reading counts in seconds, and how many are kept.
+#: Stacks that one diagnosis reads, how long a result is cached in seconds, and the cache's size.
 STACKS_MAX: Final = 2
 STACK_KEPT_S: Final = 120.0
 STACKS_KEPT_MAX: Final = 100
 
-#: Tasks of which the events are looked at.
+#: Maximum number of recent tasks whose events are examined.
 TASKS_MAX: Final = 10_000
 
-#: Workers whose branches are asked what happened to them, how far it goes back, how many of the
-#: last lines of a log are read, and how long each may take, in seconds.
+#: Limits for worker histories: the number of workers, how many seconds to look back, the number of
+#: log lines to read, and the timeout of each call in seconds.
 HISTORIES_MAX: Final = 10
 HISTORY_SINCE_S: Final = 900.0
 LOG_LINES_MAX: Final = 400
@@ -95,7 +95,7 @@ _FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
 #: With one of these settings an application logs in to a Redis whose URL has no password.
 _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_provider"})
 
-#: Stacks are read in this name; only whether a task waits for a result is taken from them.
+#: The caller that reads stacks. The diagnosis only uses whether a task waits for a result.
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
@@ -108,7 +108,7 @@ class DiagnosisFacts(UseCases):
         self._awaiting: OrderedDict[str, tuple[float, bool]] = OrderedDict()
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
-        """Return the facts for a question about a broker; those that take longer are left out."""
+        """Return the facts for a question about a broker. Facts that come late are left out."""
         helpers = Group()
         try:
             return self._gather(asked, helpers, time.monotonic() + GATHER_PART * timeout_s)
@@ -165,7 +165,7 @@ class DiagnosisFacts(UseCases):
         inspection: Inspection,
         queues: Sequence[QueueFacts],
     ) -> Facts:
-        """Return the facts that the workers' answers and events give; nobody else is asked."""
+        """Return the facts that follow from the workers' answers and events, without any call."""
         now = self._clock.wall()
         tasks = ledger.recents.newest(lambda _: True, TASKS_MAX)
         seen = workers_seen(tasks, now)
@@ -232,7 +232,7 @@ class DiagnosisFacts(UseCases):
         )
 
     def _unwatched(self, asked: Asked) -> tuple[str, ...]:
-        """Return what is missing where another branch watches the broker, and cannot be asked."""
+        """Return the gaps in the facts if the broker's event leader is another, silent branch."""
         leader = self._telemetry.collecting.leader(asked.broker)
         if leader in {None, self._records.branch_id}:
             return ()
@@ -257,7 +257,7 @@ class DiagnosisFacts(UseCases):
 
         def check(url: str) -> None:
             first = users[url][0]
-            with suppress(CymeError):  # its branch is away, or of an older release
+            with suppress(CymeError):  # its branch is unreachable, or runs an older Cyme
                 fault = self._owners.at_owner(
                     first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
                 )
@@ -272,7 +272,7 @@ class DiagnosisFacts(UseCases):
 
     @remote(writes=False)
     def backend_fault_here(self, instance: str) -> str:
-        """Return why the result backend of an instance cannot be used; empty if no fault shows."""
+        """Return why an instance's result backend is unusable; empty if no fault is found."""
         record = self._find.owned(instance)
         url = self._backend_of(record)
         if url is None or self._parts.inspections is None:
@@ -303,7 +303,7 @@ class DiagnosisFacts(UseCases):
     def _inspect(
         self, asked: Asked, instances: Iterable[Instance]
     ) -> tuple[Inspection, Broker | None]:
-        """Ask each worker as its application reaches the broker; also return a way that failed."""
+        """Inspect workers with their own broker settings; also return a broker that failed."""
         inspections = self._parts.inspections
         assert inspections is not None, "only a running branch is asked"
         nodes: dict[Broker, list[str]] = {}
@@ -345,7 +345,7 @@ class DiagnosisFacts(UseCases):
         )
 
     def _awaiting_results(self, facts: Facts, timeout_s: float) -> frozenset[str]:
-        """Return the tasks that wait for results, of those that keep other tasks waiting."""
+        """Return the running tasks that block a queue while they wait for other results."""
         suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
         for case in (Case.of(facts, queue) for queue in facts.queues):
             running = [(each, task) for each in case.consuming for task in each.active]
@@ -360,7 +360,7 @@ class DiagnosisFacts(UseCases):
         def read(uuid: str) -> None:
             worker, task = suspects[uuid]
             awaits = False
-            with suppress(CymeError):  # the system may not let stacks be read
+            with suppress(CymeError):  # the system may forbid reading stacks
                 stack = self._owners.at_owner(
                     self._find.instance(worker.instance),
                     self._controller.running_tasks.stack_here,
@@ -380,14 +380,14 @@ class DiagnosisFacts(UseCases):
     def _with_histories(
         self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float
     ) -> list[WorkerFacts]:
-        """Return workers, those of some instances with what happened to them lately."""
+        """Return the workers, with the recent history of the instances in ``names``."""
         found: dict[str, WorkerFacts] = {}
 
         def ask(worker: WorkerFacts) -> None:
             try:
                 found[worker.instance] = self._with_history(worker)
             except CymeError:
-                return  # it is evidence that is missing, not more
+                return  # the diagnosis only lacks some evidence
 
         wanted = [each for each in workers if each.instance in names]
         for_all(wanted[:HISTORIES_MAX], ask, at_once_max=HISTORIES_MAX, timeout_s=timeout_s)
@@ -428,7 +428,7 @@ def _doubtful(
     queues: Iterable[QueueFacts],
     tasks: Iterable[TroubledTask],
 ) -> frozenset[str]:
-    """Return the instances whose history may tell why a queue is stuck."""
+    """Return the instances whose history may explain why a queue is stuck."""
     had_trouble = {each.instance for each in tasks}
     filled = {each.name for each in queues if each.depth} if asked.broker.is_amqp else ()
     return frozenset(
@@ -447,7 +447,7 @@ def _driver(broker: Broker) -> str:
 def _with_done(
     queue: QueueFacts, workers: Iterable[WorkerFacts], seen: Mapping[str, WorkerSeen], now: float
 ) -> QueueFacts:
-    """Return a queue with how many tasks of it were done; those of an unknown queue may be its."""
+    """Return a queue with its count of finished tasks, including those of an unknown queue."""
     names = {each.instance for each in workers if queue.name in each.queues}
     began = [
         moment

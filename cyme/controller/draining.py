@@ -23,34 +23,34 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: So many instances leave a drained branch at the same time.
+#: Number of instances that leave a drained branch concurrently.
 DRAINED_AT_ONCE = 4
-#: So many instances move at the same time to even out the cluster, and so many at most.
+#: Number of instances that a rebalance moves concurrently, and the most that it moves in total.
 REBALANCED_AT_ONCE = 2
 REBALANCED_MAX = 1000
 
-#: One move is given so long, in seconds: a worker may start slowly.
+#: Timeout for one move, in seconds. A worker may start slowly.
 MOVE_TIMEOUT_S = 120.0
-#: What could not leave a branch is tried again after so long, in seconds; where the branch is about
-#: to stop, sooner.
+#: Delay before a failed move is retried, in seconds: normally, and when the branch is about to
+#: stop.
 DRAIN_RETRY_S = 15.0
 
 LAST_RETRY_S = 1.0
 
-#: What did not come to run elsewhere is tried so often; other branches may take it over later.
+#: Attempts to move the instances of a deleted branch. Other branches may take them over later.
 TRIES_MAX = 20
 
 
 class Draining(UseCases):
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
-        self._drain_changed = Signalled()  # look again at what is to leave this branch
+        self._drain_changed = Signalled()  # wakes the drain to plan its moves again
         self._is_emptying = False
         self._is_rebalancing = False
         self._is_stopping = False
 
     def stop(self) -> None:
-        """Begin nothing any more: this branch stops."""
+        """Start no more moves, because this branch is stopping."""
         self._is_stopping = True
         self._drain_changed.set()
 
@@ -59,10 +59,10 @@ class Draining(UseCases):
     def drain(
         self, branch: str, *, dry_run: bool = False, caller: Caller, timeout_s: float
     ) -> tuple[PlannedMove, ...]:
-        """Have a branch take no instances any more, and move those that it has.
+        """Stop placing instances on a branch, and move its instances away.
 
-        The moves are tried again while it stays drained. Returns where each of its instances is
-        going to move, or why it has nowhere to go.
+        Failed moves are retried while the branch stays drained. Returns the target of each
+        instance, or the reason why it has none.
         """
         require(caller, Role.OPERATOR, "drain branches")
         id_ = self._controller.branches.get(branch).id
@@ -92,15 +92,16 @@ class Draining(UseCases):
             self._writes.record("branch.undrained", caller, "set to accept instances again")
 
     def resume(self) -> None:
-        """Go on emptying this branch if it was drained before it was stopped."""
+        """Continue to empty this branch if it was drained before it stopped."""
         if self._is_drained():
             self._empty_later(Caller(Role.OPERATOR, "restart"))
 
     def drain_and_wait(self, timeout_s: float) -> dict[str, str]:
-        """Hand over the instances of this branch, as it is about to stop.
+        """Hand over the instances of this branch before it stops.
 
-        It takes none meanwhile. It is not remembered, so that it takes some when it is back.
-        Returns the names of the instances that are still its own, each with the reason.
+        The branch accepts no instances meanwhile. This drain is not stored, so the branch accepts
+        instances again after a restart. Returns the names of the instances that it still owns, each
+        with the reason.
         """
         deadline = self._deadlines.after(timeout_s)
         is_new = not self._is_drained()
@@ -125,7 +126,7 @@ class Draining(UseCases):
         return max(0.0, deadline - self._clock.monotonic())
 
     def _empty_later(self, caller: Caller) -> None:
-        """Begin to empty this branch in the background, or try at once what could not move."""
+        """Start to empty this branch in the background, or retry the failed moves now."""
         self._drain_changed.set()
         if not self._is_emptying:
             self._controller.background.run(functools.partial(self._empty_while_drained, caller))
@@ -149,14 +150,14 @@ class Draining(UseCases):
             self._is_emptying = False
 
     def _record_emptied(self, caller: Caller) -> None:
-        """Record that no process is left, unless that was since the branch was drained."""
+        """Record that no worker process is left, once for each drain."""
         found = self._journal.find(EventFilter(kinds=("branch.drained", "branch.emptied")), 1)
         if not found or found[0].kind != "branch.emptied":
             action = "emptied: no worker process is left here. It was drained"
             self._writes.record("branch.emptied", caller, action)
 
     def _empty(self, caller: Caller, deadline: float) -> None:
-        """Move what can move until nothing can, or the time is over."""
+        """Move instances until none has a target, or until the deadline."""
 
         def has_time() -> bool:
             return self._left_s(deadline) > 0
@@ -191,7 +192,7 @@ class Draining(UseCases):
         caller: Caller,
         deadline: float = float("inf"),
     ) -> int:
-        """Make moves, some at a time; return how many were made."""
+        """Perform moves, ``at_once`` at a time; return how many succeeded."""
 
         def make(move: PlannedMove) -> bool:
             left_s = min(MOVE_TIMEOUT_S, self._left_s(deadline))
@@ -212,10 +213,10 @@ class Draining(UseCases):
         finally:
             pool.kill(timeout=1.0)
 
-    # --- evening out ----------------------------------------------------------------------------
+    # --- rebalancing ----------------------------------------------------------------------------
 
     def rebalance(self, *, dry_run: bool, caller: Caller) -> list[PlannedMove]:
-        """Move instances so that all branches are about equally full; return what moves."""
+        """Move instances so that all branches are about equally full; return the moves."""
         require(caller, Role.OPERATOR, "rebalance the cluster")
         instances = self._as_run(self._records.instances())
         moves = rebalance(
@@ -223,7 +224,7 @@ class Draining(UseCases):
         )
         if dry_run:
             return moves
-        if self._is_rebalancing:  # since other branches were asked, too
+        if self._is_rebalancing:  # checked last, as planning waits for other branches
             raise Conflict(
                 "This branch is already rebalancing the cluster. Wait until it has finished."
             )
@@ -245,16 +246,16 @@ class Draining(UseCases):
     def delete_branch(
         self, branch: str, *, force: bool = False, caller: Caller
     ) -> tuple[PlannedMove, ...]:
-        """Delete a branch that has failed or left, and have its instances run elsewhere.
+        """Delete a branch that has failed or left, and move its instances elsewhere.
 
-        With ``force`` what is pinned to it runs elsewhere, too, and is pinned there then. Should it
-        come back it joins as a new branch: what moved away stays where it is. Returns where each of
-        its instances is going to run, or why it has nowhere to go.
+        With ``force``, pinned instances move too, and are then pinned to their new branch. If the
+        branch returns, it joins as a new branch, and the moved instances stay where they are.
+        Returns the target of each instance, or the reason why it has none.
         """
         require(caller, Role.OPERATOR, "delete branches")
         id_, info = BranchId(branch), self._members.info(branch)
         if info is None and not self._records.instances_owned(branch):
-            # One that was gone before all others restarted is known by its instances alone.
+            # If all others restarted after a branch was gone, only its instances still name it.
             info = self._controller.branches.get(branch)
         if info is not None and not info.is_absent:
             raise Conflict(
@@ -273,7 +274,7 @@ class Draining(UseCases):
         return tuple(moves)
 
     def _run_elsewhere(self, branch: BranchId, with_pinned: bool, caller: Caller) -> None:
-        """Move what a deleted branch ran, and try again what did not come to run."""
+        """Move the instances of a deleted branch, and retry the moves that fail."""
 
         def goes_on() -> bool:
             return self._owners.is_absent(branch) and not self._is_stopping

@@ -1,6 +1,6 @@
 """Use cases of earlier workers, which finish their tasks after a restart, a move or a deletion.
 
-Any branch may have some of an instance, so all branches are asked.
+Any branch may have earlier workers of an instance, so all branches are asked.
 """
 
 from __future__ import annotations
@@ -15,10 +15,10 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
 from cyme.models.workers import EarlierWorker, TaskHolders
 
-#: All branches together have so long to answer, in seconds.
+#: Timeout for the answers of all branches, in seconds.
 GATHER_S: Final = 2.0
 
-#: A branch lists at most so many workers and tasks, so that its answer fits into one message.
+#: The most workers and tasks that a branch lists, so that its answer fits into one message.
 WORKERS_MAX: Final = 1_000
 TASKS_MAX: Final = 2_000
 
@@ -47,7 +47,7 @@ class EarlierWorkers(UseCases):
     ) -> tuple[EarlierWorker, ...]:
         """End the earlier workers of an instance, or one of them, and return them.
 
-        Their tasks are dropped. The present worker of the instance is left alone.
+        Their tasks are dropped. The current worker of the instance keeps running.
         """
         require(caller, Role.OPERATOR, "end workers")
         record = self._records.instance_or_tombstone(instance)
@@ -55,7 +55,7 @@ class EarlierWorkers(UseCases):
             raise NotFound.of("instance", instance)
         deadline = self._deadlines.after(timeout_s)
         workers = tuple(each for each in self.list(instance=instance) if pid in (None, each.pid))
-        if not workers:  # raises if the owner was left out, as it is silent or of an older release
+        if not workers:  # raises if the list omitted the owner because it is silent or older
             self._owners.at(
                 record.owner,
                 self.earlier_workers_here,

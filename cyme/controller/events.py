@@ -1,4 +1,4 @@
-"""Use cases of events: what happened here, and in the whole cluster."""
+"""Use cases of events, of this branch and of the whole cluster."""
 
 from __future__ import annotations
 
@@ -11,22 +11,22 @@ from cyme.events.feed import shortened, without_views
 from cyme.events.history import in_order
 from cyme.events.log import EVENTS_PER_INSTANCE_MAX
 
-#: Where other branches are asked for what they know of an instance, they have so long.
+#: Timeout for other branches to return their events of an instance, in seconds.
 OTHERS_TIMEOUT_S = 2.0
 
-#: Events that follow each other closely are answered together, within so long, in seconds.
+#: Delay after an event, in seconds, so that one answer includes the events that follow closely.
 GATHER_S = 0.02
 
 
 class Events(UseCases):
     def now(self) -> float:
-        """Return the time that events of this branch would have now."""
+        """Return the current time on the clock that stamps this branch's events."""
         return self._clock.wall()
 
     def history(self, app: str | None, instance: str, *, timeout_s: float) -> tuple[Event, ...]:
-        """Return what happened to an instance lately, the oldest first, also to a deleted one.
+        """Return the recent events of an instance, oldest first. The instance may be deleted.
 
-        What its earlier owners recorded is among it, as far as they can be asked.
+        The events of its earlier owners are included if those branches answer.
         """
         record = self._records.instance_or_tombstone(instance)
         if record is None or app not in (None, record.app):
@@ -52,10 +52,10 @@ class Events(UseCases):
     def events_here(
         self, after: Cursor | None, *, age_s: float, wait_s: float, timeout_s: float
     ) -> Page:
-        """Return what happened on this branch after a place, as soon as there is something.
+        """Return this branch's events after a cursor, and wait up to ``wait_s`` for the first.
 
-        Without a place it is what happened within the last ``age_s``. How this branch sees others
-        is left out.
+        Without a cursor, start ``age_s`` seconds ago. Events about this branch's view of other
+        branches are left out.
         """
         if after is None:
             after = self._journal.before(self._clock.wall() - age_s)
@@ -70,9 +70,9 @@ class Events(UseCases):
 
     @remote(writes=False)
     def find_events_here(self, wanted: EventFilter, limit: int) -> Page:
-        """Return the latest events of this branch that are wanted, the oldest first.
+        """Return the latest matching events of this branch, oldest first.
 
-        How this branch sees others is left out.
+        Events about this branch's view of other branches are left out.
         """
         found = [event for event in self._journal.find(wanted, limit) if not event.is_view]
         return shortened(found, self._journal.cursor)

@@ -42,15 +42,15 @@ if TYPE_CHECKING:
 
 _ANONYMOUS = uuid.UUID("6b8f5b0e-6a0b-4c55-9d51-0c9c53b9a5c4")
 
-#: Waiting for an instance to run ends in these states: it runs, or will not by itself.
+#: The states that end a wait for an instance: it runs, or it will not start without a user.
 SETTLED = frozenset({InstanceState.RUNNING, InstanceState.DISABLED, InstanceState.STOPPED})
 
-#: An application has this part of the time to load before its worker is restarted. One that takes
-#: longer has as many seconds as any, and the worker runs on meanwhile.
+#: The fraction of its timeout that a restart waits for the application to load. A slower
+#: application gets ``LOADED_S`` seconds in the background, and the worker keeps running meanwhile.
 LOAD_PART = 0.7
 LOADED_S = 660.0
 
-#: Another branch that waits for something has so much longer to answer, in seconds.
+#: Extra time for the answer of an owner that waits on behalf of this branch, in seconds.
 ANSWER_S = 5.0
 
 
@@ -59,7 +59,7 @@ class Instances(UseCases):
 
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
-        self._loading: set[str] = set()  # those that restart when their application is loaded
+        self._loading: set[str] = set()  # instances that restart once their application has loaded
 
     def names(self, app: str | None = None) -> list[str]:
         return [instance.name for instance in self.all(app)]
@@ -81,17 +81,17 @@ class Instances(UseCases):
         idempotency_key: str | None = None,
         timeout_s: float,
     ) -> Written[Instance]:
-        """Create an instance, or change it; an app that is not there is created with it.
+        """Create or change an instance. A missing app is created with it.
 
         Args:
-            name: None for an anonymous one, which is created each time, unless one was with the
-                same ``idempotency_key``: then that is returned as it is now.
-            changes: Fields of ``WorkerSpec`` and ``queues`` (names); what is not given stays,
-                None resets.
-            branch: Where to create it, and to keep it unless ``pinned`` is false; None for
-                anywhere.
-            pinned: Whether it stays on the branch that it is on then, or goes wherever it fits;
-                None for as it is, or as ``branch`` says.
+            name: None creates an anonymous instance. If one was already created with the same
+                ``idempotency_key``, that instance is returned unchanged.
+            changes: Fields of ``WorkerSpec``, and ``queues`` (names). An omitted field is
+                unchanged, and None resets a field.
+            branch: The branch to create it on, or None for any. The instance is pinned there unless
+                ``pinned`` is false.
+            pinned: Whether the instance must stay on its branch. None keeps the current setting,
+                unless ``branch`` is given.
         """
         require(caller, Role.OPERATOR, "create or change instances")
         check_name("app", app)
@@ -142,10 +142,11 @@ class Instances(UseCases):
         if_match: int | None,
         timeout_s: float,
     ) -> Written[Instance]:
-        """Create an instance on this branch, or change one that it owns.
+        """Create an instance on this branch, or change one that this branch owns.
 
-        Its app, ``home``, is created with it if it is not known here. ``context`` is what the
-        asking branch knows of the app and the queues, and this one may not have heard yet.
+        Its app, ``home``, is created with it if this branch does not know the app. ``context`` has
+        the calling branch's records of the app and the queues, which gossip may not have delivered
+        yet.
         """
         deadline = self._deadlines.after(timeout_s)
         check_changes(changes)
@@ -183,7 +184,7 @@ class Instances(UseCases):
 
     def _pinned(self, instance: Instance, pinned: bool | None) -> Instance:
         if pinned and instance.home != instance.owner:
-            # Its home would take back what is pinned as well, so it gets its home here.
+            # A home takes back even a pinned instance, so this branch becomes the home.
             self._controller.branches.check_unfenced()
             instance = replace(instance, home=instance.owner, epoch=instance.epoch + 1)
         return instance if pinned is None else replace(instance, pinned=pinned)
@@ -202,7 +203,7 @@ class Instances(UseCases):
         )
 
     def _not_outdated(self, home: App) -> App:
-        """Return an app that is to be created here: not as it was before it was deleted."""
+        """Return the app to create here, with a new stamp if it was deleted meanwhile."""
         deleted = self._records.app_or_tombstone(home.name)
         if deleted is not None and deleted.stamp > home.stamp:
             return replace(self._controller.apps.implied(home.name, {}), spec=home.spec)
@@ -218,10 +219,10 @@ class Instances(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> None:
-        """Delete an instance; its worker is stopped soon after.
+        """Delete an instance. Its worker is stopped soon after.
 
-        With ``force`` an instance is deleted here whose branch has failed or left. Should that come
-        back, it learns so and stops the worker.
+        With ``force``, this branch deletes an instance whose owner has failed or left. If the owner
+        returns, it learns of the deletion and stops the worker.
         """
         require(caller, Role.OPERATOR, "delete instances")
         instance = self._find.instance(name, app)
@@ -265,10 +266,10 @@ class Instances(UseCases):
     def restart(
         self, name: str, app: str | None = None, *, caller: Caller, timeout_s: float = 10.0
     ) -> None:
-        """Have an instance's worker restarted gracefully, and its restart policy reset.
+        """Restart an instance's worker gracefully, and reset its restart policy.
 
-        A worker that runs is left alone if its application does not load, or if this machine lacks
-        something else for its successor.
+        A running worker is left alone if its application does not load, or if the machine lacks
+        something else that the new worker needs.
         """
         require(caller, Role.OPERATOR, "restart instances")
         instance = self._find.instance(name, app)
@@ -298,7 +299,7 @@ class Instances(UseCases):
         restart, action = partial(self._supervisor.restart, name), "restart requested"
         if self._supervisor.status(name).pids:
             told = next_spec(self._records, instance)
-            if name in self._loading:  # it may hang, and have been mended
+            if name in self._loading:  # that load may hang on code that has since been fixed
                 self._controller.applications.break_off(told)
             try:
                 self._controller.applications.load_here(told, LOAD_PART * timeout_s)
@@ -335,9 +336,9 @@ class InstanceStatuses(UseCases):
         return FreshStatus(status=status, as_of=now - age_s, age_s=age_s)
 
     def wait_until_running(self, instance: Instance, wait_s: float) -> FreshStatus:
-        """Return how an instance is once it runs or will not, or after ``wait_s``.
+        """Return an instance's status once it runs or will not start, or after ``wait_s``.
 
-        Where its owner cannot be asked it is what is known here.
+        If the owner is unreachable, return the status that this branch knows.
         """
         timeout_s = wait_s + ANSWER_S
         try:
@@ -357,26 +358,26 @@ class InstanceStatuses(UseCases):
 
 
 def _anonymous_name(app: str, idempotency_key: str | None) -> str:
-    """Return a name that nobody chose: random, or always the same for the same key."""
+    """Generate a name: a random one, or a stable one for an idempotency key."""
     if idempotency_key is None:
         return str(uuid.uuid4())
     return str(uuid.uuid5(_ANONYMOUS, f"{app}\0{idempotency_key}"))
 
 
 def _differences(before: Instance | None, after: Instance) -> list[str]:
-    """Return what differs, by the names of the parameters."""
+    """Return the names of the parameters that differ."""
     start = before or replace(after, spec=WorkerSpec(), queues=(), pinned=False)
     changed = what_changed(start.spec, after.spec)
     if after.queues != start.queues:
         changed.append("queues")
-    # What has its pin and runs away from its home is pinned anew where it runs.
+    # Pinning a pinned instance again while it is away from its home changes only the home.
     if (after.pinned, after.home) != (start.pinned, start.home):
         changed.append("pinned")
     return changed
 
 
 def _action(after: Instance, changed: Sequence[str]) -> str:
-    """Return in words what was changed, and where a pin that was changed holds it."""
+    """Describe a change for its event, with the branch of a new pin."""
     others = [name for name in changed if name != "pinned"]
     actions = [f"{', '.join(others)} changed"] if others else []
     if "pinned" in changed:

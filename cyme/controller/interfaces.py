@@ -12,35 +12,35 @@ from cyme.supervisor.rules.rollout import WorkerProgress
 
 
 class Supervision(Protocol):
-    """What the use cases ask of the supervisor, of instances of this branch."""
+    """The supervisor, as the use cases need it. It knows only the instances of this branch."""
 
     def status(self, instance: str) -> InstanceStatus: ...
 
     def wait_for(
         self, instance: str, states: Collection[InstanceState], timeout_s: float
     ) -> InstanceStatus:
-        """Wait until an instance is in one of the states; return how it is then, or at the end."""
+        """Wait until an instance is in one of the states, or time out; return its status."""
 
     def wait_left(self, timeout_s: float, *, staying: Collection[str] = ()) -> Sequence[str]:
-        """Wait until no worker is left but of some instances; return what others have one."""
+        """Wait until only ``staying`` instances have workers; return others that still do."""
 
     def restart(self, instance: str) -> None:
         """Restart a worker gracefully, and reset its restart policy."""
 
     def progress(self, instance: str) -> WorkerProgress:
-        """Return how far a worker is with the revision that its app's release gives it."""
+        """Return a worker's progress towards the revision that the app's release assigns to it."""
 
     def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
-        """Take the turn to restart that is kept here, or give it back; return who else has it."""
+        """Take or release a restart turn that this branch keeps; return any other holder."""
 
     def limit_stop(self, instance: str, within_s: float) -> bool:
-        """Limit how long the tasks of a worker have that stops; tell whether it is known here."""
+        """Limit the time for a stopping worker's tasks; return whether the instance is known."""
 
     def uptimes(self, instances: Collection[str]) -> Mapping[str, float]:
-        """Return for how long workers run, in seconds; without those of which none does."""
+        """Return the uptime of workers in seconds. Instances without a worker are left out."""
 
     def task_holders(self, instances: Collection[str]) -> Mapping[str, TaskHolders]:
-        """Return which tasks their workers may have; without those of which no worker runs."""
+        """Return the tasks that workers may have. Instances without a worker are left out."""
 
     def earlier_workers(self) -> Sequence[EarlierWorker]:
         """Return the workers here that finish their tasks after a restart, move or deletion."""
@@ -52,4 +52,4 @@ class Supervision(Protocol):
         """Return what this machine lacks to replace a running worker; empty if nothing."""
 
     def vitals(self) -> Sequence[InstanceVitals]:
-        """Return how the workers of the instances do that this branch owns."""
+        """Return the vitals of the workers of this branch's instances."""

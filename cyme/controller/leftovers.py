@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: Writes that are under way are waited for, so long at most, in seconds.
+#: Timeout for waiting for writes in progress, in seconds.
 TIMEOUT_S: Final = 30.0
 
 

@@ -32,32 +32,32 @@ from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: Readers that follow a log through this branch at a time.
+#: Maximum number of clients that follow logs through this branch.
 FOLLOWERS_MAX = 100
-#: So many calls may wait here for more of a log at a time. Those beyond are answered at once with
-#: what there is, so that the rest of the cluster can still ask for other things.
+#: Maximum number of calls that wait here for more of a log. Further calls are answered at once, so
+#: that the branch can still serve other calls from the cluster.
 WAITING_MAX = 128
 
-#: The owner of an instance is asked to wait so long for more of its log, in seconds; whether
-#: the reader is still there is looked at in between.
+#: How long the owner of an instance waits for more of its log, in seconds. Between two waits, the
+#: branch checks whether the client is still connected.
 WAIT_S = 2.0
 
-#: How often it is looked whether there is more.
+#: Interval between checks for more of a log, in seconds.
 POLL_PERIOD_S = 0.2
 
-#: A call for a piece may take so long, beside the wait, in seconds.
+#: Timeout of a call for a piece, in addition to the wait, in seconds.
 PIECE_TIMEOUT_S = 5.0
 
-#: A branch that cannot be asked is asked again after so long, in seconds.
+#: Delay before an unreachable branch is asked again, in seconds.
 RETRY_S = 1.0
 
-#: A chunk ends with the piece that makes it this large.
+#: A chunk ends after the piece with which it reaches this size.
 CHUNK_BYTES = 256 * 1024
 
-#: A worker starts on its new branch before the move is complete, up to this long before.
+#: A worker starts on its new branch up to this many seconds before the move is complete.
 _MOVE_OVERLAP_S = 60.0
 
-#: When to try again where there are too many readers, in seconds.
+#: The ``Retry-After`` for a client when there are too many followers, in seconds.
 _RETRY_AFTER_S = 10.0
 
 
@@ -83,11 +83,11 @@ class Logs(UseCases):
         """Return a piece of the log of an instance's worker on this branch.
 
         Args:
-            position: Where the piece begins; without it the log begins as ``lines`` (so many of the
-                last) and ``since`` say, or at its very beginning.
-            whole: Whether what stands at the end without a line's end is a line.
-            wait_s: How long to wait if there is nothing.
-            left: Whether it is read although the instance runs elsewhere by now.
+            position: Where the piece begins. Without it, ``lines`` (the last N) and ``since``
+                select the start, which defaults to the beginning of the log.
+            whole: Whether to include a last line that has no line ending yet.
+            wait_s: How long to wait if there is nothing to read.
+            left: Whether to read the log even if the instance has moved to another branch.
         """
         if left:
             self._find.instance(name)
@@ -110,7 +110,7 @@ class Logs(UseCases):
         return logs.read(name, piece.position, whole=whole)
 
     def _wait_for(self, has_more: Callable[[], bool], left_s: float) -> bool:
-        """Wait until there is more of a log; tell whether there is, by then."""
+        """Wait up to ``left_s`` for more of a log; return whether there is more."""
         if self._log_waits >= WAITING_MAX:
             return False
         self._log_waits += 1
@@ -127,12 +127,13 @@ class Logs(UseCases):
     def open(
         self, name: str, app: str | None, *, lines: int | None, since: float | None, follow: bool
     ) -> LogReading:
-        """Begin to read the log of an instance's worker, and ``follow`` it; it must be closed.
+        """Open the log of an instance's worker. The caller must close the reading.
 
-        Of what is there, at most so many of the last ``lines`` are read, written ``since`` then.
+        Of the existing log, only the last ``lines`` lines that were written after ``since`` are
+        read. With ``follow``, the reading continues with new lines.
 
         Raises:
-            Overloaded: Too many follow logs already.
+            Overloaded: Too many clients follow logs already.
         """
         self._find.instance(name, app)
         if follow and self._followers >= FOLLOWERS_MAX:
@@ -153,7 +154,7 @@ class Logs(UseCases):
     def chunk(
         self, name: str, *, lines: int | None, since: float | None, cursor: LogCursor | None
     ) -> LogChunk:
-        """Return the lines behind a cursor, or the first lines as for ``open``. It never waits."""
+        """Return the lines after a cursor, or the first lines as for ``open``. Never waits."""
         self._find.instance(name)
         reading = LogReading(self._controller, name, lines=lines, since=since, follow=True)
         return reading.chunk(cursor)
@@ -163,10 +164,10 @@ class Logs(UseCases):
 
 
 class LogReading:
-    """Reads a log piece by piece, on whichever branch the worker runs.
+    """Reads a log piece by piece, from the branch on which the worker runs.
 
-    Iterating yields text; an empty one where there is nothing new, so that the reader can look
-    whether to go on. What Cyme has to say stands in lines of its own.
+    Iterating yields text. It yields empty text when there is nothing new, so that the caller can
+    decide whether to continue. Cyme's own notes are separate lines.
     """
 
     def __init__(
@@ -191,7 +192,7 @@ class LogReading:
         self._is_open = True
 
     def begin(self) -> None:
-        """Read the first piece; raises what keeps it from being read."""
+        """Read the first piece, so that an unreadable log raises before the iteration starts."""
         owner = self._owner()
         if owner is None:
             raise NotFound.of("instance", self._name, "It was just deleted.")
@@ -256,7 +257,7 @@ class LogReading:
         return piece
 
     def _rest(self, left_bytes: int) -> Iterator[bytes]:
-        """Return what was there when the first piece was read, and no more."""
+        """Yield the rest of the log as it was when the first piece was read."""
         while left_bytes > 0:
             try:
                 piece = self._read(self._branch, wait_s=0.0, left=True)
@@ -279,7 +280,7 @@ class LogReading:
             asked_at = time.monotonic()
             try:
                 piece = self._read(owner, wait_s=WAIT_S)
-            except (NotOwner, NotFound):  # it changes hands, or is being deleted
+            except (NotOwner, NotFound):  # the instance is moving, or being deleted
                 yield b""
                 gevent.sleep(RETRY_S)
             except (Unavailable, DeadlineExceeded):
@@ -295,11 +296,11 @@ class LogReading:
                 yield from self._told(piece)
                 waited_s = time.monotonic() - asked_at
                 if not piece.text and waited_s < min(WAIT_S, POLL_PERIOD_S):
-                    gevent.sleep(RETRY_S)  # there was no room to wait
+                    gevent.sleep(RETRY_S)  # the owner had too many waiting calls
 
     def _move_to(self, owner: BranchId, rest_bytes_max: int = sys.maxsize) -> Iterator[bytes]:
-        """Read what is left where the worker ran, and go on where it runs."""
-        # It is often because that branch is away that the worker runs elsewhere.
+        """Read the rest of the log on the old branch, and switch to the new owner."""
+        # The worker often moved because the old branch is unreachable.
         with suppress(CymeError):
             piece = self._read(self._branch, wait_s=0.0, left=True)
             yield from self._told(piece)

@@ -1,4 +1,4 @@
-"""Finds records by their names, or raises ``NotFound`` with what to do about it."""
+"""Finds records by name, or raises ``NotFound`` with a remedy."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from cyme.models.worker_options import suggestion
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
 
-#: Effective specs kept, because making one costs more than all else of reading an instance.
+#: Size of the cache of effective specs. Computing one is the main cost of reading an instance.
 EFFECTIVE_KEPT_MAX = 10_000
 
 
@@ -39,7 +39,7 @@ class _Effective(NamedTuple):
 
 
 class Lookup:
-    """Finds records; where an app is given with a name it must be the one that it belongs to."""
+    """Finds records. If a caller also names an app, the record must belong to that app."""
 
     def __init__(self, *, records: RecordStore, default_broker: Broker) -> None:
         self._records = records
@@ -71,7 +71,7 @@ class Lookup:
         return self._records.instances_of(self.app(app).name)
 
     def owned(self, name: str, app: str | None = None) -> Instance:
-        """Return an instance of this branch; raise ``NotOwner`` where another one owns it."""
+        """Return an instance of this branch; raise ``NotOwner`` if another branch owns it."""
         instance = self.instance(name, app)
         if instance.owner != self._records.branch_id:
             raise NotOwner(instance.owner, instance.epoch)
@@ -87,20 +87,20 @@ class Lookup:
         return queue
 
     def slip_of_queue(self, app: App, name: str) -> str:
-        """Return ``; did you mean ...?`` if the app has a queue of nearly that name."""
+        """Return ``; did you mean ...?`` if the app has a queue with a similar name."""
         application = self._records.said(app.spec) or Application()
         known = [queue.name for queue in self._records.queues_of(app.name)]
         return suggestion(name, [*known, *(queue.name for queue in application.queues)])
 
     def own_queue(self, app: App, name: str) -> Queue | None:
-        """Return a queue that the Celery application of an app declares itself, if it does."""
+        """Return a queue that the app's Celery application declares itself, or None."""
         application = self._records.said(app.spec)
         if application is None or not application.declares(name):
             return None
         return application.declared(Queue(app=app.name, name=QueueName(name), stamp=EPOCH_STAMP))
 
     def queues_consumed(self, instance: Instance) -> tuple[QueueName, ...]:
-        """Return what an instance consumes from, which its application says where it names none."""
+        """Return the queues of an instance, or those of its application if it names none."""
         application = self._records.said(told_spec(instance, self._records.app(instance.app)))
         own = application.consumed if application is not None else ()
         return instance.queues or tuple(map(QueueName, own))
@@ -116,9 +116,9 @@ class Lookup:
         return Queue(app=instance.app, name=QueueName(name), stamp=EPOCH_STAMP), instance
 
     def destination(self, app: str, queue: str | None) -> Queue:
-        """Return where a task goes that is sent to a queue of an app, or to ``dq.<instance>``.
+        """Return the queue for a task that is sent to a queue of an app or to ``dq.<instance>``.
 
-        Only an application knows where its tasks go when no queue is named.
+        None raises ``InvalidRequest``: only an application can route a task without a queue.
         """
         record = self.app(app)
         if queue is None:
@@ -135,7 +135,7 @@ class Lookup:
         return declaration if application is None else application.declared(declaration)
 
     def effective(self, instance: Instance) -> WorkerSpec:
-        """Return how an instance is run: its own spec over its app's over the defaults."""
+        """Return an instance's effective spec: its own over its app's over the defaults."""
         app, release = self._records.app(instance.app), self._records.release(instance.app)
         if app is not None and release is not None and not release.is_declared:
             app = released(app, release, instance.name)  # a deploy changes the app last
@@ -153,7 +153,7 @@ class Lookup:
         return spec
 
     def broker_of(self, record: App | Instance) -> Broker:
-        """Return the broker that an app or an instance uses, whoever named it."""
+        """Return the broker that an app or an instance uses, wherever it is configured."""
         if isinstance(record, Instance):
             return self.effective(record).broker or self._default_broker
         return broker_of(None, record, self._default_broker, self._records.said)
@@ -161,7 +161,7 @@ class Lookup:
     def brokers_in_use(
         self, apps: Iterable[App] | None = None, instances: Iterable[Instance] | None = None
     ) -> tuple[Mapping[Access, Broker], Mapping[str, frozenset[BranchId]]]:
-        """Return the brokers of some apps and instances (None for all), and who owns one on each.
+        """Return the brokers of apps and instances (None for all), and the owners on each.
 
         See ``cyme.monitoring.leader``.
         """
@@ -173,6 +173,6 @@ class Lookup:
         )
 
     def context(self, app: str, queues: Iterable[str]) -> tuple[App | Queue, ...]:
-        """Return what is known here of an app and some queues of it."""
+        """Return this branch's records of an app and of some of its queues."""
         records = (self._records.app(app), *(self._records.queue(app, name) for name in queues))
         return tuple(record for record in records if record is not None)

@@ -22,7 +22,7 @@ from cyme.models.status import InstanceState
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: A move waits so long for a worker that starts only when the old one has ended, in seconds.
+#: How long a move waits for the start of a ``stop-first`` worker, in seconds.
 START_S = 15.0
 _ON_ITS_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
@@ -41,10 +41,11 @@ class Moves(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Written[Instance]:
-        """Move an instance to a branch, None for any that is fit; it may be there already.
+        """Move an instance to a branch, or to any suitable one (None). It may be there already.
 
-        Its worker is started there, then stopped here. A pinned instance moves only where it is
-        told to, and is pinned to that branch then. After ``DeadlineExceeded`` the move goes on.
+        The new worker starts before the old one stops, unless the instance is ``stop-first``. A
+        pinned instance moves only to a named branch, and is then pinned there. The move continues
+        after ``DeadlineExceeded``.
         """
         require(caller, Role.OPERATOR, "move instances")
         instance = self._find.instance(name, app)
@@ -85,7 +86,7 @@ class Moves(UseCases):
         return Written(moved, created=False, changed=True)
 
     def _stay(self, instance: Instance, caller: Caller, deadline: float) -> Written[Instance]:
-        """Have an instance stay here that runs here as its home was away."""
+        """Make this branch the home of an instance that it took over while its home was away."""
         if instance.home == instance.owner:
             return Written(instance, created=False, changed=False)
         stays = self._members.take(instance, timeout_s=self._deadlines.left_s(deadline))
@@ -116,7 +117,7 @@ class Moves(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Instance:
-        """Take an instance over; ``context`` is what the asking branch knows of app and queues."""
+        """Become an instance's owner; ``context`` has the caller's app and queue records."""
         deadline = self._deadlines.after(timeout_s)
         self._controller.branches.check_unfenced()
         self._owners.merge([*context, instance])
@@ -127,7 +128,7 @@ class Moves(UseCases):
             raise NotOwner(known.owner, known.epoch)
         self._check_fit(known)
         with _only(self._controller.branches.taking, known.name, "is being taken over"):
-            # That it has moved is recorded by who decides it, be the caller there still or not.
+            # The cluster records the completed move itself, even if the caller has gone by then.
             self._writes.record(
                 "instance.move-asked",
                 caller,
@@ -168,7 +169,7 @@ class Moves(UseCases):
 
 @contextmanager
 def _only(names: set[str], name: str, action: str) -> Iterator[None]:
-    """Do something with an instance that must not be done twice at the same time."""
+    """Raise ``Conflict`` if the same operation on an instance is already in progress."""
     if name in names:
         raise Conflict(f"The instance {name!r} {action} already.")
     names.add(name)

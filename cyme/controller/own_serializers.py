@@ -1,4 +1,4 @@
-"""Serializes Cyme's messages for workers that accept only a serializer of their application's own.
+"""Serializes Cyme's messages for workers that accept only their application's custom serializer.
 
 Remote control and queued URLs then go through the application's interpreter, which stays loaded for
 that. Nothing is deserialized there: Cyme's workers answer, and send events, in JSON.
@@ -25,11 +25,11 @@ from cyme.models.records import App, Broker, Instance
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: An application may take so long to load, and a caller waits so long for that, in seconds.
+#: Timeout for an application to load, and how long a caller waits for that, in seconds.
 LOAD_S: Final = 60.0
 WAIT_S: Final = 15.0
 
-#: Messages that are being serialized at a time.
+#: Maximum number of messages that are serialized concurrently.
 AT_ONCE_MAX: Final = 256
 
 
@@ -42,7 +42,7 @@ class OwnSerializers(UseCases):
         self._pool.kill(timeout=timeout_s)
 
     def serialize(self, body: object, broker: Broker) -> Serialized:
-        """Serialize a body for the workers of a broker; it is a ``Serialize``."""
+        """Serialize a body for the workers of a broker. Implements ``Serialize``."""
         try:
             return by_stock_serializer(body, broker)
         except NotSupported:
@@ -52,7 +52,7 @@ class OwnSerializers(UseCases):
         app, instance = found
         done: object = None
         with gevent.Timeout(WAIT_S, False):
-            # In a greenlet of its own: a caller that gives up must not end the interpreter.
+            # A separate greenlet, so that a caller's timeout does not end the interpreter.
             done = self._pool.spawn(
                 wrap_errors(CymeError, self._controller.applications.at),
                 app,

@@ -31,33 +31,33 @@ from cyme.store.records import RecordStore
 
 logger = logging.getLogger(__name__)
 
-#: Records of other branches are merged within so long, in seconds, or come by gossip.
+#: Timeout for merging records of other branches, in seconds. After it, gossip delivers them.
 MERGE_TIMEOUT_S = 2.0
-#: What is learned of them within so many seconds is written together.
+#: Records that are learned within this many seconds are written in one batch.
 GATHER_S = 0.1
 
-#: When to try again what belongs to a branch that is not there: others may have taken it then.
+#: The ``Retry-After`` for a request that needs an absent branch. A takeover may be done by then.
 OWNER_RETRY_AFTER_S = 15.0
-#: So many names stand in a message that refuses because of them.
+#: Maximum number of names that an error message lists.
 NAMES_TOLD_MAX = 10
 
-#: So many branches are asked at a time.
+#: Number of branches that are asked concurrently.
 ASKED_AT_A_TIME = 64
-#: The call by which a branch shows that it answers, and how long it has for that, in seconds.
+#: The call that checks whether a branch answers, and its timeout in seconds.
 VITALS_CALL = "vitals_here"
 VITALS_TIMEOUT_S = 1.0
-#: An event leader that hangs is not suspected for some seconds. It has this part of the time to
-#: show that it answers, so that enough is left to do without it.
+#: A hung event leader is not suspected for some seconds. It gets this fraction of the timeout to
+#: show that it answers, so that enough time is left to do the work without it.
 LEADER_ANSWER_PART = 0.2
 
 T = TypeVar("T")
 
 
 class OwnerCalls:
-    """Decides between doing and forwarding.
+    """Performs a call on this branch, or forwards it to another branch.
 
-    What is performed is a method marked as ``remote``. All raise ``OwnerUnreachable`` where the
-    branch cannot be asked, and whatever the method raises there.
+    ``perform`` is always a method marked ``@remote``. A call raises ``OwnerUnreachable`` if the
+    branch is unreachable, and otherwise any error that the method raises there.
     """
 
     def __init__(
@@ -85,9 +85,9 @@ class OwnerCalls:
         timeout_s: float,
         **arguments: object,
     ) -> T:
-        """Have the owner of an instance perform a call, and its next owner if it changed hands.
+        """Perform a call on an instance's owner. Retry once if the owner has changed.
 
-        Of an instance that is still to be created the branch is given that it goes to.
+        For an instance that does not exist yet, pass the branch that will own it.
         """
         deadline = self._deadlines.after(timeout_s)
         owner = instance.owner if isinstance(instance, Instance) else instance
@@ -124,9 +124,10 @@ class OwnerCalls:
         timeout_s: float,
         **arguments: object,
     ) -> dict[BranchId, T]:
-        """Have branches perform a call at the same time; those that fail are left out.
+        """Perform a call on several branches concurrently. Branches that fail are left out.
 
-        ``otherwise`` asks a branch that does not know the call, by its id and the arguments.
+        ``otherwise`` is the fallback for a branch that does not know the call. It receives the
+        branch's id and the arguments.
         """
         results: dict[BranchId, T] = {}
 
@@ -145,13 +146,13 @@ class OwnerCalls:
         return results
 
     def leader_of(self, broker: Broker) -> BranchId:
-        """Return the branch that reads the events of a broker; this one where none is there."""
+        """Return the event leader of a broker, or this branch if there is none."""
         return self._leader(broker) or self._records.branch_id
 
     def at_leader(
         self, broker: Broker, perform: Callable[..., T], /, *, timeout_s: float, **arguments: object
     ) -> T:
-        """Have the event leader of a broker perform a call; without it this branch does."""
+        """Perform a call on the event leader of a broker, or here if that is unavailable."""
         leader = self.leader_of(broker)
         info = self._members.info(leader)
         deadline = self._deadlines.after(timeout_s)
@@ -164,9 +165,9 @@ class OwnerCalls:
         return perform(timeout_s=self._deadlines.left_s(deadline), **arguments)
 
     def _check_askable(self, branch: BranchId, instance: Instance | None = None) -> None:
-        """Check that a branch is there, as far as is known; ``instance`` is what it is asked about.
+        """Raise ``OwnerUnreachable`` if a branch is known to be absent.
 
-        The message says what to do.
+        The message suggests a remedy, which depends on the ``instance`` that the call is about.
         """
         if branch == self._records.branch_id or not self.is_absent(branch):
             return
@@ -179,12 +180,12 @@ class OwnerCalls:
         )
 
     def is_absent(self, branch: str) -> bool:
-        """Tell whether a branch is not known, or has failed or left."""
+        """Return whether a branch is unknown, has failed or has left."""
         info = self._members.info(branch)
         return info is None or info.is_absent
 
     def others(self) -> list[BranchId]:
-        """Return the other branches that are there, as far as is known."""
+        """Return the other branches that have not failed or left."""
         here = self._records.branch_id
         return [each for each in self._members.ids() if each != here and not self.is_absent(each)]
 
@@ -198,9 +199,9 @@ class OwnerCalls:
                 self.learn([each for each in result if isinstance(each, Instance)])
 
     def learn(self, records: Sequence[Record]) -> None:
-        """Know at once what another branch has made durable; here that is done in the background.
+        """Publish another branch's durable records at once, and store them in the background.
 
-        A client that wrote through this branch then reads here what it wrote.
+        A client that wrote through this branch can then read its own write here.
         """
         if records:
             try:
@@ -219,7 +220,7 @@ class OwnerCalls:
         self._records.keep_learned()
 
     def merge(self, records: Sequence[Record]) -> None:
-        """Merge records of other branches; if that fails the gossip will bring them."""
+        """Merge records of other branches. If that fails, gossip delivers them later."""
         try:
             self._records.merge(records, MERGE_TIMEOUT_S)
         except CymeError as exc:
@@ -234,10 +235,10 @@ class OwnerCalls:
         deadline: float,
         **arguments: object,
     ) -> frozenset[str]:
-        """Have the other owners of the instances perform a call that takes ``names``.
+        """Perform a call that takes ``names`` on each other branch that owns some instances.
 
-        All of them must answer a question before the first is asked to do anything, so that a
-        branch that is away leaves nothing half-done. Returns the names of their instances.
+        All those branches must answer a probe before the first call, so that an unreachable branch
+        leaves nothing half-done. Returns the names of their instances.
         """
         names: dict[BranchId, list[str]] = {}
         for instance in instances:
@@ -252,7 +253,7 @@ class OwnerCalls:
         return frozenset(name for its_names in names.values() for name in its_names)
 
     def check_answers(self, branch: BranchId, *, timeout_s: float) -> None:
-        """Check that a branch answers at all, before it is asked for what may take long."""
+        """Check that a branch answers, before a call that may take long."""
         try:
             self._members.forward(branch, VITALS_CALL, {}, timeout_s=timeout_s)
         except DeadlineExceeded as exc:
@@ -261,7 +262,7 @@ class OwnerCalls:
             ) from exc
 
     def check_all_mine(self, instances: Sequence[Instance]) -> None:
-        """Check that no instance came to another branch while others were asked."""
+        """Raise ``Conflict`` if another branch got an instance during the calls to owners."""
         others = [each.name for each in instances if each.owner != self._records.branch_id]
         if others:
             raise Conflict(
@@ -270,14 +271,14 @@ class OwnerCalls:
 
 
 def names_told(names: Sequence[str]) -> str:
-    """Return names as they read in a message, not too many of them."""
+    """Join names for a message, and shorten a long list."""
     told = ", ".join(names[:NAMES_TOLD_MAX])
     more = len(names) - NAMES_TOLD_MAX
     return f"{told} and {more} more" if more > 0 else told
 
 
 def _way_out(instance: Instance | None) -> str:
-    """Return what to do where a branch cannot be asked, about an instance of it or at all."""
+    """Return the advice for an absent branch, specific to an instance if one is given."""
     if instance is None or instance.deleted:
         return "Start it, and try again."
     if not instance.pinned:

@@ -157,7 +157,7 @@ class Judge:
         return any(spec.celery_app for spec in specs)
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
-        """Return the remedy of each queue that nobody declares, and a hint if it is a typo."""
+        """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
         application = self._records.said(app.spec) or Application()
         missing = [
             name
@@ -172,7 +172,7 @@ class Judge:
             Remedy("declare-queue", app.name, each): suggestion(each, names) for each in missing
         }
 
-    # A trial answers these three from its earlier proposals first.
+    # ``Trial`` overrides these three to consult its earlier proposals first.
 
     def _instance(self, name: str) -> Instance | None:
         return self._records.instance(name)
@@ -185,9 +185,9 @@ class Judge:
 
 
 class Trial(Judge):
-    """Judges changes one after the other, each as if the earlier ones had been written.
+    """Judges changes in order, each as if the earlier ones had been written.
 
-    A viewer may try changes too, so a viewer's role is no fault.
+    A viewer may try changes too, so a viewer's role is not reported as a fault.
     """
 
     def __init__(
@@ -208,7 +208,7 @@ class Trial(Judge):
         self._with_application: set[str] = set()  # the apps of instances that name one
 
     def put_app(self, name: str, changes: Mapping[str, object]) -> None:
-        # Later changes build on this one even if it is refused, which spares follow-up faults.
+        # Later changes build on this one even if it is refused, to avoid follow-up faults.
         before = self._app(name)
         check_changes(changes)
         self._apps[name] = replace(before, spec=self.app_spec(before.spec, changes))
@@ -297,7 +297,7 @@ def queue_missing(app: str) -> InvalidRequest:
 
 
 def check_followed(schedule: Schedule, changes: Mapping[str, Any]) -> None:
-    """Refuse to change the fields that a schedule follows: the change would not last."""
+    """Refuse changes to fields that a schedule takes from its source: they would not last."""
     is_application = schedule.source == "application"
     own = OWN_OF_FOLLOWED if is_application else OWN_OF_FOLLOWED - {"is_enabled"}
     if schedule.source and (others := changes.keys() - own):

@@ -14,12 +14,12 @@ from cyme.models.records import App, AppName, Instance, Queue, QueueName, Record
 
 QUEUES_PER_APP_MAX = 10_000
 
-#: Queues of one app that may be paused at a time.
+#: Maximum number of paused queues in one app.
 QUEUES_PAUSED_MAX = 1_000
 
 
 class Queues(UseCases):
-    """Queues: declarations of an app, known by name to its instances."""
+    """An app declares queues, and its instances refer to them by name."""
 
     def names(self, app: str) -> list[str]:
         return [queue.name for queue in self.all(app)]
@@ -30,7 +30,7 @@ class Queues(UseCases):
         return [queue for each in apps for queue in self._records.queues_of(each.name)]
 
     def told(self, app: str, name: str) -> Queue:
-        """Return a queue that Cyme was told of, whatever the app's own application declares."""
+        """Return Cyme's own declaration of a queue, ignoring the app's application."""
         queue = self._records.queue(self._find.app(app).name, name)
         if queue is None:
             raise NotFound.of("queue", name, Remedy("declare-queue", app, name))
@@ -48,7 +48,7 @@ class Queues(UseCases):
     ) -> Written[Queue]:
         """Declare a queue, or change its declaration.
 
-        ``changes`` are fields of ``Queue``; what is not given stays, None resets.
+        ``changes`` are fields of ``Queue``. An omitted field is unchanged, and None resets a field.
         """
         require(caller, Role.OPERATOR, "declare queues")
         deadline = self._deadlines.after(timeout_s)
@@ -77,9 +77,9 @@ class Queues(UseCases):
         return Queue(app=AppName(app), name=QueueName(name), **common)
 
     def pause(self, app: str, name: str, *, caller: Caller, timeout_s: float) -> None:
-        """Have no worker of the app consume from a queue until it is resumed.
+        """Stop the app's workers from consuming from a queue until it is resumed.
 
-        What a worker has taken from it by then is still done.
+        Workers still run the tasks that they have already taken from it.
         """
         self._pause(app, name, True, caller, timeout_s)
 
@@ -115,9 +115,9 @@ class Queues(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> None:
-        """Delete a declaration; with ``force``, have its consumers stop consuming from it.
+        """Delete a declaration; with ``force``, cancel its consumers too.
 
-        The queue on the broker, and what is in it, stays.
+        The queue on the broker stays, with its messages.
         """
         require(caller, Role.OPERATOR, "delete queues")
         deadline = self._deadlines.after(timeout_s)
@@ -127,7 +127,7 @@ class Queues(UseCases):
                 f"The application of {app!r} declares the queue {name!r}, not Cyme. Remove it "
                 "from the application's task_queues."
             )
-        # No lock is held while others work, as they might wait for this branch meanwhile.
+        # No lock is held during calls to other branches, which might be waiting for this one.
         elsewhere = self._owners.at_all_owners(
             self._cancellable(app, name, force=force),
             self.cancel_consumers_here,
@@ -147,7 +147,7 @@ class Queues(UseCases):
             ]
             record = self._find.app(app)
             paused = _with_pause(record, name, False)
-            if paused != record.paused_queues:  # one that is declared anew is not
+            if paused != record.paused_queues:  # a queue that is declared again starts unpaused
                 changed.append(self._writes.next_version(record, paused_queues=paused))
             self._writes.commit([*changed, self._writes.tombstone(queue)], deadline)
             action = f"queue {name!r} deleted"
@@ -157,9 +157,9 @@ class Queues(UseCases):
     def cancel_consumers_here(
         self, app: str, queue: str, names: tuple[str, ...], *, caller: Caller, timeout_s: float
     ) -> tuple[Instance, ...]:
-        """Have instances of this branch stop consuming from a queue, all or none.
+        """Atomically cancel the consumers of a queue on instances of this branch.
 
-        Returns those that changed; the others did not consume from it.
+        Returns the instances that changed. The others did not consume from the queue.
         """
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(app, deadline, alone=True):
@@ -168,7 +168,7 @@ class Queues(UseCases):
             return self._cancel(owned, queue, caller, deadline)
 
     def cancel_left(self, app: str, name: str, *, by: Caller, timeout_s: float) -> None:
-        """Have instances of this branch consume no more from a queue that another one deleted."""
+        """Cancel this branch's consumers of a queue that another branch deleted."""
         deadline, here = self._deadlines.after(timeout_s), self._records.branch_id
         with self._writes.holding_app(app, deadline, alone=True):
             record = self._records.app(app)
@@ -192,7 +192,7 @@ class Queues(UseCases):
         return tuple(changed)
 
     def _cancellable(self, app: str, name: str, *, force: bool) -> list[Instance]:
-        """Return the instances that are to stop consuming from a queue, if they may be."""
+        """Return the instances that consume from a queue; raise ``Conflict`` without force."""
         queue = self._find.queue(app, name)
         consuming = [i for i in self._records.instances_of(queue.app) if name in i.queues]
         if consuming and not force:

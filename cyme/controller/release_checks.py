@@ -1,7 +1,7 @@
-"""What a branch does for a release: it loads the new code, runs the gate, and reports.
+"""Each branch's part in a release: it loads the new code, runs the gate, and reports.
 
-The driving branch asks again and again. The first question starts the work in the background, and
-later ones read how far it is. A branch that restarts begins that work again.
+The driving branch polls. The first call starts the work in the background, and later calls read its
+progress. A branch that restarts begins the work again.
 """
 
 from __future__ import annotations
@@ -45,15 +45,15 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: A broker has this long to answer, and the new code to send the gate, in seconds.
+#: Timeouts for a broker to answer and for the new code to send the gate, in seconds.
 BROKER_S = 10.0
 SEND_S = 120.0
 
-#: A broker or a directory is tried again after a pause that doubles between these, in seconds.
+#: First and longest pause before a broker or a directory is retried, in seconds. It doubles.
 RETRY_S = (5.0, 60.0)
 
-#: The gate is looked for this often. It is sent again after ``GATE_AGAIN_S``, because its events
-#: are lost while the branch that collects them dies. All in seconds.
+#: Interval between checks of the gate, in seconds. The gate is sent again after ``GATE_AGAIN_S``,
+#: because its events are lost if the event leader dies.
 GATE_POLL_S = 0.5
 GATE_AGAIN_S = 10.0
 GATES_MAX = 3
@@ -67,7 +67,7 @@ _UNFORESEEN = "internal error in the branch; see its log"
 
 @dataclass(slots=True, kw_only=True)
 class _Work:
-    """The work of this branch for one release; moments are monotonic seconds."""
+    """The work of this branch for one release. Times are monotonic seconds."""
 
     release: tuple[int, float]  # its number and its start
     began_at: float = 0.0
@@ -126,10 +126,10 @@ class ReleaseChecks(UseCases):
 
     @remote(writes=False)
     def release_report_here(self, app: App, release: Release) -> BranchReport:
-        """Report how far this branch is with a release, as the driving branch knows it.
+        """Report this branch's progress with the driving branch's version of a release.
 
         Raises:
-            Conflict: This branch knows a later step, so its report would be about that.
+            Conflict: This branch knows a later step, so its report would describe that step.
         """
         self._owners.merge([app, release])
         if self._records.release(app.name) != release:
@@ -177,7 +177,7 @@ class ReleaseChecks(UseCases):
 
     @remote(writes=False)
     def active_tasks_here(self, instance: str, *, timeout_s: float) -> tuple[TaskRun, ...] | None:
-        """Ask a worker which tasks it runs; None if it is silent."""
+        """Ask a worker which tasks it runs; return None if it does not answer."""
         record = self._find.owned(instance)
         control = self._brokers.control(self._find.broker_of(record))
         active = control.ask([record.node], "active", {}, timeout_s=timeout_s / 2).get(record.node)
@@ -193,7 +193,7 @@ class ReleaseChecks(UseCases):
 
     @remote(writes=False)
     def tasks_hang_here(self, instance: str, task: str, *, timeout_s: float) -> bool | None:
-        """Ask a worker whether it runs tasks of a name and has ended none; None if it is silent."""
+        """Return whether a worker runs tasks of a name and has ended none; None if silent."""
         record = self._find.owned(instance)
         control, each_s = self._brokers.control(self._find.broker_of(record)), timeout_s / 3
         try:
@@ -220,7 +220,7 @@ class ReleaseChecks(UseCases):
     def _is_worth_retrying(self, work: _Work) -> bool:
         learning = self._parts.learning
         if learning is not None and work.unloadable is not None:
-            return not learning.has_failed(work.unloadable)  # the watch of the code retries it
+            return not learning.has_failed(work.unloadable)  # the watch on its files retries it
         return self._clock.monotonic() >= work.retry_at
 
     def _run_check(self, app: App, release: Release, work: _Work) -> None:
@@ -242,7 +242,7 @@ class ReleaseChecks(UseCases):
         work.retry_at, work.retry_s = now + work.retry_s, min(2 * work.retry_s, RETRY_S[1])
 
     def _try_out(self, app: App, release: Release, own: WorkerSpec) -> None:
-        """Check all that can be known of a worker's start without starting it."""
+        """Check everything about a worker's start that can be checked without starting it."""
         before, after = own.over(release.before.spec), own.over(release.after.spec)
         machine, learning = self._parts.machine, self._parts.learning
         tried = redirected_spec(after, release.after.links)
@@ -283,7 +283,7 @@ class ReleaseChecks(UseCases):
             work.gate = GateRun(has_ended=True, error=_UNFORESEEN)
 
     def _gate_runs(self, app: App, release: Release, instance: Instance) -> Iterator[GateRun]:
-        """Send the gate to a worker, and yield how it is until it has ended."""
+        """Send the gate to a worker, and yield its progress until it has ended."""
         ids = [self._send_gate(app, release, instance)]
         began_at = sent_at = free_at = self._clock.monotonic()
         while True:
@@ -332,7 +332,7 @@ class ReleaseChecks(UseCases):
         return request.id
 
     def _gate_state(self, app: App, task_id: str) -> tuple[TaskState, str]:
-        """Return the state of a gate and its error, by its events or else by its result."""
+        """Return the state and error of a gate, from its events or else from its result."""
         state = TaskState.PENDING
         with suppress(CymeError):
             seen = self._controller.task_reports.find(task_id)
@@ -347,7 +347,7 @@ class ReleaseChecks(UseCases):
 
 
 def has_ended_none(stats: Mapping[str, object], active: object, task: str, at: float) -> bool:
-    """Return whether a worker still runs all tasks of a name that it had begun at some moment."""
+    """Return whether all tasks of a name that a worker had started by ``at`` still run."""
     total = stats.get("total")
     begun = total.get(task) if isinstance(total, Mapping) else None
     running = sum(name == task and start <= at for name, start in _starts(active))
@@ -368,12 +368,12 @@ def _awaits_gate(release: Release, instance: str) -> bool:
 
 
 def enabled(app: App, instances: list[Instance]) -> list[Instance]:
-    """Return the instances of an app that are to run."""
+    """Return the instances of an app that are enabled."""
     return [each for each in instances if told_spec(each, app).is_enabled is not False]
 
 
 def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:
-    """Return a text of an application as it may stand in a reason, which every caller reads."""
+    """Mask and shorten an application's text for a reason, which every caller can read."""
     for spec in {release.before.spec, release.after.spec, *(each.spec for each in instances)}:
         text = masked_text(text, spec.secrets)
     return text[:ERROR_CHARS_MAX].replace("\0", "").encode(errors="replace").decode()

@@ -48,8 +48,8 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: The driver looks at an open release this often. The other branches, and the driver of a release
-#: whose code does not load, look less often. All in seconds.
+#: Intervals between checks of a release, in seconds: for the driver of an open release, and for the
+#: other branches and the driver of a release whose code does not load.
 STEP_S = 0.25
 STANDBY_S = 2.0
 
@@ -58,14 +58,14 @@ COMPARE_S = 1.0
 EARLIER_S = 3600.0
 COMPARED_MAX = 200
 
-#: A branch has this long to answer, and a step to be written, in seconds.
+#: Timeouts for a branch's answer and for writing a step, in seconds.
 ASK_S = 1.5
 WRITE_S = 10.0
 
-#: A branch has this long to ask its worker whether tasks hang, in seconds.
+#: Timeout for a branch to ask its worker whether tasks hang, in seconds.
 CONFIRM_S = 6.0
 
-#: This many apps are looked at, and this many branches asked for one, at a time.
+#: Number of apps that are driven concurrently, and of branches that are asked for each.
 AT_A_TIME = 32
 
 #: A release names this as its author when an earlier Cyme, or a concurrent write, changed the app.
@@ -77,11 +77,11 @@ _RUN = (TaskState.STARTED, TaskState.SUCCESS, *sorted(_FAILED))
 
 @dataclass(slots=True, kw_only=True)
 class _Attention:
-    """An app whose latest release needs the driver; moments are monotonic seconds."""
+    """An app whose latest release needs the driver. Times are monotonic seconds."""
 
     due_at: float = 0.0
     greenlet: gevent.Greenlet | None = None
-    is_overtaken: bool = False  # whether the last look found a change without a release
+    is_overtaken: bool = False  # whether the last check found a change without a release
     earlier: tuple[str, Sequence[TaskRun]] = ("", ())  # the tasks before a release, by its name
     known_to_end: set[str] = field(default_factory=set)  # tasks that a new worker has ended
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
@@ -121,7 +121,7 @@ class ReleaseDriver(UseCases):
         return releases.needs_driver(app, release)
 
     def _left_behind(self, name: str) -> list[Release]:
-        """Return the releases of an app that an earlier Cyme has deleted. They contain secrets."""
+        """Return releases left behind when an earlier Cyme deleted an app. They have secrets."""
         app = self._records.app_or_tombstone(name)
         return [
             each
@@ -148,11 +148,11 @@ class ReleaseDriver(UseCases):
                 pause_s = self.drive(name)
         except CymeError as exc:
             logger.warning("the release of %s cannot continue now: %s", name, exc.detail)
-        except Exception:  # the top of a greenlet; there is a next look
+        except Exception:  # the top of a greenlet; the next check tries again
             logger.exception("driving the release of %s failed", name)
         attention.due_at = self._clock.monotonic() + pause_s
 
-    # --- who drives -----------------------------------------------------------------------------
+    # --- choosing the driver --------------------------------------------------------------------
 
     def driver_of(self, app: str) -> BranchId:
         """Return the first branch in an app's ranking that is able to drive its releases."""
@@ -238,7 +238,7 @@ class ReleaseDriver(UseCases):
         return known == (app, release) and self._can_drive()
 
     def _start_again(self, app: App, release: Release, by: str) -> None:
-        """Start a release for the settings that an app has and its workers have not."""
+        """Start a release for app settings that the workers do not have yet."""
         use_cases, deadline = self._controller.releases, self._deadlines.after(WRITE_S)
         with self._writes.holding_app(app.name, deadline, alone=True):
             if self._is_unchanged(app, release):
@@ -296,7 +296,7 @@ class ReleaseDriver(UseCases):
         return attention.compared[2]
 
     def _confirmed(self, fleet: Fleet, tasks: Comparison, attention: _Attention) -> Comparison:
-        """Accept that tasks hang only if their worker says so. Until then they are undecided."""
+        """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
         if not tasks.hung:
             return tasks
         hangs = None
@@ -362,7 +362,7 @@ class ReleaseDriver(UseCases):
         )
 
     def _active(self, release: Release, fleet: Fleet) -> list[TaskRun]:
-        """Ask the first worker for its tasks, whose events are lost if their collector died."""
+        """Ask the first worker for its tasks, whose events are lost if the event leader died."""
         ask = self._controller.release_checks.active_tasks_here
         for branch, report in fleet.reports.items():
             if any(each.instance == release.first and each.is_current for each in report.workers):
@@ -374,7 +374,8 @@ class ReleaseDriver(UseCases):
     def _without_ended(self, fleet: Fleet, tasks: Sequence[TaskSighting]) -> list[TaskSighting]:
         """Drop the tasks that only seem to run, because the event of their end was lost.
 
-        They would make hung tasks look usual. A worker whose branch is gone answers too.
+        They would make hung tasks look normal. The workers are asked directly, so a worker whose
+        branch is gone answers too.
         """
         busy = {task.instance for task in tasks if task.state == TaskState.STARTED}
         nodes: dict[Broker, dict[str, str]] = {}
@@ -396,7 +397,7 @@ class ReleaseDriver(UseCases):
         ]
 
     def _lately(self, release: Release, instances: Iterable[str]) -> list[TaskSighting]:
-        """Return the latest tasks of some instances, and those that have run for long."""
+        """Return the latest tasks of some instances, and their long-running tasks."""
         since = release.created_at
         latest = TaskFilter(instances=tuple(sorted(instances)), since=since, limit=COMPARED_MAX)
         until = self._clock.wall() - HUNG_S

@@ -23,7 +23,7 @@ from cyme.supervisor.rules.rollout import Fleet, next_step
 #: Each app keeps this many releases.
 KEPT_MAX = 50
 
-#: A branch has this long to report where its workers have their code, in seconds.
+#: Timeout for a branch to report the code locations of its workers, in seconds.
 PLACES_S = 3.0
 
 #: In these states an instance has a worker that a change could break.
@@ -31,7 +31,7 @@ _WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
 
 class Releases(UseCases):
-    """Starts releases. ``ReleaseDriver`` carries them on."""
+    """Starts releases. ``ReleaseDriver`` takes their further steps."""
 
     def all(self, app: str) -> list[Release]:
         """Return the releases of an app, the latest first."""
@@ -141,9 +141,9 @@ class Releases(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Release:
-        """Take back the release that is under way, or else undo the last one that is done.
+        """Revert the release in progress, or else undo the last completed one.
 
-        With ``number`` nothing happens unless that is the release in question.
+        With ``number``, raise ``Conflict`` if a different release would be undone.
         """
         require(caller, Role.OPERATOR, "roll back")
         return self._at_driver(
@@ -234,12 +234,12 @@ class Releases(UseCases):
         return replace(release, state=ReleaseState.DONE, reason="no running worker had to restart")
 
     def of_changed(self, app: App, running: Revision, by: str) -> Release:
-        """Return the release that brings the workers to the settings which the app has already."""
+        """Return the release that applies the app's current settings to its workers."""
         revisions = releases.changed(running, app)
         return self._new(app, revisions, ReleaseKind.CHANGE, by, RolloutOptions())
 
     def _resizes(self, before: App, after: App) -> bool:
-        """Return whether a change resizes a pool that has to restart for that."""
+        """Return whether a change resizes a pool that can only be resized by a restart."""
         if before.spec.max_concurrency == after.spec.max_concurrency:
             return False
         return any(

@@ -8,7 +8,7 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App, Instance, Policy, Queue, Schedule
 from cyme.models.status import InstanceStatus
 
-#: The ``if_match`` of what must not exist yet; records count their versions from 1.
+#: The ``if_match`` for a record that must not exist yet. Versions start at 1.
 MUST_BE_NEW = 0
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Policy)
@@ -16,7 +16,7 @@ R = TypeVar("R", App, Queue, Schedule, Instance, Policy)
 
 @dataclass(frozen=True, slots=True)
 class Written(Generic[R]):
-    """What became of a write: the record as it is now, if it is new, if anything was written."""
+    """The result of a write: the current record, and whether it was created or changed."""
 
     record: R
     created: bool
@@ -29,5 +29,5 @@ class FreshStatus:
 
     status: InstanceStatus
     as_of: float
-    #: How long ago that was; None where this branch runs the instance itself.
+    #: The age of the status; None if this branch runs the instance itself.
     age_s: float | None = None

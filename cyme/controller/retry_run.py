@@ -23,29 +23,30 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 
-#: A broker that was lost is tried again after so long, in seconds, and for so long at most.
+#: Delay before a lost broker is tried again, and the longest total wait for it, in seconds.
 AWAY_RETRY_S: Final = 2.0
 AWAY_S_MAX: Final = 600.0
 
 #: RabbitMQ closes a channel that has not acknowledged a message for half an hour.
 PASS_S_MAX: Final = 600.0
 
-#: After so long others run, in seconds: by time, as what a task takes depends on the machine.
+#: Yield to other greenlets after ``TURN_S``, for ``PAUSE_S`` seconds. A turn is measured in time,
+#: because the cost of a task depends on the machine.
 TURN_S: Final = 0.003
 PAUSE_S: Final = 0.001
 
-#: A few tasks are sent at once and then waited for, as each wait takes a processor from others.
+#: Send tasks up to this many seconds ahead of the rate before waiting, because each wait costs CPU.
 AHEAD_S: Final = 0.05
 
-#: So much of what a retry is late is made up for, in seconds.
+#: A retry that falls behind its rate catches up by at most this many seconds.
 LATE_S_MAX: Final = 1.0
 
-#: The events are asked about this many kept tasks at a time.
+#: Number of kept tasks whose events are looked up in one call.
 LOOKED_UP_AT_A_TIME: Final = 100
 
 
 class RetryState(StrEnum):
-    """Whether it goes on to run tasks again, and how it ended."""
+    """Whether a retry is still running, or how it ended."""
 
     RUNNING = "running"
     DONE = "done"
@@ -55,7 +56,7 @@ class RetryState(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskRetry:
-    """Failed tasks on one broker that are run again, or counted before."""
+    """The progress of a retry of failed tasks on one broker, or of its dry run."""
 
     id: str
     branch: str
@@ -66,33 +67,33 @@ class TaskRetry:
     began_at: float
     ended_at: float | None = None
     state: RetryState = RetryState.RUNNING
-    reason: str = ""  # why it failed, or what else there is to say
+    reason: str = ""  # why it failed, or other notes
     matched: int = 0  # failed tasks that match
     kept: int = 0  # those of them that were found at the broker so far
     sent: int = 0  # those that were sent again
     succeeded: int = 0  # tasks that have succeeded since they failed; they are left out
-    refused: int = 0  # tasks that no queue takes any more; they stay as they are
-    #: Tasks of which it is not known whether the broker took them before it went away; they are not
-    #: sent again, and kept.
+    refused: int = 0  # tasks that no queue accepts any more; their messages are kept
+    #: Tasks that the broker may have accepted before the connection was lost. Their messages are
+    #: kept, and this retry does not send them again.
     unsure: int = 0
-    #: Tasks that match and of which nothing was kept; None until that is known.
+    #: Matching tasks whose message was not kept; None until that is known.
     not_kept: int | None = None
     in_chord: int = 0  # kept tasks of a chord that has failed; its callback will not run
     cancelled: int = 0  # tasks that match and were cancelled; they are left out
 
 
 class RetryRun:
-    """One retry of many tasks, or of one; ``TaskRetry`` says what its attributes count.
+    """One retry of one or many tasks. ``TaskRetry`` documents the counters.
 
     Args:
-        wanted: The ids of the tasks that are to run again.
-        unreported: Returns those of some kept tasks whose failure no event has reported, each with
-            whether it is certain that the task has not run since. The others are ``in_doubt``.
-        is_wanted: Decides by its message whether such a task is to run again too.
-        since: Those that failed before are left alone, seconds since 1970 UTC.
-        has_succeeded: Tells whether a task that is not wanted has succeeded since it failed.
-        rate: Tasks a second; 0 only counts them.
-        on_sent: Is told of a task before it is sent, and again where no queue took it (False).
+        wanted: The ids of the tasks to run again.
+        unreported: Given kept tasks, returns those whose failure no event has reported, each with
+            whether it certainly has not run since. The uncertain ones become ``in_doubt``.
+        is_wanted: Decides from its message whether to retry such a task too.
+        since: Tasks that failed before this Unix time are skipped.
+        has_succeeded: Returns whether a task outside ``wanted`` has succeeded since it failed.
+        rate: Tasks per second; 0 only counts them.
+        on_sent: Called before a task is sent, and again with False if no queue accepted it.
     """
 
     def __init__(
@@ -122,7 +123,7 @@ class RetryRun:
         self._due_at = clock.monotonic()
         self._is_over = False
         self._moved_at: float | None = None
-        #: When the tasks had failed that were dealt with, by their ids.
+        #: The failure time of each task that has been handled, by id.
         self._seen: dict[str, float] = {}
         self._sent: set[str] = set()
         self._pass: FailedTasks | None = None
@@ -141,11 +142,11 @@ class RetryRun:
         return len(self._sent) + (len(self._pass.sent) if self._pass is not None else 0)
 
     def run(self) -> None:
-        """Go through all that is kept, and return when all of it was dealt with.
+        """Process all kept messages, and return when that is done.
 
         Raises:
-            BrokerUnavailable: The broker was away for too long.
-            NotSupported: Workers keep nothing on such a broker.
+            BrokerUnavailable: The broker was unreachable for too long.
+            NotSupported: Workers keep no messages on this kind of broker.
         """
         while not self._is_over:
             try:
@@ -166,7 +167,7 @@ class RetryRun:
                 self._is_over = self._deal_with_all(kept, ends_at)
                 kept.settle()
             except gevent.GreenletExit:
-                kept.settle()  # what the broker has taken is not to be sent by the next one
+                kept.settle()  # so that the next retry does not send the same tasks again
                 raise
             finally:
                 self._pass = None
@@ -177,7 +178,7 @@ class RetryRun:
                 self.unsure |= kept.unsure
 
     def _deal_with_all(self, kept: FailedTasks, ends_at: float) -> bool:
-        """Deal with task after task; tell whether the pass came to its end."""
+        """Process kept tasks until ``ends_at``; return whether the pass is complete."""
         began = self._clock.monotonic()
         for task in self._with_unreported(kept):
             self._deal_with(task, kept)
@@ -192,7 +193,7 @@ class RetryRun:
         return True
 
     def _with_unreported(self, kept: FailedTasks) -> Iterator[FailedTask]:
-        """Yield the kept tasks, and add to the wanted ones those that only their message shows."""
+        """Yield the kept tasks, and add unreported failures that match to the wanted tasks."""
         tasks = iter(kept)
         while some := list(islice(tasks, LOOKED_UP_AT_A_TIME)):
             others = [each for each in some if each.id not in self.wanted]
@@ -211,7 +212,7 @@ class RetryRun:
                 self.in_chord.add(task.id)
             if self._rate:
                 self._wait_for_turn(kept)
-                self._on_sent(task.id, True)  # a worker may be quick
+                self._on_sent(task.id, True)  # before the send, as a worker may be quick
                 kept.send(task)
         elif self._has_succeeded(task.id):
             self.succeeded.add(task.id)
@@ -219,7 +220,7 @@ class RetryRun:
                 kept.drop(task)
 
     def _meet_again(self, task: FailedTask, kept: FailedTasks) -> None:
-        """Keep a message no longer that was sent already; another one has failed since."""
+        """Drop a message that was already sent. Keep a message from a newer failure."""
         is_sent = task.id in self._sent or task.id in kept.sent
         if is_sent and task.failed_at == self._seen[task.id]:
             kept.drop(task)
@@ -228,5 +229,5 @@ class RetryRun:
         now = self._clock.monotonic()
         if self._due_at - now >= AHEAD_S:
             kept.wait(self._due_at - now)
-        # What came late is made up for, so that a busy machine keeps the rate.
+        # Catch up after delays, so that a busy machine keeps the rate.
         self._due_at = max(self._due_at, now - LATE_S_MAX) + 1 / self._rate

@@ -17,37 +17,37 @@ from cyme.models.stacks import Thread
 from cyme.monitoring.diagnosis.running import WorkerTasks, worker_tasks
 from cyme.monitoring.diagnosis.seen import WorkerSeen, workers_seen
 
-#: Workers have so long to answer, and all of it may take so long, in seconds.
+#: Timeout for the workers' answers, its largest share of the total, and the total, in seconds.
 INSPECT_S: Final = 1.2
 INSPECT_PART: Final = 0.7
 TIMEOUT_S: Final = 2.5
 
-#: Questions asked at a time, workers that each is for, and tasks whose events are looked at.
+#: Limits: concurrent calls, workers in each call, and recent tasks whose events are examined.
 AT_A_TIME: Final = 16
 WORKERS_MAX: Final = 200
 TASKS_MAX: Final = 10_000
 
-#: Reading a stack may take so long, and the worker to say which process runs the task, in seconds.
+#: Timeouts for reading a stack, and for the worker to name the task's process, in seconds.
 STACK_S: Final = 5.0
 ANSWER_S: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class TaskStack:
-    """Where a task is in its code."""
+    """The stack of a running task."""
 
     uuid: str
-    name: str  # its name; empty if that is not known
+    name: str  # the task's name; empty if unknown
     instance: str
     pid: int
-    threads: tuple[Thread, ...]  # the threads of that process; those that run tasks are told first
+    threads: tuple[Thread, ...]  # the threads of that process; those that run tasks come first
 
 
 class RunningTasks(UseCases):
     def running(
         self, *, app: str | None = None, instance: str | None = None, timeout_s: float = TIMEOUT_S
     ) -> list[WorkerTasks]:
-        """Return what all workers run, or some, and hold beside that, sorted by their instances."""
+        """Return the running and reserved tasks of all or some workers, sorted by instance."""
         if instance is not None:
             instances = [self._find.instance(instance, app)]
         else:
@@ -64,7 +64,7 @@ class RunningTasks(UseCases):
                     broker, self.running_here, instances=names, timeout_s=timeout_s
                 )
             except CymeError:
-                return  # its workers are told of as silent
+                return  # its workers are reported as silent
             told.update({each.instance: each for each in found})
 
         asked = [
@@ -82,7 +82,7 @@ class RunningTasks(UseCases):
     def running_here(
         self, instances: tuple[str, ...], *, timeout_s: float
     ) -> tuple[WorkerTasks, ...]:
-        """Return what workers run on one broker, whose events this branch hears."""
+        """Return the tasks of workers on one broker whose event leader is this branch."""
         records = [each for name in instances if (each := self._records.instance(name))]
         asked = {
             each.node: each
@@ -116,9 +116,9 @@ class RunningTasks(UseCases):
         )
 
     def stack(self, uuid: str, *, caller: Caller, timeout_s: float = STACK_S) -> TaskStack:
-        """Return where a task is in its code that runs at this moment.
+        """Return the stack of a running task.
 
-        In place of its id an instance may be named, for whatever that runs.
+        ``uuid`` may be the name of an instance instead, which selects any task that it runs.
         """
         require(caller, Role.OPERATOR, "read stacks")
         record = self._records.instance(uuid) or self._records.instance(self._instance_of(uuid))
@@ -152,8 +152,8 @@ class RunningTasks(UseCases):
         if not pids or (answer is not None and task is None):
             what = "a task at this moment" if uuid == instance else f"the task {uuid} any more"
             raise Conflict(f"{instance} does not run {what}.")
-        # A solo worker runs its task where it would answer, so it is silent. Only processes of the
-        # worker are read, whatever it says.
+        # A solo worker runs tasks in the thread that answers, so it is silent during a task. Only
+        # the worker's own processes are read, whichever pid it reports.
         pid = task.pid if task is not None and task.pid in pids else pids[0]
         threads = self._greenlets(record, broker, node, task)
         threads = threads or self._parts.read_stacks(pid, timeout_s)
@@ -168,7 +168,7 @@ class RunningTasks(UseCases):
     def _greenlets(
         self, instance: Instance, broker: Broker, node: str, task: HeldTask | None
     ) -> tuple[Thread, ...]:
-        """Return where a task is that runs in a greenlet, by its worker's own word."""
+        """Return the stack of a task in a greenlet pool, as the worker itself reports it."""
         runs_greenlets = pool_named(self._find.effective(instance).pool).runs_greenlets
         if task is None or not runs_greenlets or self._parts.inspections is None:
             return ()
@@ -176,7 +176,7 @@ class RunningTasks(UseCases):
         return (Thread(name="greenlet", frames=tuple(frames)),) if frames else ()
 
     def _instance_of(self, uuid: str) -> str:
-        """Return the instance that has a task, as events tell it, or else the workers."""
+        """Return the instance that has a task, from its events or else from the workers."""
         try:
             sighting = self._controller.task_reports.find(uuid)
         except NotFound:

@@ -131,7 +131,7 @@ class Scalings(UseCases):
         )
 
     def end_what_has_expired(self, app: str, *, timeout_s: float) -> None:
-        """End temporary bounds and stops whose time has come, and delete marks without a use."""
+        """End expired temporary bounds and stops, and delete unused marks."""
         deadline, now = self._deadlines.after(timeout_s), self._clock.wall()
         for instance, mark in list(self._marks(app)):
             if mark.stopped_until is None or instance.version < mark.stopped_version:
@@ -154,7 +154,7 @@ class Scalings(UseCases):
             policy = self._expired_policy(app, now)
             records = [*policy, *self._unused_marks(app)]
             known = self._records.policy_or_tombstone(app, SCALING)
-            if known is not None and known.deleted:  # a step may have crossed the deletion
+            if known is not None and known.deleted:  # a step may have raced with the deletion
                 records += self._released(app)
             if records:
                 self._writes.commit([self._yielding(each) for each in records], deadline)
@@ -235,7 +235,7 @@ class Scalings(UseCases):
         *,
         timeout_s: float,
     ) -> tuple[Instance | Policy, ...]:
-        """Write a new instance and its mark together. Unlike a caller, it never creates the app."""
+        """Write a new instance and its mark together. Unlike ``put``, it never creates the app."""
         deadline, branches = self._deadlines.after(timeout_s), self._controller.branches
         self._owners.merge(context)
         with self._writes.holding("instance", app, name, deadline):
@@ -290,7 +290,7 @@ class Scalings(UseCases):
         return ((each, mark_of(self._records, each)) for each in self._records.instances_of(app))
 
     def _released(self, app: str) -> Iterator[Policy]:
-        """Yield the marks as they are without a policy. A worker that retires goes on doing so."""
+        """Yield the marks as they must be without a policy. A retiring worker still retires."""
         for instance, mark in self._marks(app):
             released = replace(mark, is_added=mark.is_added and mark.is_retiring, concurrency=None)
             if released != mark:

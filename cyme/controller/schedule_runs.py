@@ -25,32 +25,33 @@ from cyme.scheduler.timetable import Key, Run, key_of, last_due, recurrence, run
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: So many of the next and of the last runs are told.
+#: Number of next and of last runs that are reported.
 RUNS_TOLD: Final = 5
 
-#: Thousands of schedules take seconds: others run after each so many, for so long in seconds.
+#: Thousands of schedules take seconds, so yield to other greenlets after this many, for this many
+#: seconds.
 A_TURN: Final = 20
 PAUSE_S: Final = 0.0005
 
-#: All runs of a broker wait while it is asked which ones have ended, in seconds.
+#: Timeout for finding out which runs have ended, in seconds. All runs of the broker wait meanwhile.
 OVERLAP_ASK_S: Final = 1.0
 
-#: Of a run of which nothing was heard for so long, in seconds, its worker is asked.
+#: After this many seconds without an event of a run, its worker is asked whether it still runs.
 UNHEARD_S: Final = 60.0
 
-#: Schedules whose last run is remembered by who sent it.
+#: Maximum number of schedules whose last run the sending branch remembers.
 SENT_MAX: Final = 10_000
 
-#: So many runs are looked at for one that still runs, where this branch did not send the last.
+#: Number of earlier runs that are checked for an overlap if this branch did not send the last one.
 OVERLAP_RUNS: Final = 20
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class NextRun:
-    """A run to come."""
+    """A future run."""
 
     at: float
-    note: str = ""  # what is special about it, such as a change of summer time; mostly empty
+    note: str = ""  # anything unusual, such as a daylight saving time change; usually empty
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -59,13 +60,13 @@ class PastRun:
 
     due: float
     uuid: str
-    task: TaskSighting | None  # what is known of it; None where nobody heard of it (any more)
+    task: TaskSighting | None  # None if no branch knows the task, or not any more
 
 
 class ScheduleRuns(UseCases):
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
-        self._sent: dict[Key, str] = {}  # the last runs of schedules that are not to overlap
+        self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
 
     def next(self, schedule: Schedule, count: int = RUNS_TOLD) -> list[NextRun]:
         """Return the next runs of a schedule; none while it is paused."""
@@ -82,7 +83,7 @@ class ScheduleRuns(UseCases):
     ) -> Mapping[tuple[str, str], Sequence[PastRun]]:
         """Return the last runs of schedules, the latest first, by app and name.
 
-        They are worked out, and then looked up among the tasks that any branch knows.
+        Their ids are computed from the timetable, and then looked up on all branches.
         """
         now = self._clock.wall()
         due: dict[tuple[str, str], list[tuple[float, str]]] = {}
@@ -100,7 +101,7 @@ class ScheduleRuns(UseCases):
         }
 
     def note_sent(self, broker: Broker, runs: Sequence[Run]) -> None:
-        """Tell whoever collects the events of tasks that this branch has sent runs."""
+        """Report to the event leader that this branch has sent runs."""
         for run in runs:
             if run.schedule.overlap == "skip":
                 self._sent[key_of(run.schedule)] = run.id
@@ -124,9 +125,9 @@ class ScheduleRuns(UseCases):
         )
 
     def overlapping(self, runs: Sequence[Run]) -> frozenset[str]:
-        """Return the ids of those runs before which another one is known not to have ended.
+        """Return the ids of the runs whose previous run is known not to have ended.
 
-        That is the last one that was sent: those that were left out since have no task.
+        The previous run is the last one that was sent. Runs that were skipped since have no task.
         """
         before = {
             run.id: [sent] if (sent := self._sent.get(key_of(run.schedule))) else self._before(run)
@@ -138,7 +139,7 @@ class ScheduleRuns(UseCases):
         return frozenset(run for run, earlier in before.items() if going.intersection(earlier))
 
     def _goes_on(self, task: TaskSighting) -> bool:
-        """Tell whether a run goes on; its worker may have told its end while nobody listened."""
+        """Return whether a run is unfinished. The event of its end may have been missed."""
         if TaskState(task.state).is_final:
             return False
         is_quiet = self._clock.wall() - task.at > UNHEARD_S
@@ -154,13 +155,13 @@ class ScheduleRuns(UseCases):
         return not is_known or task.uuid in {each.uuid for each in worker.tasks}
 
     def _before(self, run: Run) -> list[str]:
-        """Return the ids of runs before one, where another branch may have sent the last."""
+        """Return the ids of earlier runs, for when another branch may have sent the last one."""
         due = last_due(run.schedule, run.due - 0.001, OVERLAP_RUNS)
         return [run_id(run.schedule, at) for at in due]
 
 
 def queue_of(schedule: Schedule) -> str:
-    """Return the queue that runs go to, as the application may say; empty if that is not known."""
+    """Return the queue of a schedule, which the application may choose; empty if unknown."""
     if schedule.queue is not None:
         return schedule.queue
     message = fields_of(schedule.message) or {}

@@ -2,7 +2,8 @@
 
 ``cyme.scheduler`` decides which branch sends the runs. This module stores each schedule as the
 message that its application would send, so that any branch can send it without the application. If
-the application's own code takes part in sending, ``application_runs`` has it send each run.
+the application's own code takes part in sending, the application sends each run
+(``application_runs``).
 """
 
 from __future__ import annotations
@@ -28,17 +29,17 @@ from cyme.scheduler.stored_messages import with_message
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
 
-#: Characters of the message that is made of a schedule.
+#: Maximum length of a schedule's stored message, in characters.
 MESSAGE_CHARS_MAX: Final = 65_536
 
-#: What is written into the message.
+#: The fields of a schedule that go into its message.
 _SENT: Final = ("task", "arguments", "queue", "priority")
 
 
-#: An application may take so long to say how it sends a task, in seconds.
+#: Timeout for an application to prepare the message of a task, in seconds.
 PREPARE_S: Final = 30.0
 
-#: The branches have this long to note a run that was sent by request, in seconds.
+#: Timeout for the branches to note a run that was sent by request, in seconds.
 NOTE_S: Final = 1.0
 
 
@@ -64,7 +65,7 @@ class Schedules(UseCases):
         if_match: int | None = None,
         timeout_s: float,
     ) -> Written[Schedule]:
-        """Create a schedule, or change it; ``changes`` as of ``changed_schedule``."""
+        """Create or change a schedule. ``changed_schedule`` documents ``changes``."""
         require(caller, Role.OPERATOR, "change schedules")
         check_name("schedule", name)
         deadline = self._deadlines.after(timeout_s)
@@ -72,13 +73,13 @@ class Schedules(UseCases):
         before = self._records.schedule(app, name)
         check_match("schedule", before, if_match)
         if before is None or changes.keys() - OWN_OF_FOLLOWED:
-            # It says how its tasks are sent, and in which zone they run.
+            # The application determines how tasks are sent, and the default time zone.
             self._controller.applications.insist_on(record, min(PREPARE_S, timeout_s))
         judge = self._controller.judge
         start = before or self._new(record, name, judge.zone_of(record))
         after = judge.schedule(start, record, changes, self._clock.wall())
         if before is None or any(getattr(after, each) != getattr(before, each) for each in _SENT):
-            # No lock is held while others work, as they might wait for this branch meanwhile.
+            # No lock is held during calls to other branches, which might be waiting for this one.
             message = self._prepared(
                 record, after, min(PREPARE_S, self._deadlines.left_s(deadline))
             )
@@ -109,7 +110,7 @@ class Schedules(UseCases):
         return replace(self.blank(app, ScheduleName(name)), timezone=zone)
 
     def blank(self, app: App, name: ScheduleName) -> Schedule:
-        """Return a new schedule that says nothing yet."""
+        """Return a new, empty schedule."""
         common = self._writes.first_version(self._records.schedule_or_tombstone(app.name, name))
         return Schedule(app=app.name, name=name, task="", **common)
 
@@ -124,7 +125,7 @@ class Schedules(UseCases):
                 timeout_s=timeout_s,
             ).as_text()
         else:
-            if schedule.queue is not None:  # else a slip of the hand would make one
+            if schedule.queue is not None:  # or a typo would create a queue
                 self._find.destination(app.name, schedule.queue)
             [told] = self._controller.applications.at(
                 app, self.prepare_tasks_here, requests=(request,), timeout_s=timeout_s
@@ -133,7 +134,7 @@ class Schedules(UseCases):
                 raise InvalidRequest.of(
                     "task" if told.parameter == "name" else told.parameter, told.why
                 )
-            if fields_of(told.message) is None:  # a branch of an earlier version has sent it
+            if fields_of(told.message) is None:  # an earlier Cyme prepared it
                 raise Conflict(
                     f"The application produced no message for {schedule.task!r}. Upgrade the "
                     "branches that have its code, and try again."
@@ -147,12 +148,12 @@ class Schedules(UseCases):
     def prepare_tasks_here(
         self, app: App, requests: tuple[TaskRequest, ...], *, timeout_s: float
     ) -> tuple[Preparation, ...]:
-        """Have the application of an app say how it sends tasks, on this machine."""
+        """Ask the app's application on this machine for the messages that it would send."""
         source = self._controller.applications.sender_of(app, timeout_s)
         return tuple(self._gateway.prepare_by_application(source, requests, timeout_s=timeout_s))
 
     def renew(self, app: App, *, timeout_s: float) -> None:
-        """Write the messages of an app anew that its application sends in another way by now."""
+        """Update the stored messages that the app's application would now send differently."""
         own = [each for each in self._records.schedules_of(app.name) if not each.source]
         if not own:
             return
@@ -172,7 +173,7 @@ class Schedules(UseCases):
     def delete(
         self, app: str, name: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
     ) -> None:
-        """Delete a schedule; runs that were sent are not taken back."""
+        """Delete a schedule. Runs that were already sent are not cancelled."""
         require(caller, Role.OPERATOR, "delete schedules")
         deadline = self._deadlines.after(timeout_s)
         with self._writes.holding_app(app, deadline, alone=True):
@@ -180,7 +181,7 @@ class Schedules(UseCases):
             check_match("schedule", schedule, if_match)
             records: list[Record] = [self._writes.tombstone(schedule)]
             followed = [each.name for each in self._records.schedules_of(app) if each.source]
-            if followed == [name]:  # so whoever goes back to beat has it alone
+            if followed == [name]:  # stop following, so that a user can go back to beat
                 app_record = self._find.app(app)
                 records.append(self._writes.next_version(app_record, follows_beat=False))
             self._writes.commit(records, deadline)
@@ -188,9 +189,9 @@ class Schedules(UseCases):
             self._writes.record("schedule.deleted", caller, action, app=app, schedule=name)
 
     def run_now(self, app: str, name: str, *, caller: Caller, timeout_s: float) -> str:
-        """Send the task of a schedule once more, now, and return its id.
+        """Send the task of a schedule now, as an extra run, and return its id.
 
-        It is sent as its runs are: from the stored message, or by the application.
+        It is sent like any run: from the stored message, or by the application.
 
         Raises:
             Conflict: The application sent nothing.

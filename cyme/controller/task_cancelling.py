@@ -1,4 +1,4 @@
-"""Use cases that cancel tasks: those that wait, wherever they reach a worker, and running ones.
+"""Use cases that cancel waiting tasks, on whichever worker receives them, and running tasks.
 
 The event leader of each broker finds the tasks (``cancel_run``). It sends their ids to all workers
 that listen (``revoke``) and to every branch, whose workers read them before they begin a task.
@@ -35,23 +35,23 @@ logger = logging.getLogger(__name__)
 #: A cancel may take this long, in seconds: it reads queues, and waits for tasks to end.
 CANCEL_S: Final = 90.0
 
-#: Applications have this part of that time to load.
+#: The fraction of that time that applications have to load.
 LOADING_PART: Final = 0.15
 
-#: One page of cancelled tasks has this many ids, and one command to workers this many.
+#: Number of ids in one page of cancelled tasks, and in one command to workers.
 IDS_A_CALL: Final = 2_000
 IDS_A_COMMAND: Final = 1_000
 
-#: The ids of one call to another branch have about this many characters at most.
+#: Approximate limit on the characters of the ids in one call to another branch.
 CHARS_A_CALL: Final = 150_000
 
-#: All branches together have this long to take ids, in seconds.
+#: Timeout for all branches to store ids, in seconds.
 TELL_S: Final = 10.0
 
 #: How long a broker may take for one command, in seconds.
 COMMAND_S: Final = 2.0
 
-#: Pools that cannot end a task that runs.
+#: Pools that cannot end a running task.
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
 
 
@@ -59,9 +59,9 @@ class TaskCancelling(UseCases):
     def cancel(
         self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
     ) -> Cancelled:
-        """Cancel a task that is not over, or all such tasks of a group.
+        """Cancel an unfinished task, or the unfinished tasks of a group.
 
-        A task that runs goes on, or is ended (``terminate``).
+        A running task continues, unless ``terminate`` is set.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
         _check_id("uuid", uuid)
@@ -88,9 +88,9 @@ class TaskCancelling(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Cancelled:
-        """Cancel all tasks that match and are not over, also those that wait in queues.
+        """Cancel all unfinished tasks that match, including those that wait in queues.
 
-        With ``terminate`` running ones are ended, if their pools can. ``dry_run`` only counts.
+        ``terminate`` also ends running tasks, if their pools can. ``dry_run`` only counts.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
         if wanted.group is not None:
@@ -146,7 +146,7 @@ class TaskCancelling(UseCases):
             parts.append(self._keep([request.lasting_id], caller))
         done = combined(parts)
         if request.uuid is not None and done.unread and not (done.count or done.running):
-            # To look for one id would mark every message of those queues as redelivered.
+            # Searching for one id would mark every message of those queues as redelivered.
             warning = (
                 "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "
                 "tasks of its group, when they receive them."
@@ -214,7 +214,7 @@ class TaskCancelling(UseCases):
         return combined([kept, Cancelled(unreached=(url,), warnings=(warning,))])
 
     def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
-        """Give ids to all branches, this one first; the others can ask it for them later."""
+        """Store ids on all branches, this one first, so that others can fetch them later."""
         now, others = self._clock.wall(), self._owners.others()
         self._controller.cancelled.add(dict.fromkeys(uuids, now), renews=True)
         missing: set[str] = set()
@@ -248,7 +248,7 @@ class TaskCancelling(UseCases):
     def cancel_tasks_here(
         self, uuids: tuple[str, ...], at: float, *, terminate: bool, caller: Caller
     ) -> tuple[str, ...]:
-        """Keep the ids of cancelled tasks, and tell workers on the brokers that this branch leads.
+        """Store the ids of cancelled tasks, and revoke them on the brokers that this branch leads.
 
         Branches of release 0.1 cancel tasks with this call.
 
@@ -261,14 +261,14 @@ class TaskCancelling(UseCases):
         mine = [each for each in self._in_use() if self._owners.leader_of(each) == here]
         return tuple(each.masked_url for each in mine if not self._revoke(each, uuids, terminate))
 
-    # --- what a branch has missed ----------------------------------------------------------------
+    # --- catching up on missed cancels -----------------------------------------------------------
 
     def learn(self) -> None:
-        """Ask another branch for what this one does not know, and tell the workers here of that."""
+        """Fetch missed cancels from a random branch, and revoke them on this branch's brokers."""
         others = self._owners.others()
         if not others:
             return
-        branch = random.choice(others)  # noqa: S311 - spreads load, keeps no secret
+        branch = random.choice(others)  # noqa: S311 - spreads load, not for security
         digest, after, learnt = self._controller.cancelled.digest, (0.0, ""), list[str]()
         try:
             while page := self._owners.at(
@@ -286,11 +286,11 @@ class TaskCancelling(UseCases):
     def cancelled_tasks_here(
         self, digest: str, after: tuple[float, str]
     ) -> tuple[tuple[float, str], ...]:
-        """Return when tasks were cancelled, and their ids, page by page.
+        """Return a page of cancelled tasks, as pairs of the time of the cancel and the id.
 
         Args:
-            digest: What the other branch knows; nothing is returned if it is the same.
-            after: The last one that it was told.
+            digest: The digest of the caller's ids. Nothing is returned if it equals this branch's.
+            after: The last pair of the previous page.
         """
         if digest == self._controller.cancelled.digest:
             return ()
@@ -299,7 +299,7 @@ class TaskCancelling(UseCases):
     # --- workers ---------------------------------------------------------------------------------
 
     def _revoke(self, broker: Broker, uuids: Sequence[str], terminate: bool) -> bool:
-        """Tell all workers on a broker; tell whether it could be reached."""
+        """Broadcast ``revoke`` on a broker; return whether the broker was reachable."""
         try:
             control = self._brokers.control(broker)
             for start in range(0, len(uuids), IDS_A_COMMAND):

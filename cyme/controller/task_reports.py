@@ -42,24 +42,24 @@ from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.monitoring.workflows import Relatives, relatives_of
 
-#: All that may know have so long to tell, in seconds.
+#: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
 ASK_S: Final = 2.0
 PERIOD_S: Final = 10.0
 
-#: Tasks that something is done with together at most. So many are found at a time, for which all
-#: branches have so long, and then others run for a moment, in seconds.
+#: The most tasks that one bulk action selects, the size of each page, the timeout for a page, and
+#: the pause for other greenlets after it. Times are in seconds.
 SELECTED_MAX: Final = 50_000
 FOUND_AT_A_TIME: Final = 250
 FIND_S: Final = 10.0
 PAUSE_S: Final = 0.002
 
-#: Names whose runtimes are looked up in the history, how many tasks of each, and how long each may
-#: take, in seconds.
+#: Limits for looking up runtimes in the history: task names, tasks for each name, and the timeout
+#: for each name in seconds.
 LOOKED_UP_NAMES_MAX: Final = 5
 LOOKED_UP_TASKS_MAX: Final = 50
 LOOK_UP_S: Final = 0.2
 
-#: Events that tell of a worker that was started anew.
+#: The kinds of event that report a worker's restart.
 RESTARTS: Final = ("instance.restarting",)
 RESTARTS_MAX: Final = 500
 HOUR_S: Final = 3600.0
@@ -74,7 +74,7 @@ def _age(task: TaskSighting) -> float:
 class TaskReports(UseCases):
     @remote(writes=False)
     def task_totals_here(self) -> TaskTotals:
-        """Return how tasks went lately, as this branch collected it; empty if it did not."""
+        """Return the recent task totals that this branch collected; empty if it collected none."""
         now = self._clock.wall()
         ledgers = self._telemetry.collecting.ledgers().values()
         return merged_totals(each.totals(now) for each in ledgers)
@@ -82,11 +82,11 @@ class TaskReports(UseCases):
     # --- tasks ----------------------------------------------------------------------------------
 
     def recent(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> list[TaskSighting]:
-        """Return the tasks that are wanted and known anywhere, the newest first."""
+        """Return the matching tasks from all branches, the newest first."""
         return list(self.page(wanted, timeout_s=timeout_s).tasks)
 
     def page(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> TaskList:
-        """Return the same, and where the next page begins."""
+        """Return a page of matching tasks, and the cursor of the next page."""
         if wanted.failure is not None:
             matches = list(self.matching(replace(wanted, limit=wanted.limit + 1)))
             tasks = tuple(matches[: wanted.limit])
@@ -108,10 +108,10 @@ class TaskReports(UseCases):
     def _up_to_date(
         self, tasks: Sequence[TaskSighting], wanted: TaskFilter, *, timeout_s: float
     ) -> tuple[TaskSighting, ...]:
-        """Return tasks as they are now, without those that are not wanted then.
+        """Refresh tasks from all branches, and drop those that no longer match.
 
-        A branch that listened until a task had begun finds it as running for ever. The one that
-        heard the end does not name it, as it is not what was looked for.
+        A branch that stopped collecting after a task started lists it as running for ever. The
+        branch that saw the task end does not list it, because there it does not match the filter.
         """
         unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS]
         known = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
@@ -122,7 +122,7 @@ class TaskReports(UseCases):
         return tuple(task for task in latest if matches(task))
 
     def count(self, wanted: TaskFilter) -> TaskCount:
-        """Count the tasks that are wanted. A task that two branches collected counts twice."""
+        """Count the matching tasks. A task that two branches collected counts twice."""
         parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
         is_exact = len(parts) > len(self._owners.others()) and all(each.is_exact for each in parts)
         return TaskCount(sum(each.count for each in parts), is_exact)
@@ -132,12 +132,12 @@ class TaskReports(UseCases):
         return self._telemetry.count(wanted, timeout_s=timeout_s)
 
     def keeps_arguments(self) -> bool:
-        """Return whether the arguments of any tasks are recorded; to search them takes time."""
+        """Return whether any task's arguments are recorded. Searching them is slow."""
         records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
         return any(each.spec.show_arguments for each in records)
 
     def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
-        """Yield the tasks that are wanted, the newest first, up to its limit."""
+        """Yield the matching tasks, the newest first, up to the filter's limit."""
         if wanted.failure is not None:
             states = wanted.states or (str(TaskState.FAILURE),)
             failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
@@ -157,9 +157,9 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def find_tasks_here(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> FoundTasks:
-        """Return the tasks that this branch knows and are wanted, the newest first.
+        """Return the matching tasks that this branch knows, the newest first.
 
-        Those that are over are known for as long as the history keeps them.
+        Finished tasks are known for as long as the history keeps them.
         """
         limit = min(max(0, limit), PAGE_MAX)
         found = self._telemetry.search(wanted, limit, timeout_s=timeout_s)
@@ -168,7 +168,7 @@ class TaskReports(UseCases):
     def _find_at_old_branch(
         self, branch: BranchId, *, wanted: TaskFilter, limit: int, timeout_s: float
     ) -> FoundTasks:
-        """Ask a branch of an earlier version, which passes over what it does not know."""
+        """Ask an earlier Cyme, and filter again here, as it ignores filters that it lacks."""
         most = replace(wanted, limit=LIMIT_MAX)
         seen = self._owners.at(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
         matches = matcher(wanted, self._telemetry.place_of)
@@ -176,9 +176,9 @@ class TaskReports(UseCases):
 
     @remote(writes=False)
     def recent_tasks_here(self, wanted: TaskFilter) -> tuple[TaskSighting, ...]:
-        """Return the tasks that this branch heard of lately as it collected.
+        """Return the recent tasks that this branch collected.
 
-        Branches of earlier versions ask for these.
+        Branches of earlier versions use this call.
         """
         limit = min(max(0, wanted.limit), LIMIT_MAX)
         matches = matcher(wanted, self._telemetry.place_of)
@@ -191,7 +191,7 @@ class TaskReports(UseCases):
     def find(self, uuid: str, *, timeout_s: float = ASK_S) -> TaskSighting:
         sources = self._telemetry.collecting.sources()
         others = [branch for branch in self._members.ids() if branch not in sources]
-        for branches in (sorted(sources), others):  # most who ask mean a task of this hour
+        for branches in (sorted(sources), others):  # most requests are for a task of the last hour
             told = self._owners.gather(
                 branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
@@ -207,7 +207,7 @@ class TaskReports(UseCases):
     def sightings(
         self, uuids: Sequence[str], *, timeout_s: float = ASK_S
     ) -> Mapping[str, TaskSighting]:
-        """Return what is known of tasks, by their ids; those that nobody knows are left out."""
+        """Return the latest sighting of each task, by id. Unknown tasks are left out."""
         parts = self._ask_all(self.task_sightings_here, timeout_s=timeout_s, uuids=tuple(uuids))
         found: dict[str, TaskSighting] = {}
         for seen in sorted(chain.from_iterable(parts), key=_age):
@@ -245,9 +245,9 @@ class TaskReports(UseCases):
         return relatives_of(task, workflow, group)
 
     def usual_s(self, tasks: Sequence[SeenTask], names: Collection[str]) -> Mapping[str, float]:
-        """Return how long tasks of some names usually run, in seconds.
+        """Return the usual runtime of tasks with some names, in seconds.
 
-        ``tasks`` are those that were heard of last; what they do not tell the history does.
+        The runtimes come from the recent ``tasks``, or else from the history.
         """
         known = dict(usual_runtimes(tasks))
         for name in sorted(set(names) - known.keys())[:LOOKED_UP_NAMES_MAX]:
@@ -261,7 +261,7 @@ class TaskReports(UseCases):
     # --- charts ---------------------------------------------------------------------------------
 
     def series(self, wanted: ChartFilter) -> tuple[ChartPoint, ...]:
-        """Return how tasks and queues did over the last hours in the whole cluster."""
+        """Return the cluster's task and queue statistics for the last hours, as a series."""
         parts = self._ask_all(self.task_series_here, wanted=wanted)
         return added_up(point for part in parts for point in part)
 
@@ -270,7 +270,7 @@ class TaskReports(UseCases):
         return self._telemetry.history.chart(wanted, timeout_s=timeout_s)
 
     def names(self, wanted: ChartFilter) -> tuple[NameFigures, ...]:
-        """Return how the tasks of each name did over the last hours in the whole cluster."""
+        """Return the cluster's task statistics for the last hours, by task name."""
         parts = self._ask_all(self.task_names_here, wanted=wanted)
         return by_name(row for part in parts for row in part)
 
@@ -289,31 +289,31 @@ class TaskReports(UseCases):
         return self._telemetry.history.period(minutes, timeout_s=timeout_s)
 
     def restarts(self, hours: int, apps: tuple[str, ...] | None) -> tuple[Event, ...]:
-        """Return when workers were started anew within the last hours, as far as is remembered."""
+        """Return the worker restarts of the last hours that are still in the journals."""
         wanted = EventFilter(
             apps=apps or (), kinds=RESTARTS, since=self._clock.wall() - hours * HOUR_S
         )
         return self._controller.feed.history(wanted, RESTARTS_MAX, timeout_s=ASK_S).events
 
-    # --- what goes between branches -------------------------------------------------------------
+    # --- calls between branches -----------------------------------------------------------------
 
     @remote(writes=False)
     def task_events_here(
         self, after: tuple[int, int] | None, *, wait_s: float, timeout_s: float
     ) -> TaskPage:
-        """Return the events of tasks that this branch collected after a place.
+        """Return the task events that this branch collected after a position.
 
-        Events are kept for this only while somebody asks, and not all of them where there are
-        many. The place is None for now; ``wait_s`` is how long to wait for an event.
+        The branch buffers events only while another branch polls, and drops some if there are many.
+        ``after`` is None to start now. ``wait_s`` is how long to wait for an event.
         """
         return self._telemetry.task_feed.page(after, wait_s=min(wait_s, timeout_s))
 
     @remote(writes=False)
     def uptimes_here(self, instances: tuple[str, ...]) -> Mapping[str, float]:
-        """Return for how long the workers of instances have run on this branch, in seconds.
+        """Return the uptime of the workers of instances on this branch, in seconds.
 
-        Those of which none runs are left out. Who collects the events of tasks asks for it, as
-        tasks are over with the process that had them.
+        Instances without a worker are left out. The event leader uses this to find lost tasks,
+        because a task ends with the process that had it.
         """
         return self._supervisor.uptimes(instances)
 
@@ -325,6 +325,6 @@ class TaskReports(UseCases):
     def _ask_all(
         self, perform: Callable[..., T], /, *, timeout_s: float = ASK_S, **arguments: object
     ) -> Iterable[T]:
-        """Return what all branches answer, as each may have collected events once."""
+        """Return the answers of all branches, as any of them may once have collected events."""
         everyone = self._members.ids()
         return self._owners.gather(everyone, perform, timeout_s=timeout_s, **arguments).values()

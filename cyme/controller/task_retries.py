@@ -1,7 +1,7 @@
-"""Use cases that run failed tasks again, each as it was sent.
+"""Use cases that run failed tasks again, from their original messages.
 
-The messages of failed tasks are kept at their brokers. The event leader of a broker goes through
-them, one retry at a time, and knows the tasks from their events.
+Workers keep the messages of failed tasks at their broker. The event leader of a broker processes
+them, one retry at a time, and selects the tasks by their events.
 """
 
 from __future__ import annotations
@@ -36,18 +36,18 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: A short retry is waited for, so that its end is told at once, in seconds.
+#: How long a request waits for a short retry, so that the reply has its result, in seconds.
 WAIT_S: Final = 5.0
 
-#: So many retries are remembered by the branch that made them.
+#: Number of its own retries that a branch remembers.
 REMEMBERED_MAX: Final = 20
 
-#: All branches together are given so long to tell of theirs, in seconds.
+#: Timeout for all branches to report their retries, in seconds.
 ASK_S: Final = 2.0
 
 RATE_DEFAULT: Final = 50.0
 
-#: What may run again; of those that are lost nothing is kept.
+#: The states of tasks that may be retried. No message is kept for a lost task.
 _FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
 _UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final)
 
@@ -74,7 +74,7 @@ class TaskRetries(UseCases):
         self._greenlets = Group()
 
     def stop(self, timeout_s: float) -> None:
-        """End what goes on: this branch stops. Tasks that were not sent stay as they are."""
+        """Stop all retries because this branch stops. Unsent tasks stay at the broker."""
         self._greenlets.kill(timeout=timeout_s)
 
     def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
@@ -93,14 +93,14 @@ class TaskRetries(UseCases):
                 return self.retry_all(
                     members, rate=RATE_DEFAULT, dry_run=False, caller=caller, timeout_s=timeout_s
                 )
-            # A task may be kept for longer than it is known.
+            # A task's message may be kept for longer than its events.
         else:
             if seen.group in self._controller.cancelled:
                 raise Conflict(
                     f"The group of the task {uuid!r} was cancelled. Send it as a new task."
                 )
             wanted = TaskFilter(apps=None if seen.app is None else (seen.app,))
-            if seen.state not in _FAILED:  # but perhaps since, while no branch listened
+            if seen.state not in _FAILED:  # it may have failed since, while no branch listened
                 wanted, other_state = replace(wanted, since=seen.at), seen.state
         retries = self._begin(
             wanted, uuid=uuid, rate=RATE_DEFAULT, caller=caller, timeout_s=timeout_s
@@ -120,13 +120,13 @@ class TaskRetries(UseCases):
     def retry_all(
         self, wanted: TaskFilter, *, rate: float, dry_run: bool, caller: Caller, timeout_s: float
     ) -> Sequence[TaskRetry]:
-        """Run all failed tasks again that match, or count them.
+        """Run all matching failed tasks again, or count them.
 
-        At most ``rate`` are sent a second. Returns how it goes for each broker; it goes on in the
-        background, once at a time.
+        At most ``rate`` tasks are sent per second. Returns the progress on each broker. The retry
+        continues in the background, and a broker has only one retry at a time.
         """
         require(caller, Role.OPERATOR, "run tasks again")
-        if not dry_run:  # their end is told by who sends them, if it lives to see it
+        if not dry_run:  # the sending branch records the end, but it may die first
             self._writes.record("tasks.retry-asked", caller, "retry of failed tasks requested")
         return self._begin(
             wanted, rate=0.0 if dry_run else rate, caller=caller, timeout_s=timeout_s
@@ -164,7 +164,7 @@ class TaskRetries(UseCases):
     ) -> tuple[TaskRetry, ...]:
         """Run failed tasks again on the brokers whose events this branch reads.
 
-        With ``uuid`` it is only this one, whatever is known of it, unless it failed before
+        With ``uuid``, only that task is retried, whatever its events show, unless it failed before
         ``wanted.since``. A ``rate`` of 0 only counts.
         """
         require(caller, Role.OPERATOR, "run tasks again")
@@ -180,7 +180,7 @@ class TaskRetries(UseCases):
                 )
         begun = [self._start(broker, wanted, uuid, rate, caller) for broker in brokers]
         greenlets = [greenlet for _, greenlet in begun]
-        # What goes on for longer is told as it is.
+        # Wait for a single task or a count. A longer retry is reported while it runs.
         if uuid is not None or not rate:
             gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
         return tuple(self._as_it_is(retry) for retry, _ in begun)
@@ -189,7 +189,7 @@ class TaskRetries(UseCases):
     def retry_failure_here(
         self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
     ) -> tuple[TaskRetry, ...]:
-        """Do the same for a filter that names a group of failures."""
+        """Like ``retry_tasks_here``, for a filter that names a group of failures."""
         return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
 
     def retries(self) -> Sequence[TaskRetry]:
@@ -203,7 +203,7 @@ class TaskRetries(UseCases):
         return tuple(self._as_it_is(retry) for retry in self._retries)
 
     def stop_all(self, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
-        """End what goes on, on all branches; tasks that were not sent yet stay as they are."""
+        """Stop the running retries on all branches. Unsent tasks stay at the broker."""
         require(caller, Role.OPERATOR, "run tasks again")
         branches = {each.branch for each in self.retries() if each.state is RetryState.RUNNING}
         return [
@@ -297,7 +297,7 @@ class TaskRetries(UseCases):
             in_chord=len(run.in_chord),
         )
 
-    # --- which tasks -----------------------------------------------------------------------------
+    # --- selecting tasks -------------------------------------------------------------------------
 
     def _select(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter) -> str:
         """Give a run the tasks whose events match; return a sentence if the limit cut them off."""
@@ -372,10 +372,10 @@ class TaskRetries(UseCases):
         seen = (ledger.recents.find(uuid) for ledger in ledgers)
         return any(task is not None and task.state == TaskState.SUCCESS for task in seen)
 
-    # --- where -----------------------------------------------------------------------------------
+    # --- selecting brokers -----------------------------------------------------------------------
 
     def _brokers_of(self, wanted: TaskFilter) -> list[Broker]:
-        """Return the brokers that apps use, or those apps that are wanted; each once."""
+        """Return the distinct brokers of the filter's apps, or of all apps."""
         apps = [
             app for app in self._records.apps() if wanted.apps is None or app.name in wanted.apps
         ]
@@ -389,7 +389,7 @@ class TaskRetries(UseCases):
         return found
 
     def _of_broker(self, broker: Broker, wanted: TaskFilter) -> TaskFilter:
-        """Return what is wanted of the tasks on a broker, which are known by their apps."""
+        """Narrow a filter to one broker, by restricting it to the apps on that broker."""
         if len(self._brokers_of(wanted)) == 1:
             return wanted
 

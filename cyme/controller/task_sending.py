@@ -1,4 +1,4 @@
-"""Use cases that send tasks by their names, as the application that has them does."""
+"""Use cases that send tasks by name, in the way that their application would."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ from cyme.models.tasks import TaskRequest
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: So many names are proposed for one that is not known.
+#: Maximum number of suggestions for an unknown task name.
 PROPOSED_MAX = 3
 
-#: So many tasks have an event of their own at once, and then so many a second.
+#: Rate limit for the events of sent tasks: the burst size, and events per second.
 RECORDED_AT_ONCE = 50
 RECORDED_PER_S = 0.1
 
 
 def id_of(sending: Sending, task: str) -> str:
-    """Return the id of a task that the application was to send, or raise ``Conflict``."""
+    """Return the id of the task that the application sent; raise ``Conflict`` if none."""
     if not sending.id:
         raise Conflict(f"The application did not send {task}: {sending.why.rstrip('.')}.")
     return sending.id
@@ -59,9 +59,9 @@ class TaskSending(UseCases):
     ) -> str:
         """Send a task and return its id.
 
-        What the application says of the task holds: its route, serializer, priority and limits. A
-        ``queue`` must be named for an app that runs no application of its own. ``eta`` and
-        ``expires`` are seconds since 1970 UTC.
+        The application's settings for the task apply: its route, serializer, priority and limits.
+        ``queue`` is required for an app without an application of its own. ``eta`` and ``expires``
+        are Unix times.
 
         Raises:
             Conflict: The application sent nothing, for example because the task waits already.
@@ -76,7 +76,7 @@ class TaskSending(UseCases):
         now = self._clock.wall()
         source = self._controller.applications.source_of(record)
         request = TaskRequest(
-            # The ids that a branch makes say that Cyme has the result.
+            # An id that a branch generates marks the result as one that Cyme keeps.
             id=self._gateway.new_id() if source is None else str(uuid4()),
             name=name,
             arguments=json.dumps([list(args), dict(kwargs or {})]),
@@ -90,7 +90,7 @@ class TaskSending(UseCases):
         else:
             self._check_name(record, name, timeout_s)
             if queue is not None:
-                self._find.destination(app, queue)  # else a slip of the hand would make one
+                self._find.destination(app, queue)  # or a typo would create a queue
             request = replace(request, id=self._send_by_application(record, request, timeout_s))
         self._record(app, request, caller)
         return request.id
@@ -116,7 +116,7 @@ class TaskSending(UseCases):
         self.apply_task_here(app, request, timeout_s=timeout_s)
 
     def _record(self, app: str, request: TaskRequest, caller: Caller) -> None:
-        """Record who sent a task; a program that sends thousands does not fill the event log."""
+        """Record who sent a task, with a rate limit so that bulk senders cannot fill the log."""
         if not self._recorded.take(self._clock.monotonic()):
             self._unrecorded += 1
             return
@@ -139,7 +139,7 @@ class TaskSending(UseCases):
         )
 
     def _check_name(self, app: App, name: str, timeout_s: float) -> None:
-        """Check that an application has a task; it is loaded anew where its code has changed."""
+        """Check that an application has a task. Reload changed code before refusing a name."""
         known = self._names(app)
         if known and name not in known:
             self._controller.applications.insist_on(app, timeout_s, is_to_be_current=True)

@@ -22,26 +22,27 @@ from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookReques
 from cyme.monitoring.lost_tasks import WHY_LOST
 from cyme.monitoring.vitals import TaskSighting
 
-#: Characters of a task's id at most.
+#: Maximum length of a task id, in characters.
 TASK_ID_CHARS_MAX = 255
 
 logger = logging.getLogger(__name__)
 
-#: Who waits for a task is told of its end by its events, if by nothing else, after so many seconds.
+#: A wait for a result also checks the task's events at this interval, in seconds.
 WAIT_PART_S: Final = 10.0
 
-#: Pause between two looks for the end of a task, in seconds.
+#: Pause between two checks for the end of a task, in seconds.
 LOOK_S: Final = 0.25
 
-#: An application may take so long to load, in seconds.
+#: Timeout for an application to load, in seconds.
 LOAD_S: Final = 30.0
 
-#: A worker stores a result before it tells of it; the two may overtake each other by so much.
+#: A worker stores a result before it sends the event, but the event may arrive this many seconds
+#: before the result.
 KEPT_AFTER_S: Final = 5.0
 
 
 class Tasks(UseCases):
-    """Tasks, which need the app's broker and nothing of the records but its declaration."""
+    """Queues URLs and reads outcomes. This needs only an app's broker and queue declarations."""
 
     def send_url(
         self,
@@ -82,15 +83,15 @@ class Tasks(UseCases):
         return task_id
 
     def outcome(self, app: str, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return what is known of a task now; one that nobody knows is pending."""
+        """Return the current outcome of a task. An unknown task is pending."""
         record = self._asked(app, task_id)
         return self._now(record, task_id, self._known(record, task_id, timeout_s=timeout_s))
 
     def _known(
         self, app: App, task_id: str, *, wait_s: float = 0.0, timeout_s: float = ANSWER_S
     ) -> TaskOutcome:
-        """Return what is known of a task where its result is kept, within ``wait_s`` if at all."""
-        # The result of a queued URL is where Cyme has it kept.
+        """Read a task's outcome from its result backend, waiting up to ``wait_s`` for it."""
+        # The result of a queued URL is in the backend that Cyme chose, not the application's.
         if (
             origin_hint(task_id) is None
             and self._controller.applications.source_of(app) is not None
@@ -118,10 +119,10 @@ class Tasks(UseCases):
         )
 
     def _now(self, app: App, task_id: str, known: TaskOutcome) -> TaskOutcome:
-        """Return how a task is where its events tell more than what is known of its result.
+        """Correct a stored outcome with the task's events.
 
-        A worker that died stores no state, an application may keep no results, and that of a task
-        which runs again is of the earlier run.
+        A worker that died stores no state, and an application may keep no results. The stored
+        result of a task that is being retried belongs to the earlier run.
         """
         if known.state is TaskState.SUCCESS:
             return known
@@ -140,7 +141,7 @@ class Tasks(UseCases):
         return self._ended(app, known, seen) if state.is_final else replace(known, state=state)
 
     def _ended(self, app: App, known: TaskOutcome, seen: TaskSighting) -> TaskOutcome:
-        """Return what became of a task that is over and whose result was not found."""
+        """Return the outcome of a finished task whose result was not found."""
         if not known.note and self._clock.wall() - seen.at < KEPT_AFTER_S:
             return known  # its result is on its way
         again = self._known(app, seen.uuid)
@@ -157,9 +158,9 @@ class Tasks(UseCases):
 
     @remote(writes=False)
     def outcome_here(self, app: App, task_id: str, *, timeout_s: float) -> TaskOutcome:
-        """Return what is known now of a task whose results this branch reaches.
+        """Return the current outcome of a task whose result backend this branch can reach.
 
-        ``app`` is as the branch that asks knows it.
+        ``app`` is the calling branch's record.
         """
         return self._gateway.outcome(
             task_id,
@@ -169,7 +170,7 @@ class Tasks(UseCases):
         )
 
     def wait(self, app: str, task_id: str, *, wait_s: float) -> TaskOutcome:
-        """Return a task's outcome once it is final, or what is known when the time is over."""
+        """Return a task's outcome once it is final, or the current one after ``wait_s``."""
         record = self._asked(app, task_id)
         deadline = time.monotonic() + wait_s
         while True:
@@ -179,14 +180,14 @@ class Tasks(UseCases):
             left_s = deadline - time.monotonic()
             if known.state.is_final or left_s <= 0:
                 return known
-            # An application that keeps no results answers at once: its events tell the end.
+            # An application that keeps no results answers at once, so poll the task's events.
             gevent.sleep(min(left_s, LOOK_S))
 
     @remote(writes=False)
     def wait_for_task_here(
         self, app: App, task_id: str, *, wait_s: float, timeout_s: float
     ) -> TaskOutcome:
-        """Wait for a task whose results this branch reaches; as ``outcome_here`` and ``wait``."""
+        """Like ``outcome_here``, but wait up to ``wait_s`` for the task to finish."""
         return self._gateway.wait(
             task_id,
             broker=self._find.broker_of(app),
@@ -226,17 +227,17 @@ class Tasks(UseCases):
         return () if source is None else tuple(sorted(self._gateway.late_tasks(source, names)))
 
     def _results_at(self, app: App, task_id: str) -> BranchId:
-        """Return the branch that is to be asked for the results of a task.
+        """Return the branch to ask for the result of a task.
 
-        Without a result backend they are told to the branch that sent the task, and to no other.
-        Its id tells which that was; one that no known branch has sent may be anybody's.
+        Without a result backend, only the branch that sent the task receives its result. The task
+        id identifies that branch. If it identifies no known branch, this branch is asked.
         """
         here = self._records.branch_id
         backend = self._controller.applications.results_of(app)
         if backend is not None and not backend.startswith(RPC_BACKEND):
             return here
         hint = origin_hint(task_id)
-        known = (here, *self._members.ids())  # this one first, as most ask where they have sent
+        known = (here, *self._members.ids())  # this one first: clients usually ask the sender
         return next((each for each in known if branch_hint(each) == hint), here)
 
     def _asked(self, app: str, task_id: str) -> App:

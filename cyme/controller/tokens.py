@@ -17,7 +17,7 @@ _ACTION = "manage tokens"
 
 class Tokens(UseCases):
     def of(self, branch: str, *, caller: Caller, timeout_s: float) -> tuple[TokenInfo, ...]:
-        """Return the tokens of a branch, without what they are."""
+        """Return the tokens of a branch, without their secrets."""
         require(caller, Role.ADMIN, _ACTION)
         id_ = self._controller.branches.get(branch).id
         return self._owners.at(id_, self.tokens_here, caller=caller, timeout_s=timeout_s)
@@ -37,9 +37,9 @@ class Tokens(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> TokenMade:
-        """Make a token of a branch; its role is no higher than the caller's.
+        """Create a token on a branch. Its role must not be higher than the caller's.
 
-        ``secret`` is the token itself, if another branch has made it already.
+        ``secret`` is the token itself, if another branch has created it already.
         """
         require(caller, Role.ADMIN, _ACTION)
         return self._owners.at(
@@ -68,7 +68,7 @@ class Tokens(UseCases):
     def revoke(
         self, branch: str, name: str, *, force: bool = False, caller: Caller, timeout_s: float
     ) -> None:
-        """Make a token of a branch worthless, with ``force`` even the one that the caller shows."""
+        """Revoke a token of a branch. Revoking the caller's own token needs ``force``."""
         require(caller, Role.ADMIN, _ACTION)
         id_ = self._controller.branches.get(branch).id
         if name == caller.name and id_ == self._controller.branches.branch_id and not force:

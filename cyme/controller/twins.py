@@ -25,7 +25,7 @@ from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
 
-#: The old worker has this long to answer, in seconds. A solo worker answers between its tasks.
+#: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
 ANSWER_S: Final = 15.0
 
 _CODE: Final = ("celery_app", "workdir", "python")
@@ -126,7 +126,7 @@ class Twins(UseCases):
             raise NotSupported("This branch cannot ask workers.")
         answers = self._parts.surveys.profiles(spec.broker, [worker.node], timeout_s=ANSWER_S)
         profile = answers.get(worker.node)
-        # Many workers have the default name. One that may use another broker proves nothing.
+        # Many workers have the default name. A namesake that may use another broker proves nothing.
         namesakes = {
             each.reported_pid: each
             for each in workers

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 logger = logging.getLogger(__name__)
 
-#: Workers have this long to answer the ping, and to describe themselves, in seconds.
+#: Timeouts for workers to answer the ping and to describe themselves, in seconds.
 PING_S: Final = 0.6
 PROFILE_S: Final = 1.0
 TIMEOUT_S: Final = 6.0
@@ -70,7 +70,7 @@ class UnmanagedWorkers(UseCases):
         return self.known_here()
 
     def known_here(self, broker: Broker | None = None) -> tuple[UnmanagedWorker, ...]:
-        """Return the same from the latest surveys and events, without waiting."""
+        """Return the unmanaged workers from the latest surveys and events, without waiting."""
         plans = [plan for plan in self._led() if broker is None or plan.is_of(broker)]
         found = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
         return tuple(found.values())[:WORKERS_MAX]
@@ -102,7 +102,7 @@ class UnmanagedWorkers(UseCases):
         )
 
     def survey(self, plan: BrokerPlan) -> None:
-        """Ask the workers on a broker now; a broker that is away has none."""
+        """Survey the workers on a broker now. An unreachable broker yields no answers."""
         surveys = self._parts.surveys
         if surveys is None:
             return

@@ -64,41 +64,41 @@ class ControllerParts:
     default_broker: Broker
     #: The result backend that goes with the default broker, if it has one.
     default_result_backend: str | None = None
-    #: Returns how many processes wanted a processor of this machine lately.
+    #: Returns the recent load average of this machine.
     load: Callable[[], float] = lambda: 0.0
-    #: Returns by how much this process's hub was late lately.
+    #: Returns the recent lag of this process's event loop, in seconds.
     hub_lag_s: Callable[[], float] = lambda: 0.0
     memory_bytes: Callable[[], int] = lambda: 0
     watching: QueueMonitor | Unwatched = UNWATCHED
-    logs: WorkerLogs | None = None  # None where the logs of workers cannot be read
-    tokens: TokenKeeping | None = None  # None where this branch keeps none
+    logs: WorkerLogs | None = None  # None if worker logs cannot be read
+    tokens: TokenKeeping | None = None  # None if this branch keeps no tokens
     alerts: Callable[[], tuple[Alert, ...]] = tuple
-    #: Keeps the open alerts of another branch, and returns the ids of those that were ended here.
+    #: Stores the open alerts of another branch, and returns the ids of those that were ended here.
     keep_alerts: Callable[[BranchId, tuple[Alert, ...]], tuple[str, ...]] = lambda *_: ()
-    alert_targets: AlertTargets | None = None  # None where no alert is sent
-    machine: Machine | None = None  # None where this branch runs no workers
-    cancelled_tasks: CancelledTasks | None = None  # None where they are remembered in memory alone
-    learning: KnownApplications | None = None  # None where no Celery application is ever loaded
-    takes: Callable[[BranchInfo], bool] = is_alive  # tells whether a branch may be given instances
-    #: Writes down what became of tasks; None where that is not to be.
+    alert_targets: AlertTargets | None = None  # None if this branch sends no alerts
+    machine: Machine | None = None  # None if this branch runs no workers
+    cancelled_tasks: CancelledTasks | None = None  # None keeps them in memory only
+    learning: KnownApplications | None = None  # None if no Celery application is ever loaded
+    takes: Callable[[BranchInfo], bool] = is_alive  # whether a branch may be given instances
+    #: Writes the task history; None if no history is kept.
     task_history: HistoryWriter | None = None
-    inspections: Inspections | None = None  # asks workers what they do; None where nobody is asked
-    load_probe_of: Callable[[Broker], LoadProbe] | None = None  # None where no app is scaled
-    surveys: WorkerSurveys | None = None  # None where no worker is asked
-    foreign_workers: ForeignWorkers | None = None  # None where no worker can be adopted
-    adoptions: AdoptionFile | None = None  # None where they are remembered in memory alone
-    browser: QueueBrowser | None = None  # None where no queue is read
-    limit_reader: LimitReader | None = None  # None where no broker is asked about limits
-    #: Reads the stacks of the workers of this branch; None where it runs none.
+    inspections: Inspections | None = None  # inspects workers; None if workers are never asked
+    load_probe_of: Callable[[Broker], LoadProbe] | None = None  # None if no app is scaled
+    surveys: WorkerSurveys | None = None  # None if workers are never surveyed
+    foreign_workers: ForeignWorkers | None = None  # None if no worker can be adopted
+    adoptions: AdoptionFile | None = None  # None keeps them in memory only
+    browser: QueueBrowser | None = None  # None if queues are never read
+    limit_reader: LimitReader | None = None  # None if no broker is asked about limits
+    #: Reads the stacks of this branch's workers; None if it runs none.
     read_stacks: ReadStacks | None = None
-    #: Is called on every branch when the task of a schedule was sent by request.
+    #: Called on every branch when the task of a schedule was sent by request.
     on_run_by_hand: Callable[[AppName, ScheduleName], None] = lambda *_: None
 
 
 class UseCases:
-    """Use cases of one noun; those of the others are at ``_controller``.
+    """The use cases of one noun. ``_controller`` has those of the other nouns.
 
-    Other branches may have those performed that are ``remote``.
+    Other branches can call the methods that are marked ``@remote``.
     """
 
     def __init__(self, controller: Controller) -> None:
@@ -137,7 +137,7 @@ class RemoteCall:
 
     @functools.cached_property
     def arguments(self) -> Mapping[str, Any]:
-        """The types of the arguments by name, without the time that is left."""
+        """The types of the arguments by name, without ``timeout_s``."""
         return {name: of for name, of in self._hints.items() if name not in {"return", TIMEOUT}}
 
     @functools.cached_property
@@ -154,7 +154,7 @@ class RemoteCall:
 
 
 def remote(*, writes: bool) -> Callable[[UseCase], UseCase]:
-    """Mark a method as one that other branches may have performed."""
+    """Mark a method as callable by other branches."""
 
     def mark(use_case: UseCase) -> UseCase:
         takes_time = TIMEOUT in inspect.signature(use_case).parameters

@@ -32,13 +32,13 @@ from cyme.monitoring.vitals import (
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: All branches together have so long to answer, in seconds.
+#: Timeout for the answers of all branches, in seconds.
 GATHER_S = 1.0
-#: What was gathered is the answer to all that ask within so many seconds.
+#: The cluster's vitals are cached for this many seconds.
 KEPT_S = 2.0
 
-#: A queue that holds more than so many times what was expected, and so many more, has grown
-#: meanwhile, and is not purged unseen.
+#: A purge is refused if the queue has more than ``PURGED_FACTOR * expected + PURGED_MORE``
+#: messages, because the queue has then grown since the caller saw it.
 PURGED_FACTOR = 2
 
 PURGED_MORE = 100
@@ -53,9 +53,9 @@ class Vitals(UseCases):
         self._gathered: tuple[float, ClusterVitals] | None = None
 
     def cluster(self) -> ClusterVitals:
-        """Return how everything does, as all branches say that answer within a second.
+        """Return the vitals of the cluster, from the branches that answer within a second.
 
-        It is gathered once for all who ask at about the same time.
+        Callers that ask at about the same time share one result.
         """
         with self._gathering:
             known = self._gathered
@@ -92,7 +92,7 @@ class Vitals(UseCases):
 
     @remote(writes=False)
     def vitals_share_here(self) -> BranchShare:
-        """Return how this branch does, the workers that it owns and the queues that it watches."""
+        """Return the vitals of this branch, its workers, and the queues that it watches."""
         now = self._clock.wall()
         collecting = self._telemetry.collecting
         ledgers, listening = collecting.ledgers(), collecting.listening()
@@ -105,7 +105,7 @@ class Vitals(UseCases):
             busy={
                 worker.node: worker.active
                 for key, ledger in ledgers.items()
-                if key in listening  # where another branch listens now, that one knows better
+                if key in listening  # otherwise the new event leader has newer figures
                 for worker in ledger.workers(now)
                 if worker.is_up
             },
@@ -121,7 +121,7 @@ class Vitals(UseCases):
         return self._parts.keep_alerts(branch, alerts)
 
     def _with_slots(self, vitals: InstanceVitals) -> InstanceVitals:
-        """Return vitals with the slots that a worker was started with, if it told of none."""
+        """Fill in the configured slots if the worker has not reported its own."""
         instance = self._records.instance(vitals.name)
         if vitals.slots is not None or vitals.processes == 0 or instance is None:
             return vitals
@@ -130,7 +130,7 @@ class Vitals(UseCases):
     # --- one queue ------------------------------------------------------------------------------
 
     def queue(self, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
-        """Return how a queue does at this moment, on the broker of its app."""
+        """Return the current vitals of a queue, from its broker."""
         return self._at_leader(self.queue_vitals_here, app, queue, timeout_s=timeout_s)
 
     @remote(writes=False)
@@ -143,9 +143,9 @@ class Vitals(UseCases):
     def purge_queue(
         self, app: str, queue: str, *, expect: int, caller: Caller, timeout_s: float
     ) -> int:
-        """Remove what waits in a queue, and return how many messages that were.
+        """Remove the waiting messages of a queue, and return their number.
 
-        If there are many more than the caller expects, none is removed.
+        Nothing is removed if there are many more than the caller expects.
         """
         require(caller, Role.OPERATOR, "purge queues")
         most = PURGED_FACTOR * expect + PURGED_MORE
@@ -174,9 +174,9 @@ class Vitals(UseCases):
     def waiting_tasks(
         self, app: str, queue: str, *, count: int, caller: Caller, timeout_s: float
     ) -> tuple[WaitingTask, ...]:
-        """Return the first tasks that wait in a queue, which stay as they are.
+        """Return the first waiting tasks of a queue, without changing them.
 
-        Their arguments are shown to operators where the app says so (``show_arguments``).
+        Operators see their arguments if the app has ``show_arguments``.
         """
         found = self._at_leader(
             self.waiting_tasks_here, app, queue, count=count, timeout_s=timeout_s
@@ -193,11 +193,11 @@ class Vitals(UseCases):
         return tuple(self._parts.watching.waiting(broker, queue, count=count, timeout_s=timeout_s))
 
     def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
-        """Return the broker that another branch named with what its application says of it."""
+        """Return the broker that another branch named, with the application's options for it."""
         try:
             own = self._known_broker(app, queue, timeout_s)
         except NotFound:
-            return broker  # the gossip of it has not come yet
+            return broker  # gossip has not delivered the app or queue yet
         return own if own.url == broker.url else broker
 
     def _known_broker(self, app: str, queue: str, timeout_s: float) -> Broker:
@@ -216,7 +216,7 @@ class Vitals(UseCases):
         timeout_s: float,
         **arguments: object,
     ) -> T:
-        """Have the event leader of a queue's broker perform a call, as it watches its queues."""
+        """Perform a call on the event leader of a queue's broker, which watches its queues."""
         broker = self._known_broker(app, queue, timeout_s)
         return self._owners.at(
             self._owners.leader_of(broker),
@@ -228,7 +228,7 @@ class Vitals(UseCases):
             **arguments,
         )
 
-    # --- what this branch knows by itself -------------------------------------------------------
+    # --- local figures --------------------------------------------------------------------------
 
     def figures(self) -> BranchFigures:
         """Return figures for metrics; no branch is asked."""
@@ -249,7 +249,7 @@ class Vitals(UseCases):
         )
 
     def nodes_running(self, brokers: Collection[str]) -> Iterator[str]:
-        """Yield the node names of the workers on some brokers (keys) that answer their branches."""
+        """Yield the node names of the running workers on some brokers, given by their keys."""
         keys: dict[Broker, str] = {}
         for instance in self._records.instances() if brokers else ():
             broker = self._find.broker_of(instance)
@@ -261,7 +261,7 @@ class Vitals(UseCases):
                 yield instance.node
 
     def is_to_run(self, node: str) -> bool:
-        """Tell whether a worker is to run; one of no branch of the cluster always is."""
+        """Return whether a worker should be running; always true for an unmanaged worker."""
         name, _, branch = node.rpartition("@")
         if self._members.info(branch) is None:
             return True
@@ -274,7 +274,7 @@ class Vitals(UseCases):
 
 
 def _each_once(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
-    """Return alerts, the gravest first; of what two branches tell for a moment the older one."""
+    """Return alerts, the gravest first. If two branches report one alert, keep the older."""
     found: dict[tuple[str, str, str | None], Alert] = {}
     for alert in sorted(alerts, key=lambda alert: (alert.since, alert.id)):
         found.setdefault((alert.kind, alert.subject, alert.app), alert)

@@ -18,13 +18,13 @@ from cyme.models.workers import RunningTasks
 ASKABLE = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE, InstanceState.UNKNOWN})
 
 _AUTOSCALE_NAMES = {"max_concurrency": "max", "min_concurrency": "min"}
-#: A worker has so long to say what it runs, in seconds.
+#: Timeout for a worker to report its running tasks, in seconds.
 TASKS_S = 2.0
 
 
 class WorkerCommands(UseCases):
     def autoscale(self, app: str | None, instance: str) -> tuple[int, int]:
-        """Return how many tasks an instance runs at a time: at most, at least."""
+        """Return the maximum and the minimum concurrency of an instance."""
         spec = self._find.effective(self._find.instance(instance, app))
         return spec.max_concurrency or 1, spec.min_concurrency or 1
 
@@ -38,10 +38,9 @@ class WorkerCommands(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Written[Instance]:
-        """Change how many tasks an instance runs at a time; None leaves a limit as it is.
+        """Change the concurrency of an instance; None leaves a limit unchanged.
 
-        The worker is told at once where its pool can change while it runs, and restarted where
-        it cannot.
+        A pool that can be resized while it runs changes at once. Any other worker is restarted.
         """
         record = self._find.instance(instance, app)
         if maximum is not None and not pool_of(self._find.effective(record)).can_autoscale:
@@ -80,7 +79,7 @@ class WorkerCommands(UseCases):
         return control.stats(node, timeout_s=timeout_s)
 
     def running_tasks(self, instance: str, app: str | None) -> RunningTasks | None:
-        """Return what the worker of an instance runs at this moment; None if it does not say."""
+        """Return the running tasks of an instance's worker; None if it does not answer."""
         record = self._find.instance(instance, app)
         try:
             return self._owners.at_owner(
@@ -106,9 +105,9 @@ class WorkerCommands(UseCases):
 
     @remote(writes=True)
     def take_turn_here(self, app: str, instance: str, *, leave: bool) -> str:
-        """Take the turn of an app to restart, which this branch keeps, go on having it or leave it.
+        """Take, renew or release an app's restart turn, which this branch keeps.
 
-        Returns which other instance has it, or nothing.
+        Returns the other instance that has the turn, or an empty string.
         """
         return self._supervisor.take_turn(app, instance, leave=leave)
 
@@ -121,10 +120,10 @@ class WorkerCommands(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> None:
-        """Give the tasks of a worker that stops, or was just told to, so long from now on.
+        """Give the tasks of a stopping worker ``within_s`` seconds from now to finish.
 
-        What runs longer is dropped. That goes for an instance that was deleted, too, as long as its
-        worker runs.
+        Tasks that run longer are dropped. This also applies to a worker whose stop was only just
+        requested, and to the worker of a deleted instance.
         """
         require(caller, Role.OPERATOR, "stop instances")
         record = self._records.instance_or_tombstone(instance)

@@ -21,7 +21,7 @@ R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 
 
 class Deadlines:
-    """Moments until which a use case may take, in monotonic seconds."""
+    """Computes the deadlines of use cases, in monotonic seconds."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -55,15 +55,15 @@ class Writes:
     def holding_app(
         self, app: str, deadline: float, *, alone: bool = False
     ) -> AbstractContextManager[None]:
-        """Hold the lock of an app: alone to change or delete it, else to change what is in it."""
+        """Lock an app: exclusively (``alone``) to change or delete it, else for its content."""
         return self._locks.hold(("app", app), alone=alone, deadline=deadline)
 
     @contextmanager
     def holding(
         self, kind: str, app: str, name: str, deadline: float, *, creates_app: bool = False
     ) -> Iterator[None]:
-        """Hold the locks that a change of an instance or a queue of an app takes."""
-        # Instances are named in the whole cluster, queues in their app.
+        """Lock one record of an app for a change, and take the app's lock too."""
+        # Instance names are unique in the cluster, and other names within their app.
         key = (kind, name) if kind == "instance" else (kind, app, name)
         with (
             self.holding_app(app, deadline, alone=creates_app),
@@ -72,7 +72,7 @@ class Writes:
             yield
 
     def first_version(self, deleted: Record | None) -> dict[str, Any]:
-        """Return the fields that new records have in common; ``deleted`` had the name before."""
+        """Return the common fields of a new record; ``deleted`` is its name's tombstone."""
         now = self._clock.wall()
         return {
             "stamp": self._records.next_stamp(),

@@ -21,14 +21,14 @@ _FAILED: Final = ("instance.failed", "instance.disabled")
 _ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
 _STOPPED: Final = "instance.stopped"
 
-#: So many of them are read, and the branches have so long to send them, in seconds.
+#: Maximum number of those events to read, and the timeout for branches to send them, in seconds.
 EVENTS_MAX: Final = 1_000
 EVENTS_S: Final = 0.8
 
 
 class ClusterFactFinder(UseCases):
     def gather(self) -> ClusterFacts:
-        """Return how the cluster is, as this branch sees it."""
+        """Return the facts about the cluster, as this branch sees it."""
         here = self._records.branch_id
         alerts: tuple[Alert, ...] = ()
         try:
@@ -48,7 +48,7 @@ class ClusterFactFinder(UseCases):
         )
 
     def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
-        """Return the facts of a worker that its record and its supervisor give."""
+        """Return the facts of a worker that come from its record and its supervisor."""
         now, status = self._clock.wall(), fresh.status
         return WorkerFacts(
             instance=instance.name,

@@ -18,7 +18,7 @@ _WITHOUT_WORKER: Final = frozenset({InstanceState.STOPPED, InstanceState.DISABLE
 def limit_facts(
     controller: Controller, subject: str, app: str | None, *, is_id: bool, timeout_s: float
 ) -> tuple[list[LimitFacts], list[str]]:
-    """Return the limits that concern the subject of a diagnosis, and the apps that are unread."""
+    """Return the limits that concern a subject, and the apps whose usage could not be read."""
     apps = [each for each in controller.limits.limited_apps() if app in {None, each}]
     usages = controller.limits.usages(apps, timeout_s=timeout_s)
     facts: list[LimitFacts] = []
@@ -45,13 +45,13 @@ def _about(
         subject in {"", facts.app}
         or facts.limit.task in names
         or (instance is not None and instance.app == facts.app)
-        or (task is None and is_id)  # no event names a task that went straight there
+        or (task is None and is_id)  # a task that went straight to a limit's line has no event
     )
     return facts if is_about else None
 
 
 def _consumed(controller: Controller, app: str) -> frozenset[str]:
-    """Return the queues that have a worker, or will have one again by themselves."""
+    """Return the queues that have a worker, or will get one again automatically."""
     return frozenset(
         queue
         for each in controller.parts.records.instances_of(app)

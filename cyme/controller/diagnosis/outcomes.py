@@ -22,14 +22,14 @@ from cyme.scheduler.timetable import recurrence
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: The usual rates are those of so many hours.
+#: The usual failure rates are computed over this many hours.
 USUAL_HOURS: Final = 6
 
-#: The branches have so long to report them, and they are kept for so long, in seconds.
+#: Timeout for the branches to report those rates, and how long they are cached, in seconds.
 USUAL_S: Final = 0.7
 KEPT_S: Final = 60.0
 
-#: Schedules that are checked for a second sender.
+#: Maximum number of schedules that are checked for a second sender.
 SCHEDULES_MAX: Final = 100
 
 
@@ -41,7 +41,7 @@ class OutcomeFactFinder(UseCases):
     def gather(
         self, asked: Asked, outcomes: Outcomes
     ) -> tuple[tuple[FailingName, ...], tuple[UnrunTask, ...]]:
-        """Return the names that failed lately, and the tasks that were not run."""
+        """Return the task names that failed recently, and the tasks that were not run."""
         now = self._clock.wall()
         concerns = _filter(asked)
         not_run = [each for each in unrun(outcomes, now) if concerns(each.instance, each.queue)]
@@ -135,7 +135,7 @@ class OutcomeFactFinder(UseCases):
 
 
 def _filter(asked: Asked) -> Callable[[str, str], bool]:
-    """Return a test of whether a task concerns the question, by its instance and its queue."""
+    """Return a predicate: whether a task's instance and queue concern the question."""
 
     def concerns(instance: str, queue: str) -> bool:
         if asked.queues is None:

@@ -42,7 +42,7 @@ class Asked:
         return self.there.consumers.get(instance, frozenset()) | {direct_queue(instance)}
 
     def concerns(self, instance: str) -> bool:
-        """Tell whether an instance is to consume from a queue that the question is about."""
+        """Return whether an instance should consume from a queue that the question is about."""
         return self.queues is None or not self.queues.isdisjoint(self.consumed_by(instance))
 
 

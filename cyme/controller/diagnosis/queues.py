@@ -28,21 +28,20 @@ from cyme.monitoring.vitals import QueueVitals
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
-#: Queues that are looked at anew, and other names that are tried.
+#: Maximum number of queues that are read afresh, and of guessed queue names that are tried.
 QUEUES_MAX: Final = 20
 GUESSES_MAX: Final = 60
 
-#: The broker has so long to report one queue, and the search for strays may take so long, in
-#: seconds.
+#: Timeouts for the broker to report one queue and for the search for strays, in seconds.
 LOOK_S: Final = 1.0
 STRAYS_S: Final = 1.0
 
-#: Two looks at a queue that are so far apart show whether it moves, in seconds.
+#: Seconds between two readings of a queue, which show whether it moves.
 BETWEEN_S: Final = 0.7
 
 _LATE: Final = "the broker did not answer in time"
 
-#: Stray queues that are remembered.
+#: Maximum number of stray queues that are remembered.
 REMEMBERED_MAX: Final = 200
 
 
@@ -58,7 +57,7 @@ class QueueFactFinder(UseCases):
         self._remembered: OrderedDict[tuple[str, str], None] = OrderedDict()
 
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
-        """Return how the queues are; the direct queues of ``stopped`` instances are among all.
+        """Return the facts of the queues, by default with the direct queues of ``stopped``.
 
         Raises:
             BrokerUnavailable: The broker does not answer.
@@ -80,7 +79,7 @@ class QueueFactFinder(UseCases):
         if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
             fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
         for name in sorted(fresh):
-            # A broker that hangs must leave time to report that.
+            # Stop at the deadline, so that there is time left to report a broker that hangs.
             if time.monotonic() < deadline:
                 known[name] = self._look(asked, name)
         late = (QueueFacts(name=name, error=_LATE) for name in sorted(fresh - known.keys()))
@@ -88,12 +87,12 @@ class QueueFactFinder(UseCases):
         for each in found:
             if each.depth and each.name not in asked.there.queues:
                 self._remember(asked, each.name)
-        # Direct queues are seldom used; an empty one says nothing that the others do not.
+        # Direct queues are seldom used, and an empty one adds no information.
         used = [each for each in found if each.depth or not _direct_last(each.name)[0]]
         return used or ([] if asked.queues is None else found)
 
     def second_look(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
-        """Return the filled queues as they are a moment later, which shows whether they move."""
+        """Read the non-empty queues again a moment later, to see whether they move."""
         filled = sorted(
             (each for each in queues if each.depth), key=lambda each: -(each.depth or 0)
         )
@@ -119,7 +118,7 @@ class QueueFactFinder(UseCases):
         if asked.broker.is_amqp and not asked.is_thorough:
             queues = [name for name in queues if name in remembered]
         sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
-        # RabbitMQ logs each name that it lacks, so slips are tried only for queues without work.
+        # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
         working = {row.name for row in self._parts.watching.known() if row.out_rate or row.waiting}
         alike = [each for name in queues if name not in working for each in slips(name)]
         guesses = (*remembered, *sorted(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
@@ -187,7 +186,7 @@ class QueueFactFinder(UseCases):
             name=row.name,
             app=row.app,
             depth=row.depth,
-            # Redis counts no consumers; what stands there is what Cyme knows itself.
+            # Redis does not count consumers, so the row only repeats Cyme's own count.
             consumers=row.consumers if asked.broker.is_amqp else None,
             # On RabbitMQ the age is an estimate, which does not count expired messages.
             oldest_s=min(row.oldest_s, ttl_s) if row.oldest_s and ttl_s else row.oldest_s,
@@ -221,7 +220,7 @@ class QueueFactFinder(UseCases):
 
 
 def _is_doubtful(row: QueueVitals) -> bool:
-    """Tell whether the watched figures of a queue are missing, or older than this question."""
+    """Return whether the watched figures of a queue are missing or stale."""
     return row.depth is None or row.age_s is None or row.age_s > LOOK_S
 
 

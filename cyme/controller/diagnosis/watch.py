@@ -19,7 +19,7 @@ IDLE_PERIOD_S: Final = 300.0
 class DiagnosisWatch(PeriodicTask):
     """Keeps the conditions of the latest diagnosis.
 
-    A diagnosis questions every worker, so an idle cluster gets one seldom.
+    A diagnosis queries every worker, so an idle cluster is diagnosed less often.
     """
 
     def __init__(self, controller: Controller) -> None:
@@ -30,7 +30,7 @@ class DiagnosisWatch(PeriodicTask):
         self._thorough_at = 0.0
 
     def conditions(self) -> list[Condition] | None:
-        """Return the conditions that hold; None before the first diagnosis."""
+        """Return the active conditions; None before the first diagnosis."""
         return self._conditions
 
     def look(self) -> None:
