@@ -1,1 +1,1 @@
-"""The HTTP API: parse, authorise, answer. Decisions are made elsewhere."""
+"""The HTTP API. It parses, authorises and answers requests; the controller makes the decisions."""

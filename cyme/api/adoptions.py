@@ -1,4 +1,4 @@
-"""Adoptions: Cyme replaces a worker that somebody else has started with a twin."""
+"""Adoptions: Cyme replaces a worker that it did not start with a twin."""
 
 from __future__ import annotations
 

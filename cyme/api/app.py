@@ -68,7 +68,7 @@ _SECURITY_HEADERS = {
 }
 
 
-#: The resources; a new one needs a line here.
+#: All resources. Add a new resource here.
 _RESOURCES = (
     AppsResource,
     InstancesResource,
@@ -99,7 +99,7 @@ _RESOURCES = (
 
 
 def routes(service: Controller, streams: Broadcaster) -> list[Route]:
-    """Return the routes that serve the reference."""
+    """Return the routes of the resources that the API reference documents."""
     resources = [resource(service) for resource in _RESOURCES]
     return routes_of(*resources, EventsResource(service, streams))
 
@@ -115,9 +115,9 @@ def create_app(
 ) -> falcon.App[ApiRequest, falcon.Response]:
     """Build the HTTP API of a branch.
 
-    With ``open_access`` a caller without a token is taken for a local operator. ``allowed_hosts``
-    are names and addresses that the server goes by beside the loopback ones; a wildcard address
-    stands for all addresses. Whoever gives ``streams`` ends them.
+    With ``open_access``, a caller without a token is a local operator. ``allowed_hosts`` are the
+    server's names and addresses in addition to the loopback ones; a wildcard address allows all
+    addresses. A caller that passes ``streams`` must also stop them.
     """
     streams = streams or Broadcaster(service)
     sessions = Sessions(authenticate, service.branches.branch_id)
@@ -149,7 +149,7 @@ def create_app(
 
 
 class _Guard:
-    """What stands before every route and behind every answer."""
+    """Middleware that sets security headers, checks the host and origin, and authenticates."""
 
     def __init__(
         self, browsers: BrowserGuard, authenticator: Authenticator, public: set[str]
@@ -159,7 +159,7 @@ class _Guard:
         self._public = public
 
     def process_request(self, req: ApiRequest, resp: falcon.Response) -> None:
-        """Turn away who may not come in, and find out who comes."""
+        """Refuse requests from other sites, and authenticate the caller unless public."""
         resp.set_headers(_SECURITY_HEADERS)
         if is_visit(req):
             self._browsers.check_host(req.env)

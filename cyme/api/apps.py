@@ -1,4 +1,4 @@
-"""Apps: the defaults of their instances, and what their workers run with."""
+"""Apps: the defaults of their instances, and the effective settings of their workers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from cyme.models.restart_order import RestartOrder
 
 
 class SettingReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A setting of Celery, its value without secrets, and who says so."""
+    """A Celery setting, its value without secrets, and where the value comes from."""
 
     name: str
     value: str | None
@@ -42,11 +42,11 @@ class LoadFailureReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What the workers of an app run with.
+    """The settings that the workers of an app run with.
 
-    ``error`` says why its Celery application cannot be loaded. All but the settings is empty then,
-    as it is for an app without one. ``restart_order`` is the one in use, whether the parameter is
-    set or it follows from the ``lifecycle_hooks`` of the application.
+    ``error`` is the reason why the Celery application cannot be loaded. Everything except the
+    settings is then empty, as for an app without an application. ``restart_order`` is the order in
+    use, whether it is set as a parameter or follows from the application's ``lifecycle_hooks``.
     """
 
     celery: str | None
@@ -100,7 +100,7 @@ class AppsResource(Resource):
 
     @operation("Show the effective settings of an app", "GET /{app}/application")
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:
-        """Load the Celery application of an app, if it changed, and show what it says."""
+        """Show the settings of an app's Celery application, and reload it if it changed."""
         in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S)
         said = in_use.application or Application()
         return reply(
@@ -124,7 +124,7 @@ class AppsResource(Resource):
         shown = self._shown(req, app)
         names = list(shown.instances)
         if shown.broker is not None and app.spec.broker is None:
-            # The record does not change with what the Celery application says.
+            # The application can change its broker without changing the record's version.
             names.append(shown.broker.url)
         send_tag(req, req.resp, tag_of(app, names))
         return shown

@@ -1,6 +1,6 @@
-"""Who makes a request: a token, a session of the page, or nobody in particular.
+"""Authenticates a request by its token or its session of the page, or treats it as anonymous.
 
-A token in the header wins over a cookie, for it was put there on purpose.
+A token in the header takes precedence over a cookie, because the client sent it on purpose.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from cyme.models.access import Caller, Role
 
 logger = logging.getLogger(__name__)
 
-#: So many unknown tokens are logged in a second; the others are only counted.
+#: Unknown tokens are logged at this rate per second. The rest are only counted.
 _LOGGED_PER_S = 1 / 10
 
 _ANYBODY = Caller(Role.OPERATOR, "local", has_token=False)
 
-#: What tells who makes a request.
+#: The keys of the WSGI environment that authentication needs.
 _CREDENTIALS = ("HTTP_AUTHORIZATION", "HTTP_COOKIE", "REMOTE_ADDR", "REQUEST_METHOD", "PATH_INFO")
 
 
@@ -46,15 +46,16 @@ class Authenticator:
         self.authenticate = authenticate
         self.sessions = sessions
         self.open_access = open_access
-        self.unknown_tokens = 0  # how many requests showed one
+        self.unknown_tokens = 0  # the number of requests with an unknown token
         self._monotonic = monotonic
         self._rate_limit = RateLimit(1, _LOGGED_PER_S)
 
     def caller(self, env: Mapping[str, Any]) -> Caller:
-        """Return who makes the request of a WSGI environment.
+        """Return the caller of a request, from its WSGI environment.
 
-        It raises ``NotAuthenticated`` without a good token where one is needed, and ``Forbidden``
-        where a session's cookie comes without its second secret and something could change.
+        Raises:
+            NotAuthenticated: The token is unknown, or a required token is missing.
+            Forbidden: A request that could change something has a session cookie but no CSRF token.
         """
         credentials = env.get("HTTP_AUTHORIZATION")
         if credentials is None:
@@ -81,7 +82,7 @@ class Authenticator:
         return known
 
     def count_unknown(self, env: Mapping[str, Any]) -> None:
-        """Count a request that showed an unknown token, and log one of them now and then."""
+        """Count a request with an unknown token, and log it within a rate limit."""
         self.unknown_tokens += 1
         if self._rate_limit.take(self._monotonic()):
             address, told = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
@@ -91,9 +92,9 @@ class Authenticator:
 
 
 def still_welcome(req: ApiRequest) -> Callable[[], bool]:
-    """Return what tells whether who made a request may still have an answer that goes on and on.
+    """Return a function that checks whether the caller may still receive a stream.
 
-    That ends when the token is revoked. Of the request only what tells who makes it is kept.
+    The check fails once the token is revoked. The function keeps only the request's credentials.
     """
     credentials = {name: req.env[name] for name in _CREDENTIALS if name in req.env}
     caller_of, role = req.caller_of, req.caller.role
@@ -108,7 +109,7 @@ def still_welcome(req: ApiRequest) -> Callable[[], bool]:
 
 
 def _token_in(credentials: str) -> str | None:
-    """Return the token in an ``Authorization`` header, None if it holds none."""
+    """Return the token in an ``Authorization`` header; None if it has none."""
     scheme, _, value = credentials.partition(" ")
     match scheme.lower():
         case "bearer":

@@ -1,4 +1,4 @@
-"""Branches, the cluster that they are, and what moves between them."""
+"""Branches, their cluster, and the moves of instances between them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from cyme.models.placement import PlannedMove
 
 
 class RebalanceParameters(DryRunParameters, kw_only=True):
-    """Whether instances really move, or it is only told which would."""
+    """With ``dry_run``, the moves are only listed."""
 
 
 class KnownBranchReply(Figures, frozen=True, kw_only=True):
@@ -33,9 +33,9 @@ class KnownBranchReply(Figures, frozen=True, kw_only=True):
 
 
 class BranchReply(KnownBranchReply, frozen=True, kw_only=True):
-    """A branch, as this one knows it; how it does is null where it cannot be asked.
+    """A branch, as this branch knows it. Its vitals are null if it cannot be asked.
 
-    ``leaving`` names the instances that have a worker left on a branch that is drained.
+    ``leaving`` names the instances that still have a worker on a drained branch.
     """
 
     address: str | None
@@ -54,13 +54,13 @@ class BranchReply(KnownBranchReply, frozen=True, kw_only=True):
 
 
 class MemberReply(KnownBranchReply, frozen=True, kw_only=True):
-    """A branch as a member of the cluster; ``epochs`` is the sum of those of its instances."""
+    """A member of the cluster. ``epochs`` is the sum of the epochs of its instances."""
 
     epochs: int
 
 
 class ClusterReply(msgspec.Struct, frozen=True, kw_only=True):
-    """The cluster as this branch sees it; whoever has the same digest knows the same."""
+    """The cluster as this branch sees it. Branches with the same digest have the same records."""
 
     name: str
     branch: str
@@ -70,7 +70,7 @@ class ClusterReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class MoveReply(msgspec.Struct, frozen=True, kw_only=True):
-    """An instance that is to move; without a target it stays, for the reason that is given."""
+    """A planned move. Without a ``target`` the instance stays, and ``reason`` explains why."""
 
     instance: str
     source: str
@@ -80,7 +80,7 @@ class MoveReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None) -> BranchReply:
-    """Return a branch that owns so many instances; it has no vitals where it cannot be asked."""
+    """Return the reply for a branch; ``vitals`` is None if they are not available."""
     return reply(
         BranchReply,
         branch,
@@ -95,7 +95,7 @@ def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None
 class BranchesResource(Resource):
     @operation("List the branches", "GET /branches", takes=ListParameters)
     def list_branches(self, req: ApiRequest) -> Sequence[str | BranchReply]:
-        """List the branches: their ids, or what is known of them without asking them."""
+        """List the ids of the branches, or their details as known here without asking them."""
         branches = self._service.branches
         if not req.given["details"]:
             return branches.ids()
@@ -106,7 +106,7 @@ class BranchesResource(Resource):
 
     @operation("Show a branch", "GET /branches/{branch}")
     def show_branch(self, req: ApiRequest, branch: str) -> BranchReply:
-        """Show a branch, and how it does if it answers within a second."""
+        """Show a branch, with its vitals if it answers within a second."""
         branches = self._service.branches
         vitals = branches.vitals(branch)
         info = branches.get(branch)
@@ -122,9 +122,9 @@ class BranchesResource(Resource):
         statuses=(202,),
     )
     def delete_branch(self, req: ApiRequest, branch: str) -> Sequence[MoveReply]:
-        """Delete a branch; tell where each of its instances is going to run, or why it cannot.
+        """Delete a branch; return the target of each instance, or the reason why it has none.
 
-        With ``force`` those that are pinned to it are pinned to the branch that runs them then.
+        With ``force``, pinned instances move too, and are pinned to their new branch.
         """
         delete = self._service.draining.delete_branch
         return _moves(req, delete(branch, force=req.given["force"], caller=req.caller))
@@ -141,7 +141,7 @@ class BranchesResource(Resource):
 
     @operation("Let a drained branch accept instances again", "PUT /branches/{branch}/undrain")
     def undrain(self, req: ApiRequest, branch: str) -> Ok:
-        """Undrain a branch; what moved away stays where it is."""
+        """Undrain a branch. Instances that moved away do not return."""
         self._service.draining.undrain(branch, **req.call)
         return Ok()
 
@@ -167,6 +167,6 @@ class BranchesResource(Resource):
 
 
 def _moves(req: ApiRequest, moves: Sequence[PlannedMove]) -> Sequence[MoveReply]:
-    """Answer with moves that were begun, or with ``dry_run`` would be."""
+    """Answer with the moves that were started, or with those that a dry run planned."""
     req.resp.status = 200 if req.given.get("dry_run") else 202
     return [reply(MoveReply, move) for move in moves]

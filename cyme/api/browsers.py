@@ -1,8 +1,8 @@
-"""What a browser that visits another site may do here: nothing.
+"""Refuses every request that another site makes a browser send.
 
-Reads count too, since a GET can queue a URL. Three marks tell such a request: a ``Host`` that is
-not ours (DNS rebinding), an ``Origin`` or a ``Referer`` that is not this server, and fetch
-metadata that says the request came from another site. Programs send none of the latter two.
+Reads are refused too, because a GET can queue a URL. Three signs identify such a request: a foreign
+``Host`` (DNS rebinding), an ``Origin`` or ``Referer`` that is not this server, and fetch metadata
+that names another site as the source. Programs do not send the last two.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from typing import Any
 
 from cyme.errors import Forbidden, Misdirected
 
-#: Names that always reach this machine from this machine.
+#: The loopback names, which are always allowed.
 LOOPBACK_HOSTS = frozenset({"localhost", "127.0.0.1", "::1"})
 
 _WILDCARDS = frozenset({"", "*", "0.0.0.0", "::"})  # noqa: S104 - compared with, not bound to
@@ -24,10 +24,10 @@ _HOST = re.compile(r"(?:\[([0-9A-Fa-f:.]+)\]|([^\[\]:@/]+))(?::[0-9]*)?")
 
 
 class BrowserGuard:
-    """Tells requests that a foreign site made a browser send.
+    """Detects requests that another site made a browser send.
 
-    The server goes by ``allowed_hosts`` and the loopback names. A wildcard address stands for every
-    address: none can be rebound, having no name.
+    The server accepts ``allowed_hosts`` and the loopback names. A wildcard address allows every IP
+    address, because DNS rebinding needs a name.
     """
 
     def __init__(self, allowed_hosts: Iterable[str]) -> None:
@@ -36,7 +36,7 @@ class BrowserGuard:
         self._names = (names - _WILDCARDS) | LOOPBACK_HOSTS
 
     def check(self, env: Mapping[str, Any]) -> None:
-        """Let a request pass that no foreign site can have caused."""
+        """Raise an error if another site may have caused the request."""
         self.check_host(env)
         host = env.get("HTTP_HOST")
         site = env.get("HTTP_SEC_FETCH_SITE")
@@ -50,7 +50,7 @@ class BrowserGuard:
             )
 
     def check_host(self, env: Mapping[str, Any]) -> None:
-        """Let a request pass that is meant for this server, wherever its link was found."""
+        """Raise ``Misdirected`` unless ``Host`` names this server. The origin is not checked."""
         host = env.get("HTTP_HOST")
         if host is None:
             return
@@ -64,10 +64,9 @@ class BrowserGuard:
 
 
 def is_browser(env: Mapping[str, Any]) -> bool:
-    """Tell whether a browser sends a request, or the page in one.
+    """Return whether a request comes from a browser, or from the page in a browser.
 
-    Browsers leave their fetch metadata out where they reach a host without TLS, so the marks of
-    the page count too.
+    Browsers omit their fetch metadata without TLS, so the page's own headers count too.
     """
     return (
         "HTTP_SEC_FETCH_MODE" in env

@@ -1,8 +1,8 @@
 """Conditional requests (RFC 9110, section 13) and preferences (RFC 7240).
 
-The entity tag of a record is its version; that of an instance is ``epoch.version``. An app's
-representation also lists its instances, so its tag ends with a digest of their names, which
-``If-Match`` need not repeat: it is the record that must not have changed.
+The entity tag of a record is its version, and that of an instance is ``epoch.version``. An app's
+representation also lists its instances, so its tag ends with a digest of their names. ``If-Match``
+ignores that digest, because only the record must be unchanged.
 """
 
 from __future__ import annotations
@@ -26,13 +26,13 @@ _WAIT_S_MAX = 600
 
 
 def tag_of(record: Record, names: Sequence[str] = ()) -> str:
-    """Return the entity tag of a record, whose representation lists ``names`` besides."""
+    """Return the entity tag of a record whose representation also lists ``names``."""
     digest = f"+{zlib.crc32(chr(10).join(names).encode()):08x}" if names else ""
     return f'"{_version_tag(record)}{digest}"'
 
 
 def send_tag(req: falcon.Request, resp: falcon.Response, tag: str) -> None:
-    """Send an entity tag, and answer a read with 304 if the client has what it stands for."""
+    """Set the entity tag, and answer a read with 304 if the client already has that version."""
     resp.set_header("ETag", tag)
     known = str(req.env.get("HTTP_IF_NONE_MATCH", ""))
     tags = {each.strip().removeprefix("W/") for each in known.split(",")}
@@ -41,10 +41,10 @@ def send_tag(req: falcon.Request, resp: falcon.Response, tag: str) -> None:
 
 
 def expected_version(req: falcon.Request, find: Callable[[], Record]) -> int | None:
-    """Return the version that a record must still have when it is written, None if any.
+    """Return the version that a record must still have when it is written; None for any.
 
-    ``MUST_BE_NEW`` is the version of what must not exist. Every condition is checked here, where a
-    read is enough to refuse, and again by the service, where nothing can come in between.
+    ``MUST_BE_NEW`` means that the record must not exist. Each condition is checked here, where a
+    read is enough to refuse, and again by the controller under the record's lock.
     """
     wanted = req.env.get("HTTP_IF_MATCH")
     must_be_new = req.env.get("HTTP_IF_NONE_MATCH", "").strip() == "*"
@@ -75,12 +75,12 @@ def expected_version(req: falcon.Request, find: Callable[[], Record]) -> int | N
 
 
 def prefers_async(req: falcon.Request) -> bool:
-    """Tell whether the client wishes an answer before the work is done."""
+    """Return whether the client prefers an answer before the work is done."""
     return "respond-async" in _preferences(req)
 
 
 def preferred_wait_s(req: falcon.Request) -> float | None:
-    """Return how long the client will wait for the work, in seconds; None: not at all."""
+    """Return how long the client prefers to wait for the work, in seconds; None for no wait."""
     for preference in _preferences(req):
         name, equals, value = (part.strip() for part in preference.partition("="))
         if equals and name == "wait":
@@ -101,7 +101,7 @@ def _version_tag(record: Record) -> str:
 
 
 def _bare(tag: str) -> str:
-    """Return a strong tag without its quotes and its digest of names; nothing for a weak one."""
+    """Return a strong tag without its quotes and its digest of names; empty for a weak tag."""
     if len(tag) < 2 or tag[0] != '"' or tag[-1] != '"':  # noqa: PLR2004 - a pair of quotes
         return ""
     return tag[1:-1].partition("+")[0]

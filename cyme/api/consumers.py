@@ -46,5 +46,6 @@ class ConsumersResource(Resource):
 
     def _check_new(self, app: str, name: str, queue: str) -> None:
         instance = self._service.find.instance(name, app)
-        if self._service.find.effective(instance).celery_app is None:  # which may declare any
+        # An application may declare any queue, so only an instance without one is checked.
+        if self._service.find.effective(instance).celery_app is None:
             self._service.find.direct_or_declared(app, queue)

@@ -1,4 +1,4 @@
-"""Why something is stuck, what runs at this moment, and where in its code it is."""
+"""Diagnosis: why something is stuck, which tasks are running, and their stacks."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from cyme.models.access import Role
 
 
 class WhyParameters(msgspec.Struct, kw_only=True):
-    """What may be stuck: a queue, a task, a schedule, an instance, an app; all if not given.
+    """The subject to diagnose: a queue, task, schedule, instance or app; by default everything.
 
-    ``app`` chooses among the queues or schedules of one name.
+    ``app`` chooses among queues or schedules of the same name.
     """
 
     subject: Text | None = None
@@ -24,14 +24,14 @@ class WhyParameters(msgspec.Struct, kw_only=True):
 
 
 class RunningParameters(msgspec.Struct, kw_only=True):
-    """Whose tasks: those of an app, or of an instance."""
+    """The app or the instance whose tasks are listed."""
 
     app: Name | None = None
     instance: Name | None = None
 
 
 class EvidenceReply(Figures, frozen=True, kw_only=True):
-    """Something that was seen, and how long ago."""
+    """An observation, and its age."""
 
     text: str
     age_s: float
@@ -51,7 +51,7 @@ class RemedyReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FindingReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A cause in one sentence, what speaks for it, and the command that mends it."""
+    """A cause in one sentence, the evidence for it, and the command that fixes it."""
 
     cause: str
     queue: str
@@ -87,7 +87,7 @@ class DiagnosisReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TaskNowReply(Figures, frozen=True, kw_only=True):
-    """A task that a worker holds: it is ``active``, ``reserved`` or ``scheduled``."""
+    """A task at a worker. It is ``active``, ``reserved`` or ``scheduled``."""
 
     uuid: str
     name: str
@@ -100,7 +100,7 @@ class TaskNowReply(Figures, frozen=True, kw_only=True):
 
 
 class WorkerTasksReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What the worker of an instance does; of one that does not answer, what its events tell."""
+    """The tasks of an instance's worker. If it does not answer, they come from its events."""
 
     instance: str
     app: str
@@ -112,7 +112,7 @@ class WorkerTasksReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class FrameReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A call that has not returned yet."""
+    """A stack frame."""
 
     function: str
     file: str
@@ -120,7 +120,7 @@ class FrameReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ThreadReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A thread and its calls, the innermost first."""
+    """A thread and its stack frames, the innermost first."""
 
     name: str
     is_active: bool
@@ -128,7 +128,7 @@ class ThreadReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class StackReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Where a task is in its code; threads that run tasks come first."""
+    """The stack of a running task. Threads that run tasks come first."""
 
     uuid: str
     name: str
@@ -140,13 +140,13 @@ class StackReply(msgspec.Struct, frozen=True, kw_only=True):
 class DiagnosisResource(Resource):
     @operation("Show why something is stuck", "GET /cluster/why", takes=WhyParameters)
     def show_why(self, req: ApiRequest) -> DiagnosisReply:
-        """Find out within three seconds why tasks are not done, with what mends it."""
+        """Find out within three seconds why tasks are not done, and how to fix that."""
         found = self._service.diagnoses.why(req.given.get("subject") or "", req.given.get("app"))
         return reply(DiagnosisReply, found, as_of=self._service.parts.clock.wall())
 
     @operation("List the tasks that run now", "GET /cluster/tasks/running", takes=RunningParameters)
     def list_running(self, req: ApiRequest) -> Sequence[WorkerTasksReply]:
-        """List what each worker runs, for how long, and what it holds beside that."""
+        """List the running tasks of each worker with their runtimes, and its other tasks."""
         found = self._service.running_tasks.running(**req.given)
         return [reply(WorkerTasksReply, each) for each in found]
 
@@ -154,5 +154,5 @@ class DiagnosisResource(Resource):
         "Show the stack of a running task", "GET /cluster/tasks/{task}/stack", role=Role.OPERATOR
     )
     def show_stack(self, req: ApiRequest, task: str) -> StackReply:
-        """Show where in its code a task is; it goes on undisturbed, and no variables are shown."""
+        """Show the stack of a task, without variables. The task is not disturbed."""
         return reply(StackReply, self._service.running_tasks.stack(task, caller=req.caller))

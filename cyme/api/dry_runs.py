@@ -1,4 +1,4 @@
-"""Changes that are only tried: all that would be refused is told, and nothing is written."""
+"""Trials of changes: the reply lists every change that would be refused, and nothing is written."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
 from cyme.models.limits import TASK_CHARS_MAX
 
-#: A whole fleet is tried at once, as its changes need each other.
+#: A whole fleet is tried in one request, because its changes depend on each other.
 TRIAL_BYTES_MAX = 4 * 1024 * 1024
 
 _PARAMETERS = {
@@ -60,7 +60,7 @@ class TrialParameters(Struct, kw_only=True):
 
 
 class RefusedChange(Struct, kw_only=True, frozen=True):
-    """A change that would be refused; an error names no parameter where it is the whole change."""
+    """A change that would be refused. An error without a parameter concerns the whole change."""
 
     kind: str
     app: str
@@ -84,7 +84,7 @@ class DryRunsResource(Resource):
         return [refused for refused in tried if refused is not None]
 
     def _refused(self, dry_run: Trial, change: TriedChange) -> RefusedChange | None:
-        """Return all that is wrong with a change, None if nothing is."""
+        """Return all faults of a change; None if it has none."""
         parameters = dict(change.parameters)
         faults: list[Fault] = []
         remedies: list[Remedy] = []
@@ -94,11 +94,11 @@ class DryRunsResource(Resource):
                 self._try(dry_run, change, parameters)
             except InvalidRequest as exc:
                 remedies += exc.remedies
-                removed = {fault.parameter for fault in faults}  # which may be missing now
+                removed = {fault.parameter for fault in faults}  # may now count as missing
                 new = exc.faults or [Fault("", exc.detail)]
                 faults += [fault for fault in new if fault.parameter not in removed - {""}]
                 wrong = {fault.parameter for fault in exc.faults} & parameters.keys()
-                for name in wrong:  # which may keep other faults from being seen
+                for name in wrong:  # retry without them, as they may hide other faults
                     del parameters[name]
                 if wrong:
                     continue

@@ -16,14 +16,14 @@ _PID_MAX = 2**22  # proc(5)
 
 
 class EarlierWorkerFilter(msgspec.Struct, kw_only=True):
-    """Whose earlier workers are listed; without a filter those of all instances."""
+    """The app or instance whose earlier workers are listed; by default all."""
 
     app: Name | None = None
     instance: Name | None = None
 
 
 class EndParameters(msgspec.Struct, kw_only=True):
-    """The main process of the earlier worker to end; without it all of the instance end."""
+    """The main process of the earlier worker to end; by default all those of the instance."""
 
     pid: Annotated[int, whole(1, _PID_MAX)] | None = None
 
@@ -37,7 +37,7 @@ class FinishingTaskReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class EarlierWorkerReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A worker that has taken no new tasks ``since`` a moment, and finishes those that it has.
+    """A worker that stopped taking new tasks at ``since``, and finishes those that it has.
 
     ``tasks`` lists at most the oldest hundred of ``task_count``, which is null if the worker does
     not report them. ``is_ending`` is true once its tasks are being dropped.

@@ -1,4 +1,4 @@
-"""Events of the whole cluster: what happened, as a list, and what happens, as a stream."""
+"""The events of the whole cluster: past events as a list, and new events as a stream."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ MEDIA_TYPE = "text/event-stream"
 
 EVENTS_MAX = 1_000
 
-#: The branches have so long to tell what they know, in seconds.
+#: Timeout for the branches to return their past events, in seconds.
 HISTORY_TIMEOUT_S = 5.0
 
-#: Events that are listed where nobody says how many.
+#: The default number of events in a list.
 LISTED = 100
 
-#: Who comes back to another branch is told what happened since so long before the last event that
-#: it has, in seconds: clocks differ, and events take a moment from branch to branch.
+#: A client that resumes at another branch gets the events from this many seconds before its last
+#: one. Clocks differ, and events take time to travel between branches.
 OVERLAP_S = 5.0
 
 FewNames = Annotated[
@@ -53,7 +53,7 @@ Kinds = Annotated[
 
 
 class EventParameters(msgspec.Struct, kw_only=True):
-    """Which events, and how many of those that have happened already."""
+    """The filters for events, and the number of past events to return."""
 
     app: FewNames | None = None
     instance: FewNames | None = None
@@ -85,7 +85,7 @@ class EventsResource(Resource):
     def show_events(self, req: ApiRequest) -> list[EventReply] | None:
         given = req.given
         apps, instances, branches, kinds = (
-            tuple(sorted(set(given.get(name) or ())))  # so that those who want the same share it
+            tuple(sorted(set(given.get(name) or ())))  # sorted, so equal filters share a channel
             for name in ("app", "instance", "branch", "kind")
         )
         since = moment_meant(given.get("since"), self._service.events.now())
@@ -100,7 +100,7 @@ class EventsResource(Resource):
             past = self._service.feed.history(wanted, limit, timeout_s=HISTORY_TIMEOUT_S).events
             return [reply(EventReply, each) for each in in_turns(past)]
         req.resp.content_type = MEDIA_TYPE
-        # nginx would gather what is to be seen at once.
+        # Without this header, nginx would buffer the stream.
         req.resp.set_header("X-Accel-Buffering", "no")
         req.resp.set_header("Cache-Control", "no-store, no-transform")
         if req.method != "HEAD":
@@ -115,7 +115,7 @@ class EventsResource(Resource):
                 held.callback(self._streams.expect_rows())
             position, known, past = self._begin(req, wanted)
             listener = StreamListener(
-                # What is wanted of the future is the same whenever the past begins.
+                # ``since`` only selects past events, so it must not split channels.
                 wanted=replace(wanted, since=None),
                 tasks=req.given["tasks"],
                 rows=req.given["rows"],
@@ -133,7 +133,7 @@ class EventsResource(Resource):
     def _begin(
         self, req: ApiRequest, wanted: EventFilter
     ) -> tuple[int, dict[str, Cursor] | None, Sequence[Event]]:
-        """Return where in the feed a stream begins, what is known there, and what comes first."""
+        """Return a stream's start in the feed, the cursors it has, and its first events."""
         feed = self._service.feed
         mark = mark_of(req.env.get("HTTP_LAST_EVENT_ID", ""))
         position = feed.position
@@ -157,5 +157,5 @@ def _count_first(given: Mapping[str, Any], mark: Mark | None) -> int:
 
 
 def _is_after(event: Event, mark: Mark) -> bool:
-    """Tell whether an event may be new to who has that of the mark."""
+    """Return whether an event may be new to a client whose last event is ``mark``."""
     return event.branch != mark.branch or event.cursor > mark.cursor

@@ -1,6 +1,6 @@
-"""Health, for whoever watches over the branch; it needs no token and tells nothing secret.
+"""Health checks for monitoring. They need no token and reveal no secrets.
 
-Parameters are not looked at: who needs no token shall not make the branch read a body.
+They ignore parameters, so that an unauthenticated caller cannot make the branch read a body.
 """
 
 from __future__ import annotations
@@ -12,10 +12,10 @@ from cyme.api.replies import Ok
 
 
 class Readiness(msgspec.Struct, frozen=True):
-    """Whether the branch can do its work, and what keeps it from it.
+    """Whether the branch is ready for requests, and the reasons if it is not.
 
-    A fenced branch answers for the cluster like any other; only its workers are left as they are
-    until it knows which of them are its own.
+    A fenced branch answers for the cluster like any other. It only leaves its workers alone until
+    it knows which of them it owns.
     """
 
     ready: bool
@@ -30,7 +30,7 @@ class HealthResource(Resource):
 
     @operation("Check whether the branch is alive", "GET /healthz", is_public=True, takes=None)
     def live(self, req: ApiRequest) -> Ok:
-        """Answer, which is all that a living process can prove."""
+        """Always succeed: the answer itself proves that the process is alive."""
         return Ok("alive")
 
     @operation("Check whether the branch is ready", "GET /readyz", is_public=True, takes=None)

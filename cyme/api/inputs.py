@@ -1,9 +1,8 @@
-"""What requests take: the values of parameters, and the parameters that several resources share.
+"""The types of parameter values, and the parameters that several resources share.
 
-A field is what a caller may give; ``None`` in its type means that null, or an empty text in a form
-or a query, resets it. The description of a value completes 'it must be ...' in an error, and is
-what OpenAPI says of it. A value with a notation of its own names the function that reads a text,
-as ``extra={"read": ...}``.
+Each field is a parameter. ``None`` in its type means that null resets it, as does an empty text in
+a form or a query. A value's description completes 'it must be ...' in an error, and also appears in
+the OpenAPI document. A value with its own notation names its parser as ``extra={"read": ...}``.
 """
 
 from __future__ import annotations
@@ -101,7 +100,7 @@ Hostname = Annotated[
 Url = Annotated[
     str,
     Meta(
-        pattern=r"^[A-Za-z][A-Za-z0-9+._-]*://",  # the core tells what is wrong with the rest
+        pattern=r"^[A-Za-z][A-Za-z0-9+._-]*://",  # the controller validates the rest
         max_length=URL_CHARS_MAX,
         description="a URL such as amqp://user:password@host:5672/vhost",
     ),
@@ -122,7 +121,7 @@ Labels = Annotated[
 
 
 class BrokerFields(Struct, kw_only=True, frozen=True):
-    """A broker as replies print it, so that what was read can be sent back."""
+    """A broker as replies show it, so that a client can send back what it has read."""
 
     hostname: Hostname | None = None
     port: Port | None = None
@@ -142,19 +141,19 @@ class Nothing(Struct, kw_only=True):
 
 
 class ListParameters(Struct, kw_only=True):
-    """Whether a list shows what it names in full."""
+    """Whether a list has full objects instead of names."""
 
     details: Flag = False
 
 
 class DryRunParameters(Struct, kw_only=True):
-    """Whether it is really done, or only told what would be."""
+    """With ``dry_run``, the reply shows what would happen, and nothing changes."""
 
     dry_run: Flag = False
 
 
 class DeletionParameters(Struct, kw_only=True):
-    """How something is deleted that others depend on, or whose branch is gone."""
+    """``force`` deletes an object even if others depend on it, or if its branch is gone."""
 
     force: Flag = False
 
@@ -192,7 +191,7 @@ def _type_of(parameter: Parameter) -> Any:
 
 
 def _struct_of(name: str, record: str, doc: str, **before: Any) -> Any:
-    """Return the type of the parameters of a kind of record, with further ones before them."""
+    """Build the parameter struct of a kind of record, with the fields of ``before`` first."""
     types = before | {each.name: _type_of(each) for each in PARAMETERS[record].values()}
     fields = [(field, of | None, None) for field, of in types.items()]
     return defstruct(name, fields, kw_only=True, module=__name__, namespace={"__doc__": doc})
@@ -226,14 +225,14 @@ ALIASES = {"vhost": "virtual_host"}
 
 
 def moment_meant(since: float | datetime | None, now: float) -> float | None:
-    """Return the moment that a ``Since`` means, in seconds since 1970, UTC; None if nobody said."""
+    """Convert a ``Since`` to a Unix time; None if it was not given."""
     if isinstance(since, datetime):
         return since.timestamp()
     return None if since is None else now - since
 
 
 def moment_ahead(until: float | datetime | None, now: float) -> float | None:
-    """Return the moment that an ``Until`` means, in seconds since 1970, UTC."""
+    """Convert an ``Until`` to a Unix time; None if it was not given."""
     if until is None:
         return None
     moment = until.timestamp() if isinstance(until, datetime) else now + until

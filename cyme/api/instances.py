@@ -31,7 +31,7 @@ from cyme.models.access import Clearance
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance
 
-#: A move waits for a worker to start elsewhere, at most so long, in seconds.
+#: Timeout of a move, which waits for a worker to start on another branch, in seconds.
 MOVE_TIMEOUT_S = 60.0
 
 IDEMPOTENCY_KEY_CHARS_MAX = 255
@@ -41,7 +41,7 @@ _PREFER = {
     "respond-async it answers at once."
 }
 
-#: What anybody may see of a worker's connection, and what nobody may.
+#: Fields of a worker's broker statistics that every caller may see, and that no caller may see.
 _BROKER_STATS = frozenset(
     {"connect_timeout", "heartbeat", "hostname", "insist", "port", "transport", "virtual_host"}
 )
@@ -57,7 +57,7 @@ class InstanceParameters(inputs.InstanceParameters, kw_only=True):  # type: igno
 
 
 class NewInstanceParameters(InstanceParameters, kw_only=True):  # type: ignore[call-arg]
-    """The same, and the name; without one the instance is named by a UUID."""
+    """The parameters of an instance, and its name. The default name is a UUID."""
 
     name: Name | None = None
 
@@ -82,7 +82,7 @@ class AutoscaleParameters(msgspec.Struct, kw_only=True):
 
 
 class MoveParameters(msgspec.Struct, kw_only=True):
-    """Where an instance moves to; without a branch to whichever is fit."""
+    """The branch that an instance moves to; by default any suitable one."""
 
     branch: Name | None = None
 
@@ -162,7 +162,7 @@ class InstancesResource(Resource):
 
     @operation("Show the statistics of the worker of an instance", f"GET {_ONE}/stats")
     def show_stats(self, req: ApiRequest, app: str, name: str) -> Mapping[str, Any]:
-        """Show what ``celery inspect stats`` says of an instance's worker."""
+        """Show the output of ``celery inspect stats`` for an instance's worker."""
         stats = self._service.workers.stats(app, name, timeout_s=CALL_TIMEOUT_S)
         return _without_secrets(stats, req.caller.clearance)
 
@@ -194,7 +194,7 @@ class InstancesResource(Resource):
 
     @operation("Restart the worker of an instance", f"PUT {_ONE}/restart", takes=StopParameters)
     def restart(self, req: ApiRequest, app: str, name: str) -> Ok:
-        """Restart an instance's worker gracefully; a disabled one may fail as often again."""
+        """Restart an instance's worker gracefully, and reset its count of failures."""
         tasks = self._service.workers.running_tasks(name, app)
         self._service.instances.restart(name, app, **req.call)
         self._limit_stop(req, name, app)
@@ -209,7 +209,8 @@ class InstancesResource(Resource):
     def stop(self, req: ApiRequest, name: str, app: str | None = None) -> Ok:
         """Stop an instance until it is enabled again; its worker finishes its tasks first.
 
-        With a limit also one that was deleted, as long as its worker finishes its tasks.
+        With ``stop_timeout``, this also applies to a deleted instance whose worker still finishes
+        tasks.
         """
         if "stop_timeout" in req.given and name not in self._service.instances.names():
             self._limit_stop(req, name, app, default_s=0.0)
@@ -265,7 +266,7 @@ class InstancesResource(Resource):
             put = partial(service.scaling.put_until, until, put)
         key = _idempotency_key(req) if name is None else None
         if key is not None:
-            # Only the service knows the name that goes with a key, so it is written at once.
+            # Only the controller derives a name from a key, so this write is never deferred.
             written = put(None, changes, idempotency_key=key, **req.call)
             path = (app, "instances", written.record.name)
             if req.is_async:
@@ -295,7 +296,7 @@ class InstancesResource(Resource):
     def _tagged(
         self, req: ApiRequest, instance: Instance, status: FreshStatus | None = None
     ) -> InstanceReply:
-        """Return an instance, and tell its version and how long ago its status was so."""
+        """Return an instance's reply, and set its ``ETag`` and the ``Age`` of its status."""
         status = status or self._service.statuses.of(instance)
         req.resp.set_header("ETag", tag_of(instance))
         if status.age_s is not None:
@@ -318,10 +319,10 @@ def _idempotency_key(req: ApiRequest) -> str | None:
 
 
 def _without_secrets(stats: Mapping[str, Any], clearance: Clearance) -> Mapping[str, Any]:
-    """Return what a worker says of itself, without what it knows of its broker's secrets.
+    """Return a worker's statistics without the secrets of its broker connection.
 
-    Transports take passwords and keys in their options, in the user's name and in the URLs of
-    further brokers. Viewers see only harmless fields, and callers without a token masked options.
+    Transports accept passwords and keys in their options, in the user name and in the URLs of
+    alternate brokers. Viewers see only harmless fields. Callers without a token see masked options.
     """
     broker = stats.get("broker")
     if not isinstance(broker, Mapping):

@@ -1,4 +1,4 @@
-"""Limits over all workers of an app: so many tasks at a time, and so many in a period."""
+"""Concurrency limits and rate limits over all workers of an app."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from cyme.errors import CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
 
-#: The broker has this long for the figures of an app, in seconds.
+#: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0
 
 _Count = Annotated[int, Meta(ge=1, le=AT_ONCE_MAX, description=f"a number from 1 to {AT_ONCE_MAX}")]
@@ -68,7 +68,7 @@ class LimitReply(Struct, frozen=True, kw_only=True):
 class LimitsResource(Resource):
     @operation("List the limits of an app", "GET /{app}/limits", takes=ListParameters)
     def list_limits(self, req: ApiRequest, app: str) -> Sequence[str | LimitReply]:
-        """List them by task or, with ``details``, with their running and waiting tasks."""
+        """List the limits by task or, with ``details``, with their running and waiting tasks."""
         self._service.find.app(app)
         if not req.given["details"]:
             return [each.task for each in self._service.limits.all(app)]

@@ -20,12 +20,13 @@ from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.problems import Refusal
 from cyme.models.access import Caller
 
-#: A failed login is answered after so long, in seconds; beyond so many at a time at once.
+#: A failed login is answered after this delay, in seconds. If ``DELAYED_MAX`` are already delayed,
+#: it is answered at once.
 _DELAY_S = 0.5
 DELAYED_MAX = 50
 
-#: Of one token so many logins and logouts are told of at once, and then so many a second: nobody
-#: pushes what others did out of the journal.
+#: Rate limit for the login and logout events of one token: the burst size, and events per second.
+#: It keeps one user from pushing the events of others out of the journal.
 _TOLD_AT_ONCE_MAX = 20
 _TOLD_PER_S = 1 / 60
 _NAMES_MAX = 2_000
@@ -34,17 +35,17 @@ _TOKEN_CHARS_MAX = 512
 
 
 class SessionParameters(msgspec.Struct, frozen=True):
-    """What opens a session."""
+    """The token that opens a session."""
 
     token: Annotated[str, msgspec.Meta(description="a token of this branch")]
 
 
 class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Who uses the page, on which branch.
+    """The user of the page, and the branch that serves it.
 
-    ``name`` is the name of the token, or ``local`` on a branch that is ``open``, which needs no
-    login. Requests that change something show ``csrf`` in ``X-CSRF-Token``; it is empty without a
-    session, where none is needed.
+    ``name`` is the name of the token, or ``local`` on an ``open`` branch, which needs no login.
+    Requests that change something must send ``csrf`` in ``X-CSRF-Token``. Without a session it is
+    empty and not needed.
     """
 
     name: str
@@ -59,9 +60,9 @@ class SessionReply(msgspec.Struct, frozen=True, kw_only=True):
 class LoginResource(Resource):
     """Logging in and out.
 
-    A failed login costs its sender time and nobody else: whoever shows a good token is let in at
-    once, however many others fail beside it from the same address. A token is 256 bits of chance,
-    so the delay is there to keep the noise down and not because anyone could guess.
+    A failed login delays only its sender. A valid token is accepted at once, however many logins
+    fail from the same address. A token has 256 random bits and cannot be guessed, so the delay only
+    reduces noise.
     """
 
     def __init__(self, service: Controller, authenticator: Authenticator) -> None:
@@ -122,7 +123,7 @@ class LoginResource(Resource):
         )
 
     def _refuse(self, env: Mapping[str, Any]) -> NoReturn:
-        """Refuse a login after a while, or at once where too many fail at this moment."""
+        """Refuse a login after a delay, or at once if too many are being delayed."""
         self._authenticator.count_unknown(env)
         if self._delayed >= DELAYED_MAX:
             raise Refusal(

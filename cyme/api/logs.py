@@ -20,7 +20,7 @@ from cyme.models.worker_log import LINES_MAX, LogCursor, LogPosition
 
 MEDIA_TYPE = "text/plain; charset=utf-8"
 
-#: Lines that are shown where nobody says how many.
+#: The default number of lines.
 LINES = 100
 
 
@@ -35,7 +35,7 @@ Cursor = Annotated[
 
 
 class LogParameters(msgspec.Struct, kw_only=True):
-    """Which lines of a log, and whether to go on with those that are written from now on."""
+    """The lines of a log to return, and whether to follow new lines."""
 
     lines: Annotated[int, whole(0, LINES_MAX)] | None = None
     since: Since | None = None
@@ -43,7 +43,7 @@ class LogParameters(msgspec.Struct, kw_only=True):
 
 
 class ChunkParameters(msgspec.Struct, kw_only=True):
-    """Where a chunk begins: behind a cursor, or else as ``lines`` and ``since`` say."""
+    """The start of a chunk: after ``cursor``, or else as ``lines`` and ``since`` select."""
 
     lines: Annotated[int, whole(0, LINES_MAX)] | None = None
     since: Since | None = None
@@ -51,7 +51,7 @@ class ChunkParameters(msgspec.Struct, kw_only=True):
 
 
 class ChunkReply(msgspec.Struct, frozen=True):
-    """Whole lines of a log. ``has_more`` is true if more lines stand behind the cursor already."""
+    """Whole lines of a log. ``has_more`` is true if more lines already follow the cursor."""
 
     text: str
     cursor: str
@@ -68,7 +68,7 @@ class LogsResource(Resource):
     )
     def read_log(self, req: ApiRequest, name: str, app: str | None = None) -> None:
         req.resp.content_type = MEDIA_TYPE
-        # nginx would gather what is to be seen at once.
+        # Without this header, nginx would buffer the stream.
         req.resp.set_header("X-Accel-Buffering", "no")
         if req.method == "HEAD":
             self._service.find.instance(name, app)
@@ -111,7 +111,7 @@ class LogsResource(Resource):
         secrets: set[str] = set()
 
         def masked(lines: bytes) -> bytes:
-            # The secrets may change, and the instance may go, while its log is followed.
+            # The secrets may change, and the instance may be deleted, while its log is followed.
             with suppress(NotFound):
                 secrets.update(find.effective(find.instance(name)).secrets)
             return masked_text(lines.decode(errors="replace"), secrets).encode()
@@ -135,7 +135,7 @@ def _cursor_of(text: str) -> LogCursor:
 
 
 class _LogStream:
-    """What is read of a log, until it has to end; the server closes it, begun or not."""
+    """Streams a log until it must end. The server closes it, even if it was never iterated."""
 
     def __init__(
         self, reading: LogReading, shown: Callable[[bytes], bytes], is_over: Callable[[], bool]

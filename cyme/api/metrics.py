@@ -1,4 +1,4 @@
-"""Metrics: what Prometheus scrapes, and a dashboard for Grafana that shows it."""
+"""The metrics for Prometheus, and a Grafana dashboard that shows them."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 TEXT_FORMAT = "text/plain; version=0.0.4; charset=utf-8"
 
-#: Upper ends of the durations of requests that are counted together, in seconds.
+#: Upper bounds of the histogram buckets for request durations, in seconds.
 BOUNDS_S = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 
 _METHODS = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"})
@@ -41,7 +41,7 @@ class MetricsResource:
 
     @operation("Show the metrics of a branch", "GET /metrics", content={TEXT_FORMAT: str})
     def show_metrics(self, req: ApiRequest) -> None:
-        """Answer in Prometheus's text format, or as OpenMetrics where that is asked for."""
+        """Answer in Prometheus's text format, or as OpenMetrics if the client asks for that."""
         choose_encoder = late_import("prometheus_client").exposition.choose_encoder
         encoder, req.resp.content_type = choose_encoder(req.get_header("Accept") or "")
         req.resp.data = encoder(self._registry)
@@ -52,9 +52,9 @@ class MetricsResource:
 
 
 class Meter:
-    """Middleware that counts requests and how long it took until the answer began.
+    """Middleware that counts requests and measures the time until the response begins.
 
-    They are told apart by route, never by path, which callers choose.
+    Requests are grouped by route and never by path, because callers can choose any path.
     """
 
     def __init__(self) -> None:
@@ -68,7 +68,7 @@ class Meter:
     def process_response(
         self, req: ApiRequest, resp: falcon.Response, resource: object, req_succeeded: bool
     ) -> None:
-        route = req.uri_template or "none"  # it leads nowhere, or was turned away before
+        route = req.uri_template or "none"  # no route matched, or refused before routing
         method = req.method if req.method in _METHODS else OTHER
         self.requests[route, method, resp.status_code] += 1
         if route not in self.durations:

@@ -1,4 +1,4 @@
-"""The description of the API (OpenAPI 3.1), from the operations and types that serve it."""
+"""Generates the OpenAPI 3.1 document from the API's operations and types."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _RELEASED_NAMES = {"TimedStopParameters.stop_timeout": "StopParameters.stop_time
 _NAME_IN_PATH = re.compile(r"{(\w+)(?::\w+)?}")
 _FORM = "application/x-www-form-urlencoded"
 
-#: OpenAPI has no place for them: its verbs are those of RFC 7231 without CONNECT.
+#: Verbs that the document omits. OpenAPI has no CONNECT, and HEAD mirrors GET.
 _VERBS_NOT_DESCRIBED = frozenset({"connect", "head"})
 
 _STATUSES = {
@@ -31,7 +31,7 @@ _STATUSES = {
 
 
 class DescriptionResource:
-    """Serves the description of some routes; it is made at the first request for it, and once."""
+    """Serves the OpenAPI document of some routes. It is generated once, at the first request."""
 
     def __init__(self, routes: Sequence[Route]) -> None:
         self._routes = routes
@@ -80,7 +80,7 @@ def describe(routes: Sequence[Route]) -> dict[str, Any]:
 
 
 class _Schemas:
-    """JSON schemas of everything that requests take and answers give."""
+    """The JSON schemas of all parameters and replies."""
 
     def __init__(self, operations: Sequence[Operation]) -> None:
         taken = {each.takes.type: each.takes for each in operations if each.takes}
@@ -90,7 +90,7 @@ class _Schemas:
             types, ref_template="#/components/schemas/{name}"
         )
         self._by_type = {repr(each): schema for each, schema in zip(types, found, strict=True)}
-        #: The parameters in queries, under the names of their types and their own.
+        #: The query parameters, keyed by ``Struct.field``.
         self.parameters: dict[str, Any] = {}
         for kind, parameters in taken.items():
             for name, schema in self.components[kind.__name__]["properties"].items():
@@ -105,7 +105,7 @@ class _Schemas:
                 self.parameters[_parameter_name(kind, name)] = entry
 
     def content(self, types: Mapping[str, Any]) -> dict[str, Any]:
-        """Return what OpenAPI says of a body whose types are given by media type."""
+        """Return the OpenAPI ``content`` object for a body's types, given by media type."""
         return {media: {"schema": self._by_type[repr(each)]} for media, each in types.items()}
 
 

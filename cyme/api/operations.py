@@ -1,4 +1,4 @@
-"""What the API does: each operation is said once, above the method that performs it.
+"""Declares the API's operations, each once, above the method that performs it.
 
 A resource is a class with a method for each of its operations::
 
@@ -10,8 +10,8 @@ A resource is a class with a method for each of its operations::
             self._service.tokens.revoke(branch, name, force=req.given["force"], ...)
             return Ok()
 
-Its routes, the checks of role and parameters and its part of ``/openapi.json`` are made of that.
-``cyme.api.app`` lists the resources.
+The routes, the role and parameter checks, and ``/openapi.json`` are generated from these
+declarations. ``cyme.api.app`` lists the resources.
 """
 
 from __future__ import annotations
@@ -39,20 +39,20 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Record
 
-#: The path segment that makes a write asynchronous, and what stands for it in a route.
+#: The path segment that makes a write asynchronous, and its notation in a route.
 ASYNC_SEGMENT = "!"
 _MAY_BE_ASYNC = f"[/{ASYNC_SEGMENT}]"
 
-#: What stands for a slash within a name while a path is taken apart: it divides nothing.
+#: Placeholder for an escaped slash in a name, so that routing does not split the path there.
 SLASH_IN_NAME = "\0"
 
-#: Writes and calls of workers are given up after so long, in seconds.
+#: Timeout for writes and for calls to workers, in seconds.
 CALL_TIMEOUT_S = 15.0
 
-#: Segments of the path of what is in an app; that of a consumer is longer, as it is in an instance.
+#: Number of path segments of an object in an app. A consumer has more, as it is in an instance.
 _IN_APP = 3
 
-#: The verbs that a route answers to.
+#: The HTTP methods that each verb of a route accepts.
 _VERBS = {
     "GET": ("get", "head"),
     "PUT": ("put", "post"),
@@ -66,22 +66,22 @@ Responder = Callable[..., Any]
 
 
 class CallContext(TypedDict):
-    """What use cases are told that may ask other branches, workers and brokers."""
+    """The arguments for use cases that may call other branches, workers or brokers."""
 
     caller: Caller
     timeout_s: float
 
 
 class ApiRequest(falcon.Request):
-    """A request, with what was found out about it before its responder runs.
+    """A request, with the attributes that are set before its responder runs.
 
     Attributes:
-        caller_of: Returns who makes a request of such an environment, or raises; not set on
-            public routes, as ``caller``.
-        resp: Its response, for all but the status 200 and the body that the responder returns.
-        given: Its parameters by name, checked, with defaults.
-        is_async: Whether the answer is desired before the work is done.
-        came_at: When it came, by ``time.perf_counter``.
+        caller_of: Returns the caller of a WSGI environment, or raises. Like ``caller``, it is not
+            set on public routes.
+        resp: The response, for setting headers or another status. The responder returns the body.
+        given: The validated parameters by name, with defaults.
+        is_async: Whether the client wants the answer before the work is done.
+        came_at: The arrival time, from ``time.perf_counter``.
     """
 
     caller: Caller
@@ -94,19 +94,19 @@ class ApiRequest(falcon.Request):
     def __init__(self, env: dict[str, Any], options: falcon.RequestOptions | None = None) -> None:
         super().__init__(env, options)
         path = str(env.get("RAW_URI", "")).partition("?")[0]
-        if "%2f" in path.lower():  # which ``PATH_INFO`` does not tell from a slash
+        if "%2f" in path.lower():  # ``PATH_INFO`` does not distinguish it from a slash
             marked = re.sub("(?i)%2f", "%00", path.removesuffix("/"))
             self.path = unquote_to_bytes(marked.encode("latin-1")).decode(errors="replace")
 
     @property
     def call(self) -> CallContext:
-        """Who asks, and how long it may take."""
+        """The caller and the timeout, as keyword arguments for a use case."""
         return CallContext(caller=self.caller, timeout_s=CALL_TIMEOUT_S)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Operation:
-    """What ``operation`` was told, defaults included."""
+    """The arguments of ``operation``, with their defaults applied."""
 
     summary: str
     routes: tuple[str, ...]
@@ -126,7 +126,7 @@ class Operation:
         }
 
     def places(self) -> Iterator[tuple[str, str]]:
-        """Return every path and verb, in lower case, that it answers to."""
+        """Yield every path and lower-case verb that the operation serves."""
         for route in self.routes:
             verb, _, path = route.partition(" ")
             for segment in ("", f"/{ASYNC_SEGMENT}"):
@@ -147,20 +147,19 @@ def operation(
 ) -> Callable[[Responder], Responder]:
     """Make a method of a resource the responder of an operation.
 
-    It is called with the request and the names in the path, once the caller may do it and the
-    parameters are good. What it returns is the body of the answer, as JSON.
+    The method is called with the request and the names in the path, after the caller's role and the
+    parameters have been checked. Its return value is the JSON body of the response.
 
     Args:
-        summary: What it does, as an order: 'List the apps'.
-        routes: Where, as ``PUT /{app}``. GET answers to HEAD too, PUT to POST, and ANY to every
-            verb. ``[/!]`` stands where ``!`` makes the operation asynchronous.
-        role: The least role that may do it; if not given, viewers GET and operators do the rest.
-        is_public: Whether everybody may, without a token.
-        takes: Its parameters; None where the query and the body are not parameters.
-        statuses: The statuses of success, the usual one first, but for the 202 of what is
-            asynchronous.
-        headers: Request headers that it reads, each with what it means.
-        content: Types of the answer by media type, where it is not only JSON as annotated.
+        summary: The operation in the imperative: 'List the apps'.
+        routes: Verbs and paths, such as ``PUT /{app}``. GET also accepts HEAD, PUT also accepts
+            POST, and ANY accepts every verb. ``[/!]`` marks where ``!`` makes it asynchronous.
+        role: The minimum role. The default is viewer for GET, and operator for other verbs.
+        is_public: Whether the operation needs no token.
+        takes: The struct of its parameters; None if the query and the body are not parameters.
+        statuses: The success statuses, the usual one first, without the 202 of asynchronous writes.
+        headers: The request headers that it reads, each with a description.
+        content: The response types by media type, if they differ from the annotated JSON type.
     """
     least = role or (Role.VIEWER if routes[0].startswith("GET ") else Role.OPERATOR)
     may_be_async = any(_MAY_BE_ASYNC in route for route in routes)
@@ -206,7 +205,7 @@ def operation(
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """A path and what is done there, by verbs in lower case; one with ``!`` is another path."""
+    """A path and its operations by lower-case verb. A path with ``!`` is a separate route."""
 
     template: str
     operations: dict[str, Operation] = field(default_factory=dict)
@@ -214,11 +213,11 @@ class Route:
 
     @property
     def is_async(self) -> bool:
-        """Whether everything there is asynchronous."""
+        """Whether the path makes all its operations asynchronous."""
         return ASYNC_SEGMENT in self.template
 
     def add_to(self, app: falcon.App[Any, Any]) -> None:
-        """Serve it, with ``instance`` for ``instances`` too."""
+        """Add the route to a falcon app, with ``instance`` as an alias of ``instances``."""
         resource = SimpleNamespace(**{f"on_{verb}": do for verb, do in self.responders.items()})
         other = self.template.replace("/{app}/instances", "/{app}/instance")
         for template in dict.fromkeys((self.template, other)):
@@ -226,7 +225,7 @@ class Route:
 
 
 def routes_of(*resources: object) -> list[Route]:
-    """Return what the operations of some resources serve."""
+    """Return the routes of the operations of some resources."""
     routes: dict[str, Route] = {}
     for resource in resources:
         for name, method in vars(type(resource)).items():
@@ -240,7 +239,7 @@ def routes_of(*resources: object) -> list[Route]:
 
 
 class Resource:
-    """Answers by the use cases of a branch."""
+    """The base class of resources, which answer by calling the branch's use cases."""
 
     def __init__(self, service: Controller) -> None:
         self._service = service
@@ -254,12 +253,12 @@ class Resource:
         check: Callable[[], object] | None = None,
         timeout_s: float = CALL_TIMEOUT_S,
     ) -> T:
-        """Return what ``write`` does; if the client does not wait, answer 202 and do it later.
+        """Return the result of ``write``. For an asynchronous request, answer 202 and write later.
 
-        What it raises then is only logged, so ``check`` is to raise at once all that is known
-        before; a deletion needs none, as what is not there is as good as deleted. Conditions of the
-        request are about the record that ``find`` returns. What is written stands at ``path``: an
-        app, or something in it.
+        An error of a later write is only logged, so ``check`` must raise every error that can be
+        known in advance. A deletion needs no check, because a missing object is as good as deleted.
+        The request's conditions apply to the record that ``find`` returns. ``path`` has the path
+        segments of the written object, which is an app or an object in an app.
         """
         write = functools.partial(write, caller=req.caller, timeout_s=timeout_s)
         if find is not None:
@@ -280,7 +279,7 @@ class Resource:
 
 
 def accepted(*path: str, is_gone: bool = False) -> falcon.HTTPStatus:
-    """Return what answers 202 when it is raised, with what is known already."""
+    """Return the 202 response to raise, with the names that are already known."""
     body = {"name": path[-1], "app": path[0]}
     if len(path) > _IN_APP:
         body["instance"] = path[2]

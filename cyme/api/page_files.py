@@ -1,7 +1,7 @@
-"""The files of the page, read once from the package ``cyme.admin``, and how they are served.
+"""Serves the files of the page, which are read once from the package ``cyme.admin``.
 
-The page names them by a path with the digest of all of them. So a browser keeps them without
-asking again, and takes all of them anew from another version.
+The page refers to them by a path that contains a digest of all files. So a browser caches them
+without revalidating, and loads them all again when the version changes.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ INDEX = "index.html"
 STYLES = "css/page.css"
 _IMPORT = re.compile(rb'^@import "([\w-]+\.css)";$', re.MULTILINE)
 
-#: Only what has a type here is served.
+#: Only files with these suffixes are served.
 _TYPES = {
     ".html": "text/html; charset=utf-8",
     ".css": "text/css; charset=utf-8",
@@ -38,7 +38,7 @@ _TYPES = {
     ".svg": "image/svg+xml",
 }
 
-#: The page's files may load and do with files and data of this branch, and nothing else.
+#: The page may load files and data only from this branch.
 _HEADERS = {
     "content-security-policy": (
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; "
@@ -50,7 +50,8 @@ _HEADERS = {
     "vary": "accept-encoding",
 }
 
-#: A script or style sheet is no document, and the page loads dozens: each header counts.
+#: Scripts and style sheets need fewer headers than a document. The page loads dozens, so every
+#: header counts.
 _HEADERS_OF_PARTS = {
     "content-security-policy": "default-src 'none'; script-src 'self'",
     "cache-control": "max-age=31536000, immutable",
@@ -75,7 +76,7 @@ class PageFile:
 def page_files() -> Mapping[str, PageFile]:
     """Return the page's files by their path below ``/admin/static/``, with the digest and without.
 
-    A path that a client names is only ever looked up here, so it can reach nothing else.
+    A client's path is only looked up in this mapping, so it cannot reach any other file.
     """
     room = Path(str(resources.files("cyme.admin")))
     files = {
@@ -103,13 +104,13 @@ class PageResource:
         self._files = page_files()
 
     def on_get(self, req: ApiRequest, resp: falcon.Response, screen: str = "") -> None:
-        """Answer with the page, whatever the screen: the page itself tells them apart."""
+        """Answer with the same page for every screen. The page does its own routing."""
         self.on_get_static(req, resp, INDEX)
 
     def on_get_static(self, req: ApiRequest, resp: falcon.Response, path: str) -> None:
         """Answer with one of the page's files.
 
-        A page that was opened before an upgrade still names them by the digest of that time.
+        A page that was opened before an upgrade still requests them with the old digest.
         """
         without_digest = path.partition("/")[2]
         file = self._files.get(path) or self._files.get(without_digest)
@@ -132,14 +133,14 @@ class PageResource:
 
 
 def is_page(path: str) -> bool:
-    """Tell whether a path belongs to the page, whose files need no token."""
+    """Return whether a path belongs to the page, whose files need no token."""
     return path == ROOT or path.startswith(f"{ROOT}/")
 
 
 def is_visit(req: ApiRequest) -> bool:
-    """Tell whether a browser opens the page itself, maybe by a link on another site.
+    """Return whether a browser is navigating to the page, possibly from another site.
 
-    The files hold no secret and do nothing before their own requests are let in.
+    That is safe: the files contain no secrets, and the page's own requests are checked separately.
     """
     return (
         req.method in {"GET", "HEAD"}

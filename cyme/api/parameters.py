@@ -1,7 +1,7 @@
-"""Parameters of a request, from its query, its form and its JSON body, as values of one type.
+"""Parses a request's parameters from its query, its form and its JSON body.
 
-They may come in any of the three, and in all of them together as long as they agree. Whatever
-is wrong is found in one go, so that the caller learns all of it from one answer.
+A parameter may come in any of the three, and in several of them if the values agree. All faults are
+collected, so that the caller learns of them in one response.
 """
 
 from __future__ import annotations
@@ -26,18 +26,18 @@ from cyme.models.worker_options import raise_faults, suggestion
 
 BODY_BYTES_MAX = 1024 * 1024
 
-#: The same of who shows no token: many of them together shall not fill the branch's memory.
+#: The limit for operations without a token, so that many such requests cannot fill the memory.
 PUBLIC_BODY_BYTES_MAX = 4 * 1024
 PARAMETERS_MAX = 200
 
-#: So deep a value may be nested, and so many characters of an unknown name are told.
+#: Maximum nesting depth of a value, and the characters of an unknown name that an error quotes.
 _DEPTH_MAX = 32
 _NAME_CHARS_TOLD = 64
 
 #: A zero byte, and one half of a surrogate pair, which JSON can escape and no encoding can write.
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")
 
-#: The end of a moment whose ``+`` was not escaped in a query, where it means a blank.
+#: The end of a timestamp whose ``+`` was not escaped in a query, and so became a space.
 _PLUS_LOST = re.compile(r"(:\d\d(?:\.\d+)?) (\d\d:?\d\d)\Z", re.ASCII)
 
 _FORM = "application/x-www-form-urlencoded"
@@ -50,7 +50,7 @@ class Parameters:
     def __init__(self, of: type[msgspec.Struct]) -> None:
         self.type = of
 
-    # Reading a type's annotations is slow, and most kinds of requests never come.
+    # Lazy, because reading a type's annotations is slow and most operations are never called.
     @cached_property
     def _fields(self) -> tuple[msgspec.structs.FieldInfo, ...]:
         return msgspec.structs.fields(self.type)
@@ -72,10 +72,10 @@ class Parameters:
         }
 
     def accept(self, given: Iterable[tuple[str, object]]) -> dict[str, Any]:
-        """Return what was given under its proper names, with values of the proper types.
+        """Validate parameters, and return them under their canonical names with converted values.
 
-        Defaults are added; a parameter whose default is None is left out where it was not given.
-        Values are texts from a query or form, JSON types else.
+        Defaults are added, but an omitted parameter whose default is None is left out. The given
+        values are texts from a query or a form, or else JSON values.
         """
         accepted: dict[str, Any] = {}
         faults: list[Fault] = []
@@ -108,11 +108,11 @@ class Parameters:
 
 
 class _Wrong(Exception):
-    """Why a parameter is not accepted, after its name."""
+    """The reason why a parameter is refused, worded to follow its name."""
 
 
 class Rule:
-    """What one parameter may be; ``wanted`` completes 'it must be ...'."""
+    """The allowed values of one parameter; ``wanted`` completes 'it must be ...'."""
 
     def __init__(self, field: msgspec.structs.FieldInfo) -> None:
         self.name = field.encode_name
@@ -129,7 +129,7 @@ class Rule:
         self._read = next((extra["read"] for extra in extras if extra), None)
 
     def convert(self, value: object) -> object:
-        """Return the value in its proper type, None where it resets the parameter."""
+        """Return the value converted to its type; None if it resets the parameter."""
         if value is None or value == "":
             if self._is_nullable:
                 return None
@@ -142,7 +142,7 @@ class Rule:
             if isinstance(value, str) and _PLUS_LOST.search(value):
                 return self.convert(_PLUS_LOST.sub(r"\1+\2", value))
             if isinstance(value, str) and value.strip() not in {"", value}:
-                return self.convert(value.strip())  # as a line of a file from Windows ends
+                return self.convert(value.strip())  # such as a line ending from a Windows file
             raise _Wrong(f"must be {self.wanted}") from None
         _check_whole(box.value)
         return box.value
@@ -165,7 +165,7 @@ class Rule:
 
 
 def given_parameters(req: falcon.Request, bytes_max: int) -> list[tuple[str, object]]:
-    """Return the names and values of a request's parameters, in the order of their coming."""
+    """Return the names and values of a request's parameters, in the order they were sent."""
     given = _pairs("query", req.query_string) if req.query_string else []
     body = read_body(req, bytes_max)
     if body:
@@ -191,7 +191,7 @@ def read_body(req: falcon.Request, bytes_max: int) -> bytes:
 
 
 def parse_json(text: str | bytes) -> object:
-    """Return the value of a JSON text, in which no object has a name twice."""
+    """Parse JSON. Refuse an object that has one key with different values."""
     try:
         value: object = json.loads(
             text, object_pairs_hook=_object_without_doubles, parse_constant=_refuse_constant
@@ -260,7 +260,7 @@ def _unwrapped(info: schema.Type) -> schema.Type:
 
 
 def _description(of: Any) -> str:
-    """Return the description in a type's annotation, however deep it stands."""
+    """Return the description in a type's annotation, at any depth."""
     for note in getattr(of, "__metadata__", ()):
         if isinstance(note, msgspec.Meta) and note.description:
             return str(note.description)

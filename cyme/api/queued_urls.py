@@ -1,7 +1,7 @@
 """Any verb on ``/<app>/queue/<queue>/<url>`` queues a request of that verb to that URL.
 
-The URL reaches the worker as it came, byte for byte. WSGI's ``PATH_INFO`` is unquoted, and what was
-quoted cannot be told any more; so it is cut out of the request's own target, ``RAW_URI``.
+The URL reaches the worker unchanged, byte for byte. WSGI's ``PATH_INFO`` is already unquoted, which
+loses information, so the URL is taken from the raw request target, ``RAW_URI``.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ from cyme.api.replies import path_of
 from cyme.errors import InvalidRequest, Remedy
 from cyme.models.tasks import SendOptions, WebhookRequest
 
-#: A queued URL may carry a body of so many bytes.
+#: Maximum size of the body of a queued URL, in bytes.
 QUEUED_BODY_BYTES_MAX = 8 * 1024 * 1024
 
 _SEGMENTS_BEFORE = 4
 _DAY = timedelta(days=1)
 
-#: Everything that a URL may contain as it is, and what clients leave as it is all the same.
+#: The characters that a URL may contain unescaped, and also those that clients leave unescaped.
 _URL_SAFE = "".join(chr(code) for code in range(0x21, 0x7F) if chr(code) not in '"<>\\^`{|}#')
 _URL_KEPT = _URL_SAFE + '"<>\\^`{|}'
 
@@ -37,7 +37,7 @@ Timeout = Annotated[
 
 
 class SendHeaders(msgspec.Struct, kw_only=True):
-    """How a queued URL is requested; headers, so that the target's own query stays its own."""
+    """The options of a queued URL. They are headers, because the query belongs to the target."""
 
     countdown: Delay | None = field(default=None, name="X-Cyme-Countdown")
     eta: Moment | None = field(default=None, name="X-Cyme-Eta")
@@ -77,7 +77,7 @@ class QueuedUrlsResource(Resource):
             if key.startswith("HTTP_X_CYME_")
         )
         options = _send_options(given)
-        # Before the body is read, which may be long.
+        # Check the queue before reading the body, which may be large.
         self._service.find.destination(app, queue)
         more = {"timeout_s": given.get("X-Cyme-Timeout"), "retries": given.get("X-Cyme-Retries")}
         request = WebhookRequest(
@@ -96,8 +96,8 @@ class QueuedUrlsResource(Resource):
 def target_of(env: Mapping[str, Any], app: str, queue: str) -> str:
     """Return the URL to queue through an app's queue, from the WSGI environment.
 
-    Clients and proxies fold ``//`` into ``/``, and careful ones encode the whole URL; both are
-    understood, since neither can mean anything else.
+    Some clients and proxies collapse ``//`` into ``/``, and others encode the whole URL. Both forms
+    are accepted, because neither is ambiguous.
     """
     path, mark, query = str(env["RAW_URI"]).partition("?")
     if not mark and env["QUERY_STRING"]:
@@ -147,7 +147,7 @@ def _send_options(given: Mapping[str, Any]) -> SendOptions:
 
 
 def _in_utc(header: str, moment: datetime) -> datetime:
-    """Return the moment in UTC if the calendar holds it in every time zone, a worker's too."""
+    """Convert a time to UTC. Refuse a time that would overflow in a worker's time zone."""
     try:
         in_utc = moment.astimezone(UTC)
         _ = in_utc - _DAY, in_utc + _DAY

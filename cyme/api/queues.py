@@ -1,4 +1,4 @@
-"""Queues: their declarations, and what waits in them."""
+"""Queues: their declarations and their waiting tasks."""
 
 from __future__ import annotations
 
@@ -24,27 +24,27 @@ from cyme.errors import InvalidRequest
 from cyme.models.application import Declaration
 from cyme.models.records import Queue
 
-#: A broker that is asked at this moment has so long to answer, in seconds.
+#: Timeout for a live query to a broker, in seconds.
 STATS_TIMEOUT_S = 5.0
 
-#: Tasks of a queue that are listed at a time.
+#: Maximum number of waiting tasks in one list.
 WAITING_MAX = 100
 
 
 class NewQueueParameters(QueueParameters, kw_only=True):  # type: ignore[misc, call-arg]
-    """The same, and the name."""
+    """A queue declaration, and its name."""
 
     name: Name
 
 
 class NamedDeletionParameters(DeletionParameters, kw_only=True):
-    """The same, and what is deleted; the name is needed, nothing is deleted without."""
+    """The queue to delete. Without ``name``, nothing is deleted."""
 
     name: Name | None = None
 
 
 class PurgeParameters(msgspec.Struct, kw_only=True):
-    """How many messages the caller thinks that there are."""
+    """The number of messages that the caller expects in the queue."""
 
     expect: Annotated[
         int,
@@ -76,7 +76,7 @@ class WaitingTaskReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class QueueReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A queue declaration; null is what its maker left to the default."""
+    """A queue declaration. A null field has its default."""
 
     name: str
     exchange: str | None
@@ -86,7 +86,7 @@ class QueueReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListedQueueReply(QueueReply, frozen=True, kw_only=True):
-    """A queue declaration among those of several apps."""
+    """A queue declaration with its app, for lists that span several apps."""
 
     app: str
 
@@ -111,7 +111,7 @@ class QueuesResource(Resource):
 
     @operation("List the queues of all apps", "GET /queues", takes=ListParameters)
     def list_all(self, req: ApiRequest) -> Sequence[ListedQueueReply]:
-        """List them in full always, as a name alone would not tell the app."""
+        """List the queues, always in full, because a name alone does not identify the app."""
         return self._listed(None)
 
     @operation("Show a queue", "GET /{app}/queues/{name}", statuses=(200, 304))
@@ -167,7 +167,7 @@ class QueuesResource(Resource):
 
     @operation("Show the statistics of a queue", "GET /{app}/queues/{name}/stats")
     def show_stats(self, req: ApiRequest, app: str, name: str) -> QueueVitalsReply:
-        """Ask the broker of a queue what waits in it."""
+        """Ask the broker for the current figures of a queue."""
         vitals = self._service.vitals.queue(app, name, timeout_s=STATS_TIMEOUT_S)
         return reply(QueueVitalsReply, vitals)
 
@@ -177,9 +177,9 @@ class QueuesResource(Resource):
         takes=WaitingParameters,
     )
     def list_waiting(self, req: ApiRequest, app: str, name: str) -> Sequence[WaitingTaskReply]:
-        """List the first of them in their order; nothing about them changes.
+        """List the first waiting tasks in order, without changing them.
 
-        RabbitMQ shows no task without that, so it is refused there.
+        RabbitMQ cannot show a message without changing it, so the request is refused there.
         """
         waiting = self._service.vitals.waiting_tasks
         count, caller = req.given["limit"], req.caller
@@ -192,7 +192,7 @@ class QueuesResource(Resource):
         takes=PurgeParameters,
     )
     def purge_queue(self, req: ApiRequest, app: str, name: str) -> Purged:
-        """Purge a queue, unless it holds many more messages than the caller expects."""
+        """Purge a queue, unless it has many more messages than the caller expects."""
         purge = self._service.vitals.purge_queue
         return Purged(purge(app, name, expect=req.given["expect"], **req.call))
 

@@ -1,4 +1,4 @@
-"""Releases of an app: deploy, look at them, and go back."""
+"""Releases of an app: deploy, list, and roll back."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class ChangeReply(Struct, frozen=True):
 
 
 class ReleaseReply(Struct, frozen=True, kw_only=True):
-    """A release: what it changes, who started it, and how it goes.
+    """A release: what it changes, who started it, and its progress.
 
     ``updated`` counts the app's instances that the release has reached. ``passed`` is true once
     the first worker has passed. ``way_back`` says what going back restores, and ``can_go_back``
@@ -161,7 +161,7 @@ class ReleasesResource(Resource):
         statuses=(202, 200),
     )
     def roll_back(self, req: ApiRequest, app: str) -> ReleaseReply:
-        """Take back the release that is under way, or undo the last one with a new release."""
+        """Revert the release in progress, or undo the last one with a new release."""
         part = req.given.get("at_a_time")
         release = self._service.releases.roll_back(
             app,

@@ -1,4 +1,4 @@
-"""What answers are made of."""
+"""Shared types and helpers for building responses."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ Reply = TypeVar("Reply", bound=msgspec.Struct)
 
 encode = msgspec.json.Encoder().encode
 
-#: What a long list shows is put together in turns of so many, so that nobody waits for all of it.
+#: While building a long list, yield to other greenlets after this many records.
 RECORDS_A_TURN = 50
 
-#: A turn of the others lasts so long at least, in seconds. It is a time over 0: greenlets that only
-#: give way run on before the event loop looks at its sockets.
+#: The length of that pause, in seconds. It must be over 0: after ``sleep(0)``, a greenlet runs
+#: again before the event loop polls its sockets.
 TURN_S = 0.0005
 
 
 class Figures(msgspec.Struct, frozen=True, kw_only=True):
-    """A reply whose figures are rounded; more digits than these say nothing."""
+    """A reply whose floats are rounded to three decimals. More digits would be noise."""
 
     def __post_init__(self) -> None:
         for name in self.__struct_fields__:
@@ -36,30 +36,30 @@ class Figures(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TasksReply(msgspec.Struct, frozen=True):
-    """What a worker runs: how many tasks, and for how long the first of them has."""
+    """The number of tasks that a worker runs, and the runtime of the oldest."""
 
     running: int
     longest_s: float
 
 
 class Ok(msgspec.Struct, frozen=True):
-    """It is done; ``tasks`` are those that a worker finishes first, if it runs any."""
+    """Success. ``tasks`` describes the tasks that a worker must finish first, if any."""
 
     ok: str = "ok"
     tasks: TasksReply | msgspec.UnsetType = msgspec.UNSET
 
 
 def ok_with(tasks: RunningTasks | None) -> Ok:
-    """Return that it is done, and what a worker finishes first."""
+    """Return ``Ok`` with the tasks that a worker must finish first."""
     if tasks is None or not tasks.count:
         return Ok()
     return Ok(tasks=TasksReply(tasks.count, round(tasks.longest_s, 1)))
 
 
 def reply(kind: type[Reply], model: object, **others: object) -> Reply:
-    """Return a reply of what a model says under the same names, and of ``others``.
+    """Build a reply from ``others`` and from the model's attributes of the same names.
 
-    That holds for what stands in the model, too. Seconds since 1970 become moments.
+    Nested objects are converted in the same way. Unix times become datetimes.
     """
     if others:
         names = kind.__struct_fields__
@@ -68,7 +68,7 @@ def reply(kind: type[Reply], model: object, **others: object) -> Reply:
 
 
 def created(resp: falcon.Response, location: str) -> None:
-    """Answer with 201 and the path of what was created."""
+    """Answer with 201 and the path of the new object."""
     resp.status = 201
     resp.set_header("Location", location)
 
@@ -79,7 +79,7 @@ def path_of(*segments: str) -> str:
 
 
 def in_turns(items: Iterable[T], a_turn: int = RECORDS_A_TURN) -> Iterator[T]:
-    """Return items one by one, letting others run after every few of them."""
+    """Yield items, and let other greenlets run after every ``a_turn`` of them."""
     for count, item in enumerate(items, start=1):
         yield item
         if count % a_turn == 0:

@@ -1,4 +1,4 @@
-"""Schedules: periodic tasks, when they run next, and how their last runs went."""
+"""Schedules: periodic tasks, their next runs, and the outcomes of their last runs."""
 
 from __future__ import annotations
 
@@ -27,28 +27,28 @@ ScheduleNames = Annotated[
     Meta(max_length=100, description="names like app/schedule, as a list or separated by commas"),
 ]
 
-#: What parameters are called, and how they are stored.
+#: The fields of ``Schedule`` for the parameters that are stored under another name.
 _STORED = {"every": "every_s", "expires": "expires_s"}
 
 
 class ScheduleListParameters(Struct, kw_only=True):
-    """Which schedules are listed, and whether their runs are worked out and looked up."""
+    """The schedules to list, and whether to include their runs."""
 
     names: ScheduleNames | None = None
     runs: Flag = True
 
 
 class NextRunReply(Struct, frozen=True):
-    """A run to come; ``note`` says what is special about it, such as a change of summer time."""
+    """A future run. ``note`` reports anything unusual, such as a daylight saving time change."""
 
     at: datetime
     note: str
 
 
 class PastRunReply(Struct, frozen=True, kw_only=True):
-    """A run that was due: ``delay_s`` until a worker took it, and how its task went.
+    """A past run: the delay until a worker received it, and the outcome of its task.
 
-    ``state`` is null where no branch heard of the task (any more).
+    ``state`` is null if no branch knows the task, or not any more.
     """
 
     due: datetime
@@ -89,10 +89,10 @@ class ScheduleReply(Struct, frozen=True, kw_only=True):
 
 
 class TakenOverReply(Struct, frozen=True, kw_only=True):
-    """What became of an entry of beat: created, changed, deleted, kept or refused.
+    """The outcome of taking over a beat entry: created, changed, deleted, kept or refused.
 
-    ``missed`` is a run that was due after beat had stopped, and is sent now. ``why`` says why an
-    entry is refused, or why the application sends each of its runs.
+    ``missed`` is a run that was due after beat had stopped, and is sent now. ``why`` explains why
+    an entry is refused, or why the application sends each of its runs.
     """
 
     entry: str
@@ -105,7 +105,7 @@ class TakenOverReply(Struct, frozen=True, kw_only=True):
 class SchedulesResource(Resource):
     @operation("List the schedules of an app", "GET /{app}/schedules", takes=ListParameters)
     def list_schedules(self, req: ApiRequest, app: str) -> Sequence[str | ScheduleReply]:
-        """List them by name or, with ``details``, with the next and the last run of each."""
+        """List schedules by name or, with ``details``, with the next and last run of each."""
         schedules = self._service.schedules.all(app)
         if not req.given["details"]:
             return [each.name for each in schedules]
@@ -117,9 +117,10 @@ class SchedulesResource(Resource):
         takes=ScheduleListParameters,
     )
     def list_all(self, req: ApiRequest) -> Sequence[ScheduleReply]:
-        """List them with the next and the last run of each.
+        """List the schedules with the next and the last run of each.
 
-        That takes seconds for thousands. ``runs=0`` leaves the runs out, ``names`` asks for some.
+        That takes seconds for thousands of schedules. ``runs=0`` leaves the runs out, and ``names``
+        selects schedules.
         """
         schedules = self._service.schedules.all()
         if (names := req.given.get("names")) is not None:
@@ -133,7 +134,7 @@ class SchedulesResource(Resource):
         """Show a schedule with its next and its last five runs."""
         schedule = self._service.schedules.get(app, name)
         last = self._service.schedule_runs.last([schedule])
-        # Its runs change while its version does not, so nobody is told 304.
+        # The runs change while the version does not, so this never answers 304.
         req.resp.set_header("ETag", tag_of(schedule))
         return self._reply(req, schedule, last[app, name])
 
@@ -145,12 +146,12 @@ class SchedulesResource(Resource):
         headers=CONDITIONS,
     )
     def put_schedule(self, req: ApiRequest, app: str, name: str) -> ScheduleReply:
-        """Have a task sent again and again; its runs count from now on."""
+        """Send a task periodically. Its runs count from now."""
         changes = schedule_changes(req.given)
 
         def check() -> None:
             self._service.find.app(app)
-            if "at" not in changes:  # whose zone only the application may know
+            if "at" not in changes:  # its time zone may be known only to the application
                 self._service.dry_run(req.caller).put_schedule(app, name, changes)
 
         written = self._write(
@@ -165,7 +166,7 @@ class SchedulesResource(Resource):
 
     @operation("Delete a schedule", "DELETE /{app}/schedules[/!]/{name}", headers=CONDITIONS)
     def delete_schedule(self, req: ApiRequest, app: str, name: str) -> Ok:
-        """Send no more runs; those that were sent stay."""
+        """Send no more runs. Runs that were already sent are not cancelled."""
         schedules = self._service.schedules
         delete, find = partial(schedules.delete, app, name), partial(schedules.get, app, name)
         self._write(req, delete, app, "schedules", name, find=find)
@@ -177,7 +178,7 @@ class SchedulesResource(Resource):
         takes=DryRunParameters,
     )
     def take_over(self, req: ApiRequest, app: str) -> Sequence[TakenOverReply]:
-        """Send what beat sent for the application, from where it has stopped, and follow it."""
+        """Continue beat's schedule from where beat stopped, and follow its later changes."""
         taken = self._service.beat_schedules.take_over(
             app, dry_run=req.given["dry_run"], caller=req.caller, timeout_s=READ_S
         )
@@ -185,14 +186,14 @@ class SchedulesResource(Resource):
 
     @operation("Run a schedule now", "POST /{app}/schedules/{name}/run", statuses=(202,))
     def run_now(self, req: ApiRequest, app: str, name: str) -> TaskSentReply:
-        """Send the task of a schedule once more; its own runs stay as they are."""
+        """Send the task of a schedule now. Its scheduled runs are not affected."""
         uuid = self._service.schedules.run_now(app, name, **req.call)
         req.resp.set_header("Location", path_of("cluster", "tasks", uuid))
         return TaskSentReply(uuid)
 
     @operation("Pause a schedule", "POST /{app}/schedules/{name}/pause")
     def pause(self, req: ApiRequest, app: str, name: str) -> Ok:
-        """Send no runs until it is resumed; those that are due meanwhile are not made up for."""
+        """Send no runs until it is resumed. Runs that are due meanwhile are skipped."""
         return self._enable(req, app, name, False)
 
     @operation("Resume a schedule", "POST /{app}/schedules/{name}/resume")

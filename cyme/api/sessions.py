@@ -1,13 +1,13 @@
-"""Sessions of the page: what a browser shows in place of a token, once somebody has logged in.
+"""Sessions of the page. After a login, the browser sends a session cookie instead of a token.
 
-The laws:
+Laws:
 
-- A session lives in memory only, in a table that is bounded, and ends by itself: after a while
-  without a request, after a longer while whatever happens, and at once when its token is revoked.
-- The cookie is for this branch alone. Browsers send cookies to every port of a host, so its name
-  tells the branch, or two branches of one machine would end each other's sessions.
-- A request with the cookie that could change something must show the session's second secret in
-  a header, which no form and no other site can make a browser send.
+* Sessions are kept only in memory, in a bounded table. A session ends after an idle time, after a
+  maximum lifetime, and at once when its token is revoked.
+* A cookie is for one branch only. Browsers send cookies to every port of a host, so the cookie's
+  name includes the branch. Otherwise two branches on one machine would end each other's sessions.
+* A request with the cookie that could change something must send the session's CSRF token in a
+  header. No form and no other site can make a browser send that header.
 """
 
 from __future__ import annotations
@@ -24,11 +24,11 @@ from cyme.errors import Forbidden
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller
 
-#: Sessions in all, and of one token; the one that has idled longest gives way.
+#: Maximum number of sessions, in total and for each token. The longest idle session is evicted.
 SESSIONS_MAX = 1000
 SESSIONS_PER_TOKEN_MAX = 20
 
-#: A session ends after so long without a request, and after so long at all, in seconds.
+#: The idle timeout and the maximum lifetime of a session, in seconds.
 IDLE_S_MAX = 8 * 3600.0
 LIFE_S_MAX = 7 * 24 * 3600.0
 
@@ -37,17 +37,17 @@ CSRF_HEADER = "X-CSRF-Token"
 _SECRET_BYTES = 32
 _COOKIES_CHARS_MAX = 8192
 _SAFE_METHODS = frozenset({"GET", "HEAD", "OPTIONS"})
-#: Below this any verb queues a URL, also one that is safe elsewhere.
+#: Below this segment every verb queues a URL, even a verb that is safe elsewhere.
 _QUEUE_SEGMENT = "/queue/"
 
 
-#: Returns whose token it is, None if nobody's.
+#: Returns the caller that a token identifies; None for an unknown token.
 Authenticate = Callable[[str], Caller | None]
 
 
 @dataclass(slots=True)
 class BrowserSession:
-    """Somebody who has logged in; ``csrf`` is the second secret."""
+    """The session of a user who has logged in; ``csrf`` is its CSRF token."""
 
     token: str
     csrf: str
@@ -68,17 +68,17 @@ class Sessions:
         self._authenticate = authenticate
         self._monotonic = monotonic
         self._name = f"cyme-{branch}"
-        #: By the cookie's hash, so that looking one up tells nothing by the time it takes; the
-        #: one that was used least recently first.
+        #: Keyed by the cookie's hash, so that the timing of a lookup reveals nothing. The least
+        #: recently used session comes first.
         self._sessions: OrderedDict[bytes, BrowserSession] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._sessions)
 
     def begin(self, token: str, *, secure: bool) -> tuple[BrowserSession, str]:
-        """Begin a session for a good token; return it and the ``Set-Cookie`` header.
+        """Begin a session for a valid token; return it and the ``Set-Cookie`` header.
 
-        ``secure`` says that the browser came by TLS.
+        ``secure`` is true if the browser connected over TLS.
         """
         self._make_room(token)
         cookie = secrets.token_urlsafe(_SECRET_BYTES)
@@ -88,7 +88,7 @@ class Sessions:
         return session, self._set_cookie(cookie, secure=secure)
 
     def find(self, env: Mapping[str, Any]) -> tuple[BrowserSession, Caller] | None:
-        """Return the session whose cookie a request shows and whose it is, None without one."""
+        """Return the session of a request's cookie and its caller; None if there is none."""
         for digest in self._shown(env):
             session = self._sessions.get(digest)
             if session is None:
@@ -118,14 +118,14 @@ class Sessions:
             self._sessions.popitem(last=False)
 
     def _set_cookie(self, value: str, *, secure: bool) -> str:
-        # The prefix has browsers refuse the cookie from anything but this host by TLS.
+        # With the prefix, browsers accept the cookie only from this host over TLS.
         name = f"__Host-{self._name}" if secure else self._name
         end = "; Secure" if secure else ""
         age = f"Max-Age={int(LIFE_S_MAX) if value else 0}"
         return f"{name}={value}; Path=/; {age}; HttpOnly; SameSite=Strict{end}"
 
     def _shown(self, env: Mapping[str, Any]) -> list[bytes]:
-        """Return the hashes of the cookies of ours that a request shows."""
+        """Return the hashes of this branch's session cookies in a request."""
         header = str(env.get("HTTP_COOKIE", ""))
         if self._name not in header or len(header) > _COOKIES_CHARS_MAX:
             return []
@@ -134,7 +134,7 @@ class Sessions:
             name, _, value = pair.strip().partition("=")
             if value:
                 found.setdefault(name, []).append(_digest(value))
-        # The other one may have been set by whatever serves another port of the host.
+        # A server on another port of the host may have set the cookie without the prefix.
         by_tls = found.get(f"__Host-{self._name}", [])
         if by_tls or env.get("wsgi.url_scheme") == "https":
             return by_tls
@@ -142,7 +142,7 @@ class Sessions:
 
 
 def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
-    """Let a request pass that reads, or that shows the session's second secret."""
+    """Raise ``Forbidden`` unless the request only reads, or has the session's CSRF token."""
     if env.get("REQUEST_METHOD") in _SAFE_METHODS and _QUEUE_SEGMENT not in str(
         env.get("PATH_INFO", "")
     ):
@@ -156,7 +156,7 @@ def check_csrf(session: BrowserSession, env: Mapping[str, Any]) -> None:
 
 
 def is_secure(env: Mapping[str, Any]) -> bool:
-    """Tell whether a browser came by TLS, be it to a proxy in front of the branch."""
+    """Return whether a browser connected over TLS, to the branch or to its reverse proxy."""
     origin = str(env.get("HTTP_ORIGIN", ""))
     return env.get("wsgi.url_scheme") == "https" or origin.startswith("https://")
 

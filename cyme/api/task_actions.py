@@ -1,4 +1,4 @@
-"""What is done with tasks: they are sent, run again, cancelled and limited."""
+"""Actions on tasks: send, retry, cancel and limit."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class SendParameters(Struct, kw_only=True):
 
 
 class RetryParameters(SeenTaskParameters, kw_only=True):
-    """Which failed tasks run again, and how many a second."""
+    """The failed tasks to run again, and how many to send per second."""
 
     limit: Count = SELECTED_MAX
     rate: Annotated[
@@ -46,7 +46,7 @@ class RetryParameters(SeenTaskParameters, kw_only=True):
 
 
 class CancelParameters(Struct, kw_only=True):
-    """Whether a task is ended that runs."""
+    """Whether to end the task if it is running."""
 
     terminate: Flag = False
 
@@ -60,7 +60,7 @@ class CancelAllParameters(TaskFilterParameters, kw_only=True):
 
 
 class LimitParameters(Struct, kw_only=True):
-    """Limits of a task, as Celery has them; null takes one away."""
+    """Celery's limits of a task. Null removes a limit."""
 
     rate_limit: Text | None = None
     time_limit: Seconds | None = None
@@ -74,7 +74,7 @@ class TaskSentReply(Struct, frozen=True):
 
 
 class TaskRetryReply(Struct, frozen=True, kw_only=True):
-    """How it goes to run failed tasks again on one broker; ``not_kept`` is known at its end."""
+    """The progress of a retry on one broker. ``not_kept`` is known only at its end."""
 
     id: str
     branch: str
@@ -98,7 +98,7 @@ class TaskRetryReply(Struct, frozen=True, kw_only=True):
 
 
 class RetriedReply(Struct, frozen=True):
-    """A task or a group that runs again, and how that goes on each broker."""
+    """A task or a group that is retried, and the progress on each broker."""
 
     uuid: str
     retries: Sequence[TaskRetryReply]
@@ -125,7 +125,7 @@ class CancelledReply(Struct, frozen=True, kw_only=True):
 
 
 class TaskTypeReply(Struct, frozen=True, kw_only=True):
-    """A task of an application, and its limits in the ``workers`` that told of it.
+    """A task of an application, and its limits in the ``workers`` that reported it.
 
     ``differing`` names the limits that are not the same in all of them.
     """
@@ -142,7 +142,7 @@ class TaskTypeReply(Struct, frozen=True, kw_only=True):
 class TaskActionsResource(Resource):
     @operation("List the tasks of an application", "GET /{app}/tasks")
     def list_types(self, req: ApiRequest, app: str) -> Sequence[TaskTypeReply]:
-        """List the tasks of an app's application, with their limits as running workers tell."""
+        """List the tasks of an app's application, with the limits that its workers report."""
         tasks = self._service.task_limits.list(app, timeout_s=CALL_TIMEOUT_S)
         return [_task_type(task) for task in tasks]
 
@@ -168,7 +168,7 @@ class TaskActionsResource(Resource):
 
     @operation("Change the limits of a task", "PUT /{app}/tasks/{name}", takes=LimitParameters)
     def limit(self, req: ApiRequest, app: str, name: str) -> TaskTypeReply:
-        """Change limits of a task in the workers that run; it lasts until each restarts."""
+        """Change the limits of a task in the running workers, until each of them restarts."""
         changes = {limit: req.given[limit] for limit in LIMITS if limit in req.given}
         if not changes:
             raise InvalidRequest(f"Name a limit to change: {', '.join(LIMITS)}.")
@@ -190,7 +190,7 @@ class TaskActionsResource(Resource):
         statuses=(202,),
     )
     def retry_all(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
-        """Run all failed tasks again that match, or with ``dry_run`` count them."""
+        """Run all matching failed tasks again, or count them with ``dry_run``."""
         retries = self._service.task_retries.retry_all(
             wanted_tasks(req, self._service),
             rate=req.given["rate"],
@@ -201,7 +201,7 @@ class TaskActionsResource(Resource):
 
     @operation("Stop a retry that is under way", "DELETE /cluster/tasks/retry")
     def stop_retries(self, req: ApiRequest) -> Sequence[TaskRetryReply]:
-        """End all retries that go on; tasks that were not sent yet stay as they are."""
+        """Stop all running retries. Unsent tasks stay at the broker."""
         stopped = self._service.task_retries.stop_all(**req.call)
         return [reply(TaskRetryReply, each) for each in stopped]
 
@@ -218,7 +218,7 @@ class TaskActionsResource(Resource):
         statuses=(200, 202),
     )
     def cancel_all(self, req: ApiRequest) -> CancelledReply:
-        """Cancel all tasks that match and are not over, or with ``dry_run`` count them."""
+        """Cancel all unfinished tasks that match, or count them with ``dry_run``."""
         cancelled = self._service.task_cancelling.cancel_all(
             wanted_tasks(req, self._service),
             terminate=req.given["terminate"],

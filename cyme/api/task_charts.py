@@ -1,4 +1,4 @@
-"""How tasks and queues did over the last hours."""
+"""Statistics of tasks and queues for the last hours."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ChartParameters(Struct, kw_only=True):
 
 
 class TaskFiguresReply(Figures, frozen=True, kw_only=True):
-    """Tasks that ended; how long they ran and waited, added up over ``runs`` and ``waits``."""
+    """Tasks that ended. ``run_s`` and ``wait_s`` are sums over ``runs`` and ``waits`` tasks."""
 
     ended: int
     failed: int
@@ -42,14 +42,14 @@ class TaskFiguresReply(Figures, frozen=True, kw_only=True):
 
 
 class NameFiguresReply(TaskFiguresReply, frozen=True, kw_only=True):
-    """How the tasks of one name did."""
+    """The statistics of the tasks of one name."""
 
     app: str
     name: str
 
 
 class ChartPointReply(TaskFiguresReply, frozen=True, kw_only=True):
-    """One step of a chart; null is what nobody looked at."""
+    """One step of a chart. A figure that was not measured is null."""
 
     at: datetime
     depth: int | None
@@ -57,7 +57,7 @@ class ChartPointReply(TaskFiguresReply, frozen=True, kw_only=True):
 
 
 class RestartReply(Struct, frozen=True, kw_only=True):
-    """When a worker was started anew, and why."""
+    """The time and the reason of a worker's restart."""
 
     at: datetime
     app: str | None
@@ -66,7 +66,7 @@ class RestartReply(Struct, frozen=True, kw_only=True):
 
 
 class ChartReply(Struct, frozen=True, kw_only=True):
-    """The steps, the oldest first; those in which nothing was seen are left out."""
+    """The steps of a chart, the oldest first. Steps without data are left out."""
 
     points: Sequence[ChartPointReply]
     restarts: Sequence[RestartReply]

@@ -31,8 +31,8 @@ class FailureParameters(TaskFilterParameters, kw_only=True):
 class FailureGroupReply(msgspec.Struct, frozen=True, kw_only=True):
     """Tasks that failed with one exception class at one ``place``, which viewers are not shown.
 
-    ``example`` is the id of the latest, and ``message`` its exception. ``failure=<id>`` chooses the
-    group's tasks in the task list and in a retry.
+    ``example`` is the id of the latest task, and ``message`` is its exception. ``failure=<id>``
+    selects the group's tasks in the task list and in a retry.
     """
 
     id: str

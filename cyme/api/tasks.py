@@ -1,4 +1,4 @@
-"""Tasks: what became of them, and what the events of their workers show."""
+"""Tasks: their states and results, and the details from worker events."""
 
 from __future__ import annotations
 
@@ -23,12 +23,12 @@ from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
 
 WAIT_S_MAX = 600.0
 
-#: What viewers are not told of a task.
+#: The fields of a task that viewers cannot see.
 _FOR_OPERATORS = ("traceback", "args", "kwargs")
 
 
 class WaitParameters(msgspec.Struct, kw_only=True):
-    """How long a task is waited for."""
+    """How long to wait for a task."""
 
     timeout: Annotated[
         float,
@@ -39,11 +39,11 @@ class WaitParameters(msgspec.Struct, kw_only=True):
 
 
 class TaskFilterParameters(msgspec.Struct, kw_only=True):
-    """Which tasks; a task must be as every one of these says.
+    """Filters for tasks. A task must match all of them.
 
-    ``since`` and ``until`` are about the latest that was heard of it. With ``arguments``, ``q`` of
-    an operator is also looked for in the recorded arguments: by default when tasks are read, and
-    only on request when they are retried or cancelled.
+    ``since`` and ``until`` apply to the task's latest event. With ``arguments``, an operator's
+    ``q`` also searches the recorded arguments. That is the default for reading tasks, but not for
+    retrying or cancelling them.
     """
 
     app: Texts | None = None
@@ -66,7 +66,7 @@ class TaskFilterParameters(msgspec.Struct, kw_only=True):
 
 
 class SeenTaskParameters(TaskFilterParameters, kw_only=True):
-    """The same, and a ``failure`` as ``GET /cluster/failures/`` lists them."""
+    """Filters for tasks, including a ``failure`` from ``GET /cluster/failures/``."""
 
     failure: Text | None = None
 
@@ -86,9 +86,9 @@ class TaskStateReply(msgspec.Struct, frozen=True):
 
 
 class TaskResultReply(msgspec.Struct, frozen=True):
-    """What became of a task; for a queued URL the result is the response that the worker got.
+    """The outcome of a task. The result of a queued URL is the response that the worker got.
 
-    ``note`` says why there is no result although the task is over.
+    ``note`` explains why a finished task has no result.
     """
 
     uuid: str
@@ -99,7 +99,7 @@ class TaskResultReply(msgspec.Struct, frozen=True):
 
 
 class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
-    """A task as its events show it; null is what no event told. It has no arguments or result."""
+    """A task as its events show it, without arguments or result. Unreported fields are null."""
 
     uuid: str
     name: str
@@ -121,7 +121,7 @@ class SeenTaskReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ProgressReply(msgspec.Struct, frozen=True, kw_only=True):
-    """How far several tasks are."""
+    """The progress of a set of tasks."""
 
     total: int
     succeeded: int
@@ -137,11 +137,11 @@ class ChildReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TaskDetailsReply(SeenTaskReply, frozen=True, kw_only=True):
-    """All that is known of a task.
+    """All known details of a task.
 
-    ``siblings`` are the members of its group, or the tasks with the same parent, ``workflow``
-    those with the same root. Viewers are told neither the traceback nor the arguments, and the
-    arguments are null unless the settings of the app let them be shown.
+    ``siblings`` are the members of its group, or the tasks with the same parent. ``workflow`` are
+    the tasks with the same root. Viewers see neither the traceback nor the arguments. The arguments
+    are null unless the app's settings allow showing them.
     """
 
     waited_s: float | None
@@ -194,7 +194,7 @@ class TasksResource(Resource):
 
     @operation("List recent tasks", "GET /cluster/tasks", takes=SeenTaskParameters)
     def list_seen(self, req: ApiRequest) -> Sequence[SeenTaskReply]:
-        """List the tasks that workers told of, the newest first; ``Link`` has the next page."""
+        """List the tasks that workers reported, the newest first; ``Link`` has the next page."""
         wanted = wanted_tasks(req, self._service)
         page = self._service.task_reports.page(wanted)
         if page.cursor is not None:
@@ -236,7 +236,7 @@ def wanted_tasks(req: ApiRequest, service: Controller) -> TaskFilter:
 
 
 def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
-    """Return which tasks the parameters of a request choose."""
+    """Return the filter for the parameters of a request."""
     states = given.get("state")
     return TaskFilter(
         apps=given.get("app"),
@@ -257,9 +257,9 @@ def task_filter(given: Mapping[str, Any], now: float) -> TaskFilter:
 
 
 def _check_may_read(req: ApiRequest, task: str) -> None:
-    """Let a viewer read results of queued URLs alone.
+    """Allow viewers to read only the results of queued URLs.
 
-    An application may keep the results of its own tasks in the same place, and viewers are told
+    An application may keep the results of its own tasks in the same backend, and viewers can see
     the ids of all tasks.
     """
     if origin_hint(task) is None:

@@ -1,4 +1,4 @@
-"""Tokens: of any branch, on any branch, for administrators."""
+"""Tokens. An administrator can manage the tokens of any branch through any branch."""
 
 from __future__ import annotations
 
@@ -18,14 +18,14 @@ _ALL = "/branches/{branch}/tokens"
 
 
 class TokenParameters(msgspec.Struct, kw_only=True):
-    """What the bearer of a token may do; the token itself, where it was made already."""
+    """The role of a token, and its secret if the token already exists on another branch."""
 
     role: Literal["viewer", "operator", "admin"] = "viewer"
     secret: Text | None = None
 
 
 class TokenReply(msgspec.Struct, frozen=True):
-    """What may be shown of a token."""
+    """A token without its secret."""
 
     name: str
     role: str
@@ -55,7 +55,7 @@ class TokensResource(Resource):
         statuses=(200, 201),
     )
     def put_token(self, req: ApiRequest, branch: str, name: str) -> NewTokenReply:
-        """Make a token, or have the branch know one that another branch has made."""
+        """Create a token, or add a token that another branch has created."""
         if "secret" in req.params:
             raise InvalidRequest.of("secret", "must be in the body, because URLs end up in logs")
         made = self._service.tokens.put(
@@ -76,6 +76,6 @@ class TokensResource(Resource):
         takes=DeletionParameters,
     )
     def revoke_token(self, req: ApiRequest, branch: str, name: str) -> Ok:
-        """Revoke a token; the one that the request shows only with ``force``."""
+        """Revoke a token. Revoking the request's own token needs ``force``."""
         self._service.tokens.revoke(branch, name, force=req.given["force"], **req.call)
         return Ok()

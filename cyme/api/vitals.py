@@ -1,4 +1,4 @@
-"""How branches, workers, queues and tasks do at this moment; null is what is not known."""
+"""The current vitals of branches, workers, queues and tasks. Unknown figures are null."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ class ProcessMemoryReply(msgspec.Struct, frozen=True):
 
 
 class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
-    """What an instance's worker takes, and how busy it is."""
+    """The resource usage of an instance's worker, and how busy it is."""
 
     cpu: float | None
     memory_bytes: int | None
@@ -33,10 +33,10 @@ class InstanceVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class QueueVitalsReply(Figures, frozen=True, kw_only=True):
-    """What waits in a queue, and what comes and goes a second.
+    """The waiting tasks of a queue, and its rates of incoming and outgoing tasks per second.
 
-    ``waiting`` is ``depth``, the messages in the queue, and ``reserved``, the tasks that workers
-    have taken and not begun. ``age_s`` is the age of these figures.
+    ``waiting`` is the sum of ``depth``, the messages in the queue, and ``reserved``, the tasks that
+    workers have taken but not started. ``age_s`` is the age of these figures.
     """
 
     app: str
@@ -54,7 +54,7 @@ class QueueVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class TaskTotalsReply(Figures, frozen=True, kw_only=True):
-    """How tasks went lately: a second, in ten minutes, and in each ten seconds of those."""
+    """Recent tasks: rates per second, totals for ten minutes, and a series in ten-second steps."""
 
     rate: float
     failure_rate: float
@@ -65,7 +65,7 @@ class TaskTotalsReply(Figures, frozen=True, kw_only=True):
 
 
 class BranchVitalsReply(Figures, frozen=True, kw_only=True):
-    """How a branch does; its memory is that of its own process, without its workers."""
+    """The vitals of a branch. The memory is that of its own process, without its workers."""
 
     load: float
     hub_lag_s: float
@@ -74,7 +74,7 @@ class BranchVitalsReply(Figures, frozen=True, kw_only=True):
 
 
 class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that somebody should look at; ``holds`` is false once the trouble is gone."""
+    """An alert. ``holds`` is false once its condition has cleared."""
 
     kind: str
     subject: str
@@ -85,7 +85,7 @@ class AlertReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):
-    """How everything does, as the branches told that answered within a second."""
+    """The vitals of the cluster, from the branches that answered within a second."""
 
     as_of: datetime
     instances: Mapping[str, InstanceVitalsReply]
@@ -99,5 +99,5 @@ class ClusterVitalsReply(msgspec.Struct, frozen=True, kw_only=True):
 class VitalsResource(Resource):
     @operation("Show the health of the cluster", "GET /cluster/vitals")
     def show_vitals(self, req: ApiRequest) -> ClusterVitalsReply:
-        """Show how all do; branches that do not answer within a second are left out and named."""
+        """Show the vitals. ``missing`` names the branches that did not answer within a second."""
         return reply(ClusterVitalsReply, self._service.vitals.cluster())

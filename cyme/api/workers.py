@@ -1,7 +1,7 @@
-"""How workers are run, as requests say it of apps and instances and as replies show it.
+"""Converts the worker parameters of apps and instances between requests, records and replies.
 
 Operators and administrators with a token see the broker's password and the environment. All other
-callers see masks. A URL is always masked. A caller may send a mask back, and the value stays.
+callers see masks. A URL is always masked. A caller may send a mask back, which keeps the value.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class BrokerReply(msgspec.Struct, frozen=True):
     url: str
 
 
-#: The type of a parameter in replies, where that is no text.
+#: The type of a parameter in replies, if it is not a string.
 _REPLY_TYPES: Mapping[Kind, Any] = {
     **SCALAR_TYPES,
     Kind.BROKER: BrokerReply,
@@ -71,10 +71,10 @@ WorkerReply: Any = msgspec.defstruct(
 
 
 class AppReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
-    """The configuration of an app: the default of its instances, and their names.
+    """The configuration of an app: the defaults of its instances, and their names.
 
-    ``told`` names the parameters that Cyme was told. The broker is shown in any case: it is the one
-    that its Celery application names, or the default, where Cyme was told none.
+    ``told`` names the parameters that are set explicitly. The broker is always shown. If it is not
+    set, it is the broker that the Celery application names, or else the default.
     """
 
     told: Sequence[str]
@@ -87,10 +87,10 @@ class AppReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, ca
 
 
 class MarkReply(msgspec.Struct, frozen=True, kw_only=True):
-    """What the scaler does with an instance.
+    """The scaler's mark on an instance.
 
-    It deletes an instance that it has added, and a temporary one after ``until``. ``concurrency``
-    is the limit to which it has raised the pool.
+    The scaler deletes an instance that it has added, and a temporary one after ``until``.
+    ``concurrency`` is the limit to which it has raised the pool.
     """
 
     is_added: bool
@@ -101,9 +101,9 @@ class MarkReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
-    """An instance: how it is run, its app's and the usual defaults included, and how it fares.
+    """An instance: its effective parameters, including inherited defaults, and its status.
 
-    ``own`` names the parameters that are its own and not its app's or the usual ones.
+    ``own`` names the parameters that are set on the instance itself.
     """
 
     app: str
@@ -135,7 +135,7 @@ def app_reply(
 def instance_reply(
     instance: Instance, spec: WorkerSpec, fresh: FreshStatus, mark: Mark, clearance: Clearance
 ) -> InstanceReply:
-    """Return an instance; ``spec`` has the defaults."""
+    """Return the reply for an instance; ``spec`` is its effective spec."""
     status = fresh.status
     return reply(
         InstanceReply,
@@ -175,11 +175,11 @@ def spec_shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
 
 @functools.lru_cache(_BROKERS_CACHED_MAX)
 def _broker_reply(url: str, clearance: Clearance) -> BrokerReply:
-    """Return a broker; reads would spend most of their time on taking its URL apart."""
+    """Return the reply for a broker. Cached, as parsing the URL would dominate reads."""
     broker = Broker(url)
     is_guest = broker.is_amqp and (broker.userid, broker.password) == ("guest", "guest")
     may_see = clearance is Clearance.ALL or (clearance is Clearance.WELL_KNOWN and is_guest)
-    # Several passwords have no place here, and one would be taken for all of them.
+    # The reply has only one password field, which a client would apply to all passwords.
     is_shown = not broker.password or (may_see and has_one_password(url))
     return reply(
         BrokerReply, broker, password=broker.password if is_shown else MASK, url=broker.masked_url
@@ -187,7 +187,7 @@ def _broker_reply(url: str, clearance: Clearance) -> BrokerReply:
 
 
 def app_changes(service: Controller, name: str, given: Mapping[str, Any]) -> dict[str, Any]:
-    """Return what parameters change of an app.
+    """Return the changes that request parameters make to an app.
 
     Replies show the broker that the Celery application names. Sending it back does not pin it.
     """
@@ -207,7 +207,7 @@ def app_changes(service: Controller, name: str, given: Mapping[str, Any]) -> dic
 def instance_changes(
     service: Controller, app: str, name: str | None, given: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return what parameters change of an instance; one without a name is new."""
+    """Return the changes that request parameters make to an instance; it is new if unnamed."""
     find = service.find
     with suppress(NotFound):
         return worker_changes(given, find.effective(find.instance(name or "", app)))
@@ -224,11 +224,11 @@ def _first_changes(given: Mapping[str, Any], inherited: WorkerSpec) -> dict[str,
 
 
 def worker_changes(accepted: Mapping[str, Any], before: WorkerSpec | None = None) -> dict[str, Any]:
-    """Return what parameters change of a ``WorkerSpec``; what becomes None is reset.
+    """Return the changes that request parameters make to a ``WorkerSpec``. None resets a field.
 
-    The five fields of a broker become one. Without ``hostname`` a password is that of the broker's
-    URL, and the other three are ignored, as the reference has it. ``before`` has the secrets that
-    masks stand for.
+    The five broker fields are combined into one ``broker``. Without ``hostname``, a password
+    applies to the broker's URL and the other three fields are ignored, as the API reference
+    specifies. ``before`` has the secrets that masks stand for.
     """
     known = before or WorkerSpec()
     changes = {name: value for name, value in accepted.items() if name not in _BROKER_FIELDS}
@@ -266,7 +266,7 @@ def _broker(
         case str():
             return _restored_broker(value, known, password)
         case BrokerFields(url=str() as url):
-            # As replies print it: the password masked in the URL and in full beside it.
+            # The form of replies: the password is masked in the URL and given in its own field.
             return _restored_broker(url, known, value.password if MASK in url else None)
     if value.hostname is None:
         raise InvalidRequest.of("broker", "must have a hostname or a url")
@@ -296,7 +296,7 @@ def _login_at(broker: Broker) -> tuple[object, ...]:
 
 
 def _restored_broker(url: str, known: str | None, password: str | None) -> Broker:
-    """Return the broker of a URL, with what is masked in it taken from the one so far."""
+    """Return the broker of a URL, with masked parts restored from the ``known`` URL."""
     found = restored(url, known, password)
     if found is None:
         raise _masked("broker")
@@ -306,7 +306,7 @@ def _restored_broker(url: str, known: str | None, password: str | None) -> Broke
 def _restored_text(
     parameter: str, text: str | None, known: str | None, name: str = ""
 ) -> str | None:
-    """Return a text, with what is masked in it taken from the one so far."""
+    """Return a text, with masked parts restored from the ``known`` text."""
     if text is None or (text != MASK and (MASK not in text or "://" not in text)):
         return text
     if known is not None and text in {MASK, masked(known), masked_in(known)}:

@@ -1,1 +1,1 @@
-"""Metrics of a branch: what there is, how it is gathered, and a dashboard that shows it."""
+"""The metrics of a branch: their definitions, their collector, and a dashboard."""

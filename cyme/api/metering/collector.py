@@ -1,9 +1,9 @@
-"""Gathers the metrics of a branch when Prometheus asks, from what is in memory: nobody is asked.
+"""Collects a branch's metrics for a scrape. They come from memory, except the usage of limits.
 
 Laws:
 
-* what has no bound of its own gets one here, and the rest is told together as ``other``;
-* other greenlets run between the families, and within large ones, so that a scrape delays nobody.
+* A label whose values have no natural bound gets one here. The rest is reported as ``other``.
+* Other greenlets run between families, and within large ones, so a scrape delays no request.
 """
 
 from __future__ import annotations
@@ -37,28 +37,29 @@ if TYPE_CHECKING:
     from prometheus_client.core import Metric as Family
     from prometheus_client.samples import Sample
 
-#: Others have their turn after so many samples: whoever sends events has a part in how many
-#: there are.
+#: Yield to other greenlets after this many samples. Any sender of task events can increase the
+#: number of samples.
 SAMPLES_A_TURN: Final = 500
 
-#: Instances, queues and workers that are told by name.
+#: Maximum numbers of instances, queues and workers that are reported by name.
 INSTANCES_MAX: Final = 1_000
 QUEUES_MAX: Final = 1_000
 WORKERS_MAX: Final = 1_000
 
-#: The brokers have this long for the figures of limits, in seconds.
+#: Timeout for the brokers to return the figures of limits, in seconds.
 LIMITS_S: Final = 2.0
 
-#: Of more rows of tasks than this the workers are told together.
+#: With more rows of task counters than this, all workers are reported together as ``other``.
 TASK_ROWS_MAX: Final = 2_000
 
-#: A worker that was silent for longer, in seconds, is told of no more: it is gone, and nobody is
-#: to be called for it. As celery-exporter has it. One of the cluster that is not to run, since it
-#: was stopped, moved or deleted, is told of no more at once.
+#: A worker that is silent for this many seconds is no longer reported, as in celery-exporter: it is
+#: gone, and must not keep an alert firing. A worker of the cluster that is down because it was
+#: stopped, moved or deleted is dropped at once.
 WORKER_TOLD_S: Final = 600.0
 
-#: What is told as 0 of tasks that something else became of: a counter that begins with its first
-#: failure hides that one from every rate, and a part of nothing is nothing.
+#: These counters start at 0 as soon as a worker reports any event of a task. A counter that began
+#: at its first failure would hide that failure from ``rate()``, and a ratio with a missing series
+#: is empty.
 _FROM_ZERO: Final = (TaskEventKind.SUCCEEDED, TaskEventKind.FAILED, TaskEventKind.RETRIED)
 
 _TASK_EVENTS: Final = {
@@ -66,12 +67,12 @@ _TASK_EVENTS: Final = {
     for kind in TaskEventKind
 }
 
-#: Values of a metric, each with those of its labels, in their order.
+#: The values of a metric, each with its label values in order.
 Rows = Iterable[tuple[tuple[object, ...], float]]
 
 
 class _Samples(list["Sample"]):
-    """Samples that are written in turns with other work; a histogram's are gone through twice."""
+    """Samples whose iteration yields to other greenlets. A histogram's are iterated twice."""
 
     def __iter__(self) -> Iterator[Sample]:
         return in_turns(super().__iter__(), SAMPLES_A_TURN)
@@ -124,7 +125,7 @@ class MetricsCollector:
         yield _single("cyme_event_streams", self._streams.listeners)
 
 
-# --- what there is -------------------------------------------------------------------------------
+# --- metrics by subject --------------------------------------------------------------------------
 
 
 def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Family]:
@@ -174,7 +175,7 @@ def _of_database(measures: BranchMeasures) -> Iterator[Family]:
 def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) -> Iterator[Family]:
     known = [row for row in queues if row.depth is not None]
     keys = {url: place_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
-    # A queue that several apps know is one queue, however they log in to its broker.
+    # A queue that several apps declare is one queue, even if they log in differently.
     by_place = {(row.name, keys[row.broker]): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
@@ -263,7 +264,7 @@ def _of_tasks(
     yield _histogram("celery_task_runtime", runtimes)
     waits = chain.from_iterable(each.waits.items() for each in known)
     yield _histogram("celery_task_queue_wait_time", waits)
-    # Of the workers of a broker the branch tells that listens to them, and no other one.
+    # Only the branch that currently listens to a broker reports its workers.
     heard = [each for key in listening if key in ledgers for each in ledgers[key].workers(now)]
     workers = [each for each in heard if now - each.seen_at <= WORKER_TOLD_S][:WORKERS_MAX]
     up = {
@@ -271,8 +272,8 @@ def _of_tasks(
         for each in workers
         if each.is_up or service.vitals.is_to_run(each.node)
     }
-    # Who answers its branch is up, too: who has just begun to listen would else tell of none before
-    # its next heartbeat, up to a minute.
+    # A worker that answers its branch is up too. Otherwise a new event leader would report no
+    # worker until its next heartbeat, for up to a minute.
     for node in in_turns(service.vitals.nodes_running(listening), SAMPLES_A_TURN):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
@@ -303,7 +304,7 @@ def _sample(name: str, labels: dict[str, str], value: float) -> Sample:
 
 
 def _labels(name: str, values: tuple[object, ...]) -> dict[str, str]:
-    # Of what failed alone the exception is told.
+    # Not strict, because only the metric of failed tasks has the label ``exception``.
     return dict(zip(METRICS[name].labels, map(str, values), strict=False))
 
 
@@ -319,7 +320,7 @@ def _single(name: str, value: float) -> Family:
 
 
 def _values(name: str, values: Iterable[str], counts: Mapping[str, int]) -> Family:
-    """Return how many there are of each value of a label, also where there are none."""
+    """Return a count for each value of a label, including counts of zero."""
     return _family(name, [((each,), counts.get(str(each), 0)) for each in values])
 
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 from cyme.lazy_dataclasses import dataclass
 
-#: Grafana's version of the format; it brings older ones up to date by itself.
+#: The version of Grafana's dashboard format. Grafana migrates older versions automatically.
 SCHEMA_VERSION: Final = 39
 
 PANEL_WIDTH: Final = 12
@@ -19,10 +19,10 @@ _SOURCE: Final = {"type": "prometheus", "uid": "${datasource}"}
 
 @dataclass(frozen=True, slots=True)
 class Panel:
-    """Some queries in PromQL by what their lines are called, drawn over time.
+    """A time series panel. ``queries`` maps each legend to a PromQL query.
 
-    They are drawn upon each other if it ``stacks``; units are Grafana's. ``[]`` stands for the
-    interval that fits the screen.
+    ``stacks`` stacks the lines, and ``unit`` is a Grafana unit. In a query, ``[]`` stands for
+    Grafana's rate interval.
     """
 
     title: str
@@ -40,7 +40,7 @@ PANELS: Final = (
         "failed": "sum(rate(celery_task_failed_total[]))",
         "retried": "sum(rate(celery_task_retried_total[]))",
     }),
-    # What is told from 0 on has no exception yet.
+    # The series that are initialized to 0 have an empty exception, so leave them out.
     Panel("Failures by task", "ops", {
         "{{name}} {{exception}}":
             'sum by (name, exception) (rate(celery_task_failed_total{exception!=""}[]))',

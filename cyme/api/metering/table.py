@@ -1,10 +1,10 @@
-"""Every metric that a branch tells Prometheus: the one table of names, labels and meanings.
+"""The one table of all Prometheus metrics of a branch: their names, labels and descriptions.
 
-What is told, what the documents say and what the dashboard asks for are made from it. Names that
-begin with ``celery_`` are those of celery-exporter, so that dashboards made for that work here.
+The exported metrics, the documentation and the dashboard's queries are based on it. Names that
+begin with ``celery_`` are those of celery-exporter, so that its dashboards work with Cyme.
 
-A branch tells of what is its own: the instances that it owns, the queues and the tasks on the
-brokers that it collects for all. Scrape every branch of a cluster to see all of it.
+A branch reports only its own share: the instances that it owns, and the queues and tasks of the
+brokers whose event leader it is. Scrape every branch to see the whole cluster.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from cyme.lazy_dataclasses import dataclass
 
 
 class MetricKind(StrEnum):
-    """What Prometheus takes a metric for."""
+    """A Prometheus metric type."""
 
     COUNTER = "counter"
     GAUGE = "gauge"
@@ -26,7 +26,7 @@ class MetricKind(StrEnum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Metric:
-    """A metric; the name of a counter has its ``_total``, that of a histogram no ``_bucket``."""
+    """A metric. A counter's name includes ``_total``; a histogram's name has no ``_bucket``."""
 
     name: str
     kind: MetricKind
@@ -35,7 +35,7 @@ class Metric:
 
     @property
     def family(self) -> str:
-        """The name of the family, as OpenMetrics has it."""
+        """The name of the metric family in OpenMetrics."""
         return self.name.removesuffix("_total") if self.kind is MetricKind.COUNTER else self.name
 
     @property
@@ -213,7 +213,7 @@ _TASKS: Final = (
     ),
 )
 
-#: The metrics by what they are about.
+#: The metrics by subject.
 GROUPS: Final[Mapping[str, tuple[Metric, ...]]] = {
     "The branch and its instances": _BRANCH,
     "HTTP": _HTTP,
@@ -231,5 +231,5 @@ METRICS: Final[Mapping[str, Metric]] = {
     metric.name: metric for group in GROUPS.values() for metric in group
 }
 
-#: What a label says of all that is beyond the bound of how many values it may have.
+#: The label value that aggregates all values beyond a label's limit.
 OTHER: Final = "other"

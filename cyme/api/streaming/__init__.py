@@ -1,1 +1,1 @@
-"""Server-sent events to many clients at once: frames, sockets and who gets what."""
+"""Sends server-sent events to many clients at once."""

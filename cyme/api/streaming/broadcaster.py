@@ -1,7 +1,7 @@
-"""Sends what happens to all who listen: each frame is made once, whoever it goes to.
+"""Sends events to all listeners. Each frame is built once, however many listeners receive it.
 
-Listeners that want the same events make up a *channel*. One greenlet takes what came to the
-channels and pushes it to their listeners; it lets others run between a few of them.
+Listeners with the same filters share a *channel*. One greenlet takes the new events of each channel
+and pushes them to its listeners. It yields to other greenlets after every few listeners.
 """
 
 from __future__ import annotations
@@ -25,27 +25,26 @@ from cyme.http.stream_client import SocketHandoff, StreamClient
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Clearance
 
-#: What happens within so long goes out together, in seconds.
+#: Events within this many seconds are sent together.
 GATHER_S = 0.03
 
-#: Every listener hears something so often, in seconds, and is asked whether it still may listen.
+#: Interval between heartbeats, in seconds. Each also checks that the listener still has access.
 HEARTBEAT_S = 15.0
 
-#: The others have their turn after so many listeners.
+#: Yield to other greenlets after this many listeners.
 PUSHES_A_TURN = 25
 
-#: Who found no place may try again after so long, in seconds.
+#: The ``Retry-After`` for a client that is refused a stream, in seconds.
 RETRY_AFTER_S = 10.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StreamLimits:
-    """How many streams there are at a time; they count apart from connections at work.
+    """Limits on concurrent streams, which count separately from ordinary connections.
 
     Attributes:
-        total_max: From everywhere together; a quarter of the files that the process may open is
-            never exceeded.
-        per_address_max: From one address; many come from one behind a proxy.
+        total_max: Streams in total. They never exceed a quarter of the process's open file limit.
+        per_address_max: Streams from one address. Behind a proxy, many clients share an address.
     """
 
     total_max: int = 2_000
@@ -54,7 +53,7 @@ class StreamLimits:
 
 @dataclass(slots=True, eq=False)
 class StreamChannel:
-    """Listeners that want the same, and what comes for them."""
+    """The listeners with the same filters, and their subscription to the feed."""
 
     subscription: Subscription
     listeners: list[StreamListener] = field(default_factory=list)
@@ -62,16 +61,17 @@ class StreamChannel:
 
 @dataclass(slots=True, eq=False, kw_only=True)
 class StreamListener:
-    """Somebody who listens.
+    """A client of the event stream.
 
     Attributes:
-        tasks: Whether it wants the events of tasks.
-        rows: Whether it wants the rows of lists as well.
+        tasks: Whether it wants task events.
+        rows: Whether it also wants the rows of lists.
         clearance: Which secrets the rows contain.
-        position: It has what came to the feed up to here.
-        known: It has what these branches told up to there; None once all that comes is later.
-        release: Lets the feed go.
-        client: Its connection, set when it has come, as ``channel``.
+        position: The position in the feed up to which it has the events.
+        known: For each branch, the cursor up to which it has the events from the history. None once
+            the feed has passed all these cursors.
+        release: Releases its hold on the feed and its other reservations.
+        client: Its connection. Like ``channel``, it is set when the socket is handed over.
     """
 
     wanted: EventFilter
@@ -86,7 +86,7 @@ class StreamListener:
     channel: StreamChannel = field(init=False)
 
     def lacks(self, arrival: Arrival) -> bool:
-        """Tell whether an event is new to it."""
+        """Return whether the listener does not have an event yet."""
         event = arrival.event
         if event.is_of_task:
             return True
@@ -114,7 +114,7 @@ class Broadcaster:
         )
         self._heartbeat_at = 0.0
         self._is_stopped = False
-        #: Begins to look for rows that change, for a listener to come; see there.
+        #: Starts watching rows for a listener that is about to connect (``RowCaster.expect``).
         self.expect_rows = self._rows.expect
 
     @property
@@ -128,10 +128,10 @@ class Broadcaster:
         for listener in list(self._listeners):
             self._remove(listener)
 
-    # --- who listens ----------------------------------------------------------------------------
+    # --- listeners ------------------------------------------------------------------------------
 
     def reserve(self, origin: str) -> Callable[[], None]:
-        """Keep a place for a listener from an address; the function that is returned frees it."""
+        """Reserve a stream for an address; return a function that frees the reservation."""
         of_one_max = self._limits.per_address_max
         total_max = min(self._limits.total_max, open_files_max() // 4)
         why = None
@@ -159,7 +159,7 @@ class Broadcaster:
         )
 
     def _add(self, listener: StreamListener, sock: Any, first: bytes) -> None:
-        """Begin to send to a client what it wants; nothing here switches."""
+        """Start sending events to a client. This method never yields to another greenlet."""
         try:
             client = StreamClient(sock, lambda: self._remove(listener), dropped_frame)
         except OSError:
@@ -176,7 +176,7 @@ class Broadcaster:
         if frames:
             client.push(b"".join(frames), len(frames))
         listener.position = self._feed.position
-        if listener.rows and client.is_open:  # it may have gone at the first bytes
+        if listener.rows and client.is_open:  # the first write may have found it closed
             self._rows.add(client, listener.clearance)
         if self._is_stopped:
             self._remove(listener)
@@ -192,7 +192,7 @@ class Broadcaster:
         return self._channels[wanted, tasks]
 
     def _remove(self, listener: StreamListener) -> None:
-        """Take leave of a listener, if that was not done already."""
+        """Close and remove a listener. A second call does nothing."""
         if listener not in self._listeners:
             return
         self._listeners.remove(listener)
@@ -213,7 +213,7 @@ class Broadcaster:
             self._send_heartbeat()
 
     def _send_events(self) -> None:
-        """Send to every channel what came for it."""
+        """Send each channel's new events to its listeners."""
         taken = [(each, *each.subscription.take()) for each in self._channels.values()]
         events = {id(each.event): each.event for _, arrivals, _ in taken for each in arrivals}
         made = {key: event_frame(event) for key, event in events.items()}
@@ -236,7 +236,7 @@ class Broadcaster:
                     client.push(frames(lacking), len(lacking))
 
     def _send_heartbeat(self) -> None:
-        """Let every listener hear something, and let go who may not listen any more."""
+        """Send a heartbeat to every listener, and remove those that have lost access."""
         known = self._feed.known()
         for listener in in_turns(list(self._listeners), PUSHES_A_TURN):
             if not listener.may_listen():
@@ -248,5 +248,5 @@ class Broadcaster:
 
 
 def _is_past(known: dict[str, Cursor], come: dict[str, Cursor]) -> bool:
-    """Tell whether all that comes from now on is later than what is known."""
+    """Return whether the feed has reached all of a listener's ``known`` cursors."""
     return all(branch in come and come[branch] >= cursor for branch, cursor in known.items())

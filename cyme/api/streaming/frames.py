@@ -1,4 +1,4 @@
-"""Frames of an event stream, as the HTML standard writes them (section 9.2)."""
+"""Frames of an event stream, as the HTML standard defines them (section 9.2)."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ import msgspec
 from cyme.api.replies import encode, reply
 from cyme.events.event import Event
 
-#: Clients connect again so soon after their connection broke, in milliseconds.
+#: The delay before a client reconnects after losing its connection, in milliseconds.
 RETRY_MS = 2000
 
 HEARTBEAT = b":\n\n"
 
 
 class EventReply(msgspec.Struct, frozen=True, kw_only=True):
-    """Something that happened, and the branch that tells it."""
+    """An event, and the branch that recorded it."""
 
     id: str
     seq: int
@@ -34,14 +34,14 @@ class EventReply(msgspec.Struct, frozen=True, kw_only=True):
 def event_frame(event: Event) -> bytes:
     """Return the frame of an event.
 
-    What is told of tasks has no id here: it is not kept, so nobody can go on from there.
+    The frame of a task event has no id. Task events are not kept, so a client cannot resume there.
     """
     data = b"data: " + encode(reply(EventReply, event)) + b"\n\n"
     return data if event.is_of_task else b"id: " + event.id.encode() + b"\n" + data
 
 
 def named_frame(name: str, body: object) -> bytes:
-    """Return the frame of something that is no event, by which clients tell it apart."""
+    """Return a frame with a name, by which clients distinguish it from Cyme's events."""
     return b"event: " + name.encode() + b"\ndata: " + encode(body) + b"\n\n"
 
 
@@ -53,5 +53,5 @@ def hello_frame(branch: str, version: str, now: float) -> bytes:
 
 
 def dropped_frame(count: int) -> bytes:
-    """Return the frame that tells that so many frames were left out."""
+    """Return the frame that reports how many frames were dropped."""
     return named_frame("dropped", {"count": count})

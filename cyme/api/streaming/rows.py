@@ -1,12 +1,12 @@
-"""Sends the rows of lists that changed, and how everything does, to those who look at screens.
+"""Sends changed rows of lists, and the cluster's vitals, to the clients that show the page.
 
 Laws:
 
-* nobody looks, nothing is looked at;
-* a row is sent once a second at most, as it is then;
-* a row is made anew only where a record or a status is not the one that it was made of, so that a
-  look at a thousand instances that did not change costs little;
-* who begins to look on hears of every change from then on.
+* Without a client, no rows are compared.
+* A row is sent at most once a second, in its current state.
+* A row is rebuilt only if its record or status has changed, so checking a thousand unchanged
+  instances is cheap.
+* A client receives every change from the moment that it subscribes.
 """
 
 from __future__ import annotations
@@ -32,23 +32,23 @@ from cyme.models.access import Clearance
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Queue
 
-#: Rows are compared so often, in seconds.
+#: Interval between comparisons of the rows, in seconds.
 ROWS_S = 1.0
 
-#: How everything does is told so often, in seconds.
+#: Interval between frames with the vitals, in seconds.
 VITALS_S = 5.0
 
-#: The app of a row, if its name does not tell enough, its name, what it is made of, and what makes
-#: it for a clearance.
+#: A row's app (empty if its name is unique), its name, its inputs, and a function that builds it
+#: for a clearance.
 _Row = tuple[str, str, object, Callable[[Clearance], object]]
 
 
 class RowCaster:
-    """Sends rows to those who look on."""
+    """Sends changed rows to clients."""
 
     def __init__(self, service: Controller) -> None:
         self._service = service
-        #: What the rows were made of when they were looked at last; nothing before the first look.
+        #: The inputs of each row at the last comparison; empty before the first.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}
         self._lookers: dict[StreamClient, Clearance] = {}
         self._expected = 0
@@ -61,9 +61,9 @@ class RowCaster:
         )
 
     def expect(self) -> Callable[[], None]:
-        """Look for changes, for somebody who will look on and is told of them then.
+        """Start tracking changes for a client that is about to connect, so that it misses none.
 
-        The function that is returned is to be called when they have gone, or do not come.
+        Call the returned function when the client has disconnected, or if it never connects.
         """
         self._expected += 1
         try:
@@ -94,7 +94,7 @@ class RowCaster:
         self._sending.stop(timeout_s)
 
     def _send_changes(self) -> None:
-        if not self._expected:  # and nothing is looked at until somebody is
+        if not self._expected:  # stay idle until the next client is expected
             self._seen = {}
             return
         with self._looking:
@@ -112,10 +112,10 @@ class RowCaster:
             if kind in {None, clearance}:
                 client.push(frames, count)
 
-    # --- what changed ---------------------------------------------------------------------------
+    # --- finding changes ------------------------------------------------------------------------
 
     def _changes(self, kinds: Collection[Clearance]) -> Iterator[dict[Clearance, bytes]]:
-        """Return the frames of every row that changed since the last look, one a clearance."""
+        """Yield a frame for each clearance, for every row that changed since the last call."""
         instances = self._service.instances.all()
         for what, rows in (
             ("instance", self._instances(instances)),
@@ -166,8 +166,8 @@ class RowCaster:
     def _branches(self) -> Iterator[_Row]:
         for info in self._service.branches.view().branches:
             count = self._service.branches.count_owned(info.id)
-            # What grows by itself changes nothing: how long ago it was heard, and what is
-            # reckoned from that.
+            # The time since the last heartbeat, and ``since``, which is computed from it, change
+            # all the time. They do not count as changes of the row.
             made_of = (replace(info, heard_s=0.0, since=0.0), count)
             yield "", info.id, made_of, partial(_branch, info, count)
 
