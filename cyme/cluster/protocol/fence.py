@@ -2,6 +2,7 @@
 
 The fence goes up after a restart, and after a stall that was long enough for others to act. It
 comes down when the branch has synced with one other branch, or when no other branch is there.
+It stays up for at most ``TIMEOUT_S``.
 
 A connection keeps the order of its messages. So the branch sends a ping after its question, and the
 answer to the ping shows that the comparison is complete.
