@@ -12,20 +12,20 @@ from cyme.lazy_dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Launch:
-    """All that it takes to start the worker of one instance."""
+    """Everything needed to start the worker of one instance."""
 
     instance: str
     node: str  # its Celery node name, ``<instance>@<branch>``
     python: str
     #: Options of ``celery worker`` in order; a value of None is a bare flag. Values are literal:
-    #: whoever builds the command line quotes them.
+    #: ``command_line`` quotes them.
     options: tuple[tuple[str, str | None], ...]
     config: tuple[tuple[str, str], ...] = ()
     #: Variables added to the branch's own environment; they may hold secrets.
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     #: Directory the worker runs in, or None for the instance's own directory.
     workdir: str | None = None
-    digest: str = ""  # changes when the worker must be restarted to take on what changed
+    digest: str = ""  # changes when the worker needs a restart to apply a change
     preload: bool = False  # whether it is forked from a loaded application, if that is possible
 
 
@@ -40,7 +40,7 @@ class CodeVersion:
 
 @dataclass(frozen=True, slots=True)
 class Process:
-    """The identity of a worker's main process: a pid alone is none, pids are reused."""
+    """The identity of a worker's main process. A pid is not enough, because pids are reused."""
 
     pid: int
     #: The kernel's start time of the process, in its own units (clock ticks since boot on Linux);
@@ -51,7 +51,7 @@ class Process:
 
 
 class ProcessState(StrEnum):
-    """What the kernel says of a process."""
+    """The state of a process, as the kernel reports it."""
 
     ALIVE = "alive"
     PAUSED = "paused"
@@ -69,7 +69,7 @@ class FinishingTask:
 
 @dataclass(frozen=True, slots=True)
 class Finishing:
-    """What a worker that has stopped to consume reports of itself."""
+    """The report of a worker that has stopped consuming."""
 
     since: float  # when it stopped to consume, seconds since 1970 UTC
     tasks: tuple[FinishingTask, ...] = ()
@@ -77,9 +77,9 @@ class Finishing:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessStatus:
-    """One look at a worker process."""
+    """One observation of a worker process."""
 
-    state: ProcessState  # what the kernel says; a zombie is gone
+    state: ProcessState  # as the kernel reports it; a zombie is gone
     cpu_s: float = 0.0  # processor seconds used so far by the main process and its children
     #: How it ended, where that is known: an exit code, or minus a signal.
     exit_status: int | None = None
@@ -88,14 +88,14 @@ class ProcessStatus:
     age_s: float = 0.0
     waits_for_events: bool = False  # whether its main thread is in an event loop, as far as known
     is_stopping: bool = False
-    #: Whether it takes no tasks and answers no questions any more, and another worker of its name
-    #: can start, while it finishes what it runs.
+    #: Whether it has released its queues and its node name. It then takes no tasks and answers no
+    #: commands, and a successor can start while it finishes its tasks.
     has_let_go: bool = False
     finishing: Finishing | None = None  # None until it has let go, and where it does not report
     why_cold: str = ""  # why it was not forked in spite of ``preload``
 
 
-#: So many tasks of an earlier worker are listed; all are counted.
+#: At most this many tasks of an earlier worker are listed; all are counted.
 LISTED_TASKS_MAX = 100
 
 
@@ -112,7 +112,7 @@ class EarlierWorker:
     processes: int = 0
     is_ending: bool = False  # whether its tasks are being dropped
     task_count: int | None = None  # None where it does not report its tasks
-    tasks: tuple[FinishingTask, ...] = ()  # the one that began first comes first
+    tasks: tuple[FinishingTask, ...] = ()  # ordered by start time
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,19 +126,19 @@ class TaskHolders:
 
 @dataclass(frozen=True, slots=True)
 class RunningTasks:
-    """What a worker runs at a moment."""
+    """The tasks that a worker is running."""
 
     count: int
-    longest_s: float = 0.0  # for how long the one that began first has run
+    longest_s: float = 0.0  # the run time of the oldest task
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Report:
-    """What a worker says of itself over remote control."""
+    """A worker's state, as it reports it over remote control."""
 
     queues: frozenset[str]
-    #: Its (minimum, maximum) concurrency, None where it was not asked or cannot tell.
+    #: Its (minimum, maximum) concurrency, None if it was not asked or has no autoscaler.
     limits: tuple[int, int] | None = None
     slots: int | None = None
-    #: So much earlier it was asked, as it answers an earlier question; 0 if it does not.
+    #: For a late answer, the seconds since the poll that it answers; otherwise 0.
     late_s: float = 0.0

@@ -53,18 +53,18 @@ logger = logging.getLogger(__name__)
 
 CONTROL_TIMEOUT_S = 5.0
 
-#: A worker has so long to say what it runs; what follows is done all the same.
+#: A worker has this long to report its running tasks. It is stopped even without an answer.
 ANSWER_TIMEOUT_S = 2.0
 
-#: An application that does not load is tried again after so long, in seconds.
+#: An application that does not load is tried again after this long, in seconds.
 LEARN_PERIOD_S = 60.0
 
-#: Actions under way at once; further ones make the loop wait, which is the wanted brake.
+#: The limit on concurrent actions. Further ones block the loop, as intended backpressure.
 ACTIONS_MAX = 200
 
 
 class _Withheld(Exception):
-    """Nothing may be done about the instance at this moment; the message says why."""
+    """No action on the instance is allowed now; the message says why."""
 
 
 class ActionRunner:
@@ -85,7 +85,7 @@ class ActionRunner:
         self._pool.kill(timeout=timeout_s)
 
     def perform(self, managed: ManagedInstance, actions: Sequence[Action], before: Memory) -> None:
-        """Have actions done that were decided from what was remembered ``before``.
+        """Start the actions that the rules decided from the memory ``before``.
 
         It returns at once, unless ``ACTIONS_MAX`` are under way.
         """
@@ -143,11 +143,11 @@ class ActionRunner:
             self._count_tasks(managed)
             self._check(managed)
         self._workers.signal(managed.name, process, name)
-        # An idle worker looks up from its broker seldom, and a question wakes it.
+        # An idle worker may not notice the signal until a message wakes it.
         self._brokers.poll_soon(managed.broker)
 
     def _count_tasks(self, managed: ManagedInstance) -> None:
-        """Learn what a worker runs that is about to be told to stop: it answers nothing then."""
+        """Ask a worker for its running tasks before TERM, after which it stops answering."""
         if self._brokers.view_of(managed.broker).up is not True:
             return
         control = self._brokers.control(managed.broker)
@@ -164,7 +164,7 @@ class ActionRunner:
             self._instances.tell("instance.swept", why, managed)
 
     def _start(self, managed: ManagedInstance) -> None:
-        """Start the worker; whatever goes wrong, the rules are told that there is none."""
+        """Start the worker, and report any failure to the rules."""
         try:
             self._follow_application(managed)
             self._try_out_queues(managed)
@@ -174,7 +174,7 @@ class ActionRunner:
             with ExitStack() as stack:
                 why_cold = self._preload(managed, stack)
                 self._check(managed, starts=True)
-                assert managed.launch is not None  # as it may start
+                assert managed.launch is not None  # the check above ensures it
                 process = self._workers.start(managed.launch, why_cold)
         except _Withheld:
             raise
@@ -184,7 +184,7 @@ class ActionRunner:
             else:
                 logger.exception("starting the worker of instance %s failed", managed.name)
                 why = f"{type(exc).__name__} in the branch; see the branch's log"
-            # Who looks for the reason in the log finds no other line there.
+            # Users look for the reason in the worker's log, which has no other line about it.
             self._workers.log(managed.name, f"The worker was not started: {why}")
             now, seen = self._clock.monotonic(), ObservedState()
             case = Situation(managed.desired, seen, self._policy, managed.name, now)
@@ -238,9 +238,9 @@ class ActionRunner:
             self._instances.touch(managed.name)
 
     def _await_predecessor(self, managed: ManagedInstance) -> None:
-        """Put a start off while the last worker runs, if the application has turned out to need it.
+        """Delay the start while the previous worker runs, if the application requires that.
 
-        For a standby worker this is as far as a start goes, so all else is checked before.
+        A standby worker's start ends here, so all other checks come first.
         """
         branch = self._instances.predecessor_on(managed)
         if why := decide.predecessor_wait(managed.desired, managed.memory, branch):
@@ -252,7 +252,7 @@ class ActionRunner:
     # --- the application ------------------------------------------------------------------------
 
     def learn(self, managed: ManagedInstance) -> None:
-        """Have the application of a running worker loaded."""
+        """Load the application of a running worker in the background."""
         self._pool.spawn(self._learn, managed)
 
     def _learn(self, managed: ManagedInstance) -> None:
@@ -265,21 +265,21 @@ class ActionRunner:
         self._instances.touch(managed.name)
 
     def reconsider(self, managed: ManagedInstance) -> None:
-        """Give up a start that waits for its application, if it is to be another one by now."""
+        """Cancel a start that waits for its application, if that start is now outdated."""
         if managed.loading is None:
             return
         start, source = managed.loading
         why = managed.desired.why_not
         if is_asked(managed.desired, managed.memory):
             why = "a restart was requested"
-            self._applications.break_off(source)  # it may hang, and have been mended
+            self._applications.break_off(source)  # it may hang in code that is fixed by now
         elif managed.source != source:
             why = "its application has changed"
         if why:
             start.kill(_Withheld(why), block=False)
 
     def _has_news(self, managed: ManagedInstance) -> bool:
-        """Have the application loaded if it changed; tell whether it says something new."""
+        """Load the application if it changed; return whether it differs from the one in use."""
         source = managed.source
         if source is None:
             return False
@@ -313,7 +313,7 @@ class ActionRunner:
         return True
 
     def _follow_application(self, managed: ManagedInstance) -> None:
-        """Know what the application says now; its broker may be another one than was asked."""
+        """Reload the application if needed, and check its broker, which may have changed."""
         if managed.source is not None:
             managed.loading = gevent.getcurrent(), managed.source
         try:
@@ -335,9 +335,9 @@ class ActionRunner:
     # --- queues and remote control --------------------------------------------------------------
 
     def _try_out_queues(self, managed: ManagedInstance) -> None:
-        """Try the queues from here first: a declaration that is refused ends a worker.
+        """Check the queues from the branch first, because a refused declaration ends a worker.
 
-        One that was killed had them until then, and its successor need not wait for the broker.
+        The successor of a killed worker skips the check, because the same queues worked until then.
         """
         tried = managed.broker, managed.queues
         if managed.fitting == tried:
@@ -364,7 +364,7 @@ class ActionRunner:
         self._accept(managed, decision)
 
     def _command(self, managed: ManagedInstance, commands: Sequence[Command]) -> None:
-        """Tell the worker; what it makes of that, and what fails, is found by the next poll."""
+        """Send commands to the worker. The next poll shows their effect, or their failure."""
         is_sure = False
         try:
             control = self._brokers.control(managed.broker)
@@ -383,7 +383,7 @@ class ActionRunner:
             logger.exception("sending a command to instance %s failed", managed.name)
         memory = decide.commanded(managed.memory, self._clock.monotonic(), is_sure=is_sure)
         self._accept(managed, Decision(memory))
-        self._instances.touch(managed.name)  # more may have changed while it was being told
+        self._instances.touch(managed.name)  # more may have changed during the commands
 
     def _command_once(self, managed: ManagedInstance, control: Control, command: Command) -> None:
         match command:

@@ -37,7 +37,7 @@ def follow_record(
     default_broker: Broker,
     spec_in_use: SpecInUse = told_spec,
 ) -> None:
-    """Have an instance follow its records, its release and its application's last good answers."""
+    """Update an instance from its records, its release and its last good application."""
     app = released_app(records, record)
     told, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(wanted, defaults.python)
@@ -103,7 +103,7 @@ def follow_record(
 
 
 def _declaration(queue: Queue) -> str:
-    """Return what changes whenever the declaration of a queue does."""
+    """Return a text that changes whenever the declaration of a queue does."""
     return repr((queue.exchange, queue.exchange_type, queue.routing_key, queue.options))
 
 

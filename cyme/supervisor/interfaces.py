@@ -18,7 +18,7 @@ class Workers(Protocol):
     """Worker processes of this machine, started through celery multi."""
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
-        """Say whom to tell, by its instance, of a worker that was started here and has ended.
+        """Set the callback that gets the instance's name when a worker started here exits.
 
         It is called in the hub at once, and must not block.
         """
@@ -32,7 +32,7 @@ class Workers(Protocol):
         """
 
     def start(self, launch: Launch, why_cold: str = "") -> Process:
-        """Start a worker and return its identity; it has not proved itself yet.
+        """Start a worker and return its identity; it may still fail to start.
 
         Raises:
             WorkerStartFailed: The process could not be made; the message says why.
@@ -42,17 +42,17 @@ class Workers(Protocol):
         """Return what this machine lacks to start a worker now, such as room on its disk."""
 
     def remember(self, instance: str, *, queues: Collection[str], start_took_s: float) -> None:
-        """Remember of a worker, whatever becomes of this branch, what it was told to consume from.
+        """Store a worker's queues and start duration, so that they survive a branch restart.
 
-        What else it consumes from is its application's choice. How long its start took counts for
-        the next one.
+        ``queues`` are those that Cyme gave it; its application chooses any others. The duration
+        sets the time limit of the next start.
         """
 
     def remembered(self, instance: str) -> tuple[frozenset[str] | None, float]:
-        """Return what was remembered of the present worker: None, and 0 seconds, if nothing was."""
+        """Return the values that ``remember`` stored for the current worker, or (None, 0)."""
 
     def find(self, instance: str) -> Process | None:
-        """Return the living worker of an instance, whoever started it."""
+        """Return the living worker of an instance, even if this run did not start it."""
 
     def orphans(self, instances: Iterable[str]) -> Sequence[str]:
         """Return names of instances with living workers in this directory that are not listed."""
@@ -88,20 +88,20 @@ class Workers(Protocol):
         """Return the living workers of an instance that finish their tasks, the oldest first."""
 
     def kill_leftovers(self, instance: str) -> int:
-        """Kill whatever a worker of the instance left behind; return how many processes.
+        """Kill the processes that the instance's worker left behind; return how many.
 
-        While a worker of the instance lives nothing is left behind, and what belongs to one that
-        finishes its tasks is left alone.
+        Nothing is killed while the current worker lives. The processes of earlier workers are left
+        alone.
         """
 
     def log_tail(self, instance: str, lines_max: int) -> Sequence[str]:
         """Return the last lines that the worker has logged since its start, as far as known."""
 
     def log(self, instance: str, text: str) -> None:
-        """Add a line to the log of an instance's workers; where it cannot be written, none."""
+        """Append a line to the log of an instance; write errors are ignored."""
 
     def discard(self, instance: str, *, keep_log: bool = False) -> None:
-        """Remove the files of an instance, but its log for a while if that is to be kept."""
+        """Remove the files of an instance. With ``keep_log``, its log stays for a while."""
 
 
 class WorkerLogs(Protocol):
@@ -110,21 +110,21 @@ class WorkerLogs(Protocol):
     def begin(
         self, instance: str, *, lines: int | None, since: float | None, whole: bool
     ) -> LogPiece:
-        """Return the first piece of what was asked for.
+        """Return the first piece of the requested lines.
 
         Args:
-            instance: Whose log.
-            lines: At most so many of its last lines; None for all.
-            since: Only lines written since then, seconds since 1970; None for all. A line that
-                does not say when it was written belongs to the one before it.
-            whole: Whether what stands at the end without a line's end is a line.
+            instance: The name of the instance.
+            lines: At most this many of its last lines; None for all.
+            since: Only lines written since then, seconds since 1970; None for all. A line without a
+                timestamp belongs to the one before it.
+            whole: Whether trailing text without a newline counts as a line.
         """
 
     def read(self, instance: str, position: LogPosition, *, whole: bool) -> LogPiece:
         """Return the piece that begins at a position; arguments as for ``begin``."""
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
-        """Tell whether there is something to read behind a position; cheap, and may be wrong."""
+        """Return whether there is more to read after a position; cheap, and may be wrong."""
 
 
 class ForeignWorkers(Protocol):
@@ -140,7 +140,7 @@ class ForeignWorkers(Protocol):
 
 
 class Machine(Protocol):
-    """This machine, as far as workers need something of it."""
+    """The resources of this machine that workers need."""
 
     def processors(self) -> int:
         """Return how many processors workers may use."""
@@ -149,7 +149,7 @@ class Machine(Protocol):
         """Return how much memory is available to workers."""
 
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
-        """Tell whether a worker runs a beat; False unless that process is the worker, and here."""
+        """Return whether a worker runs beat; False unless the pid is that worker's, here."""
 
     def place_of(self, spec: WorkerSpec) -> CodePlace:
         """Return the directories that a worker would run from if it started now."""

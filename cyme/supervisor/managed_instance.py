@@ -1,4 +1,4 @@
-"""All that the supervisor knows of one instance."""
+"""The supervisor's state for one instance."""
 
 from __future__ import annotations
 
@@ -43,13 +43,14 @@ CPU_WINDOW_S_MIN = 0.9
 #: A worker has worked when it has used this much more processor time, in seconds.
 WORK_CPU_S = 0.05
 
-#: A long traceback, or two that belong together, have room in so many lines.
+#: This many lines are enough for a long traceback, or two chained ones.
 LOG_LINES_READ = 400
 
-#: The log of a worker that has not answered so long after its start is read for what hinders it.
+#: If a worker has not answered this many seconds after its start, its log is searched for the
+#: cause.
 QUIET_START_S = 10.0
 
-#: An adopted worker is asked urgently for so long; after that it has to answer like any other.
+#: An adopted worker is asked urgently for this long; after that it has to answer like any other.
 ADOPTION_S = 30.0
 
 
@@ -57,7 +58,7 @@ COLD_START = "it started cold in spite of preload"
 
 NOTHING = DesiredState(runs=False)
 
-#: An application that loaded so many seconds ago is taken to load still.
+#: An application that loaded within this many seconds is assumed to load still.
 LOADED_S = 10.0
 
 
@@ -66,8 +67,8 @@ class ManagedAs(StrEnum):
 
     OURS = "ours"  # this branch owns it
     STANDBY = "standby"  # another branch owns it, and its worker is made to run here
-    HELD = "held"  # another branch owns it; its worker is left as it is until that is settled
-    GONE = "gone"  # another branch owns it; what runs of it here is to stop
+    HELD = "held"  # another branch owns it; its worker is left alone until ownership is settled
+    GONE = "gone"  # another branch owns it; its worker here must stop
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,36 +90,35 @@ class ManagedInstance:
     node: str  # the Celery node name of its worker
     managed_as: ManagedAs
 
-    # What the records want of it.
+    # The desired state.
     desired: DesiredState = NOTHING
     broker: Broker
     source: ApplicationSource | None = None  # of its application; None for Cyme's own
     #: Its last good code, which is in use until ``source`` has loaded.
     fallback: ApplicationSource | None = None
     application: Application | None = None  # the answers of the code in use, if they are known
-    #: What its worker is started with, without the queues that did harm; None while that cannot be
-    #: said, and no worker is started.
+    #: The launch of its worker, without quarantined queues. While it is unknown, it is None and no
+    #: worker starts.
     launch: Launch | None = None
     queues: Mapping[str, Queue] = field(default_factory=dict)  # that it consumes from, as declared
-    #: Which of them fitted which broker when they were tried out, unless a worker ended by itself
-    #: since then.
+    #: The broker and the queues that passed the last check. Reset when a worker exits by itself.
     fitting: tuple[Broker, Mapping[str, Queue]] | None = None
 
-    # What was decided, and is being done.
+    # Decisions, and actions in progress.
     memory: Memory
-    since_wall: float  # since when its state is what it is, seconds since 1970 UTC
+    since_wall: float  # when it entered its state, in seconds since 1970 UTC
     is_busy: bool = False  # whether its process is being acted on; it is left alone meanwhile
-    #: The start that waits until its application is loaded, and from where that is.
+    #: The greenlet of a start that waits for its application to load, and the application's source.
     loading: tuple[Greenlet, ApplicationSource] | None = None
-    loads_long: bool = False  # whether that takes long, so that others need not wait for it
+    loads_long: bool = False  # whether that load is slow, so that other starts do not wait
     waits_for: str = ""  # which instance of its app restarts before it
     learn_at: float = 0.0  # when to load the application of its running worker next
     loaded_at: float = -inf  # when that last succeeded
     load_error: str = ""  # why it failed since, in words
     waits_for_code: bool = False  # whether its worker stays as it is until that has succeeded
-    #: How long its tasks have from now on if it is to stop, until that was taken in.
+    #: A requested time limit for its stop, until the rules have applied it.
     stop_within_s: float | None = None
-    to_end: frozenset[int] = frozenset()  # pids of earlier workers to end, until that was taken in
+    to_end: frozenset[int] = frozenset()  # pids of earlier workers to end, until applied
     obstacle: str = ""  # what this machine lacks for a restart that is due, in words
     probed_at: float = -inf  # when that was last checked for this restart
     is_probing: bool = False
@@ -128,17 +128,17 @@ class ManagedInstance:
     may_run_elsewhere: bool = False
     is_prepared: bool = False  # whether its start came as far as waiting for such a worker
     #: Whether its worker outlived a time in which this branch did not act: its restart, or a stall.
-    #: Who owns the instance may have changed in that time.
+    #: The instance's owner may have changed in that time.
     survived: bool = False
     undecided_since: float | None = None  # since when such a worker is held
 
-    # What was observed.
+    # The observed state.
     process_status: ProcessStatus | None = None
     observed_at: float = -inf  # when its pool was observed last
     checked_at: float = -inf  # the same for its main process
     leaving: Mapping[Process, ProcessStatus] = field(default_factory=dict)  # ``Memory.leaving``
-    answer: PollAnswer | None = None  # until it was taken in
-    slots: int | None = None  # how many tasks its worker said that it can do at a time
+    answer: PollAnswer | None = None  # until the rules have seen it
+    slots: int | None = None  # the concurrency that its worker reported
     #: Its workers, earlier ones included, and when they had used how much processor time.
     cpu_time: tuple[tuple[Process, ...], float, float] | None = None
     #: Its present worker, that worker's processor time, and when the time last grew.
@@ -146,7 +146,7 @@ class ManagedInstance:
     cpu: float | None = None  # processors that it used lately, once that is known
     last_sample: MemorySample | None = None  # it may be that of an earlier worker
 
-    # What was told of it last, and when.
+    # The status that was last reported, and when.
     told: tuple[ManagedAs, InstanceStatus] | None = None
     told_at: float = 0.0
 
@@ -160,7 +160,7 @@ class ManagedInstance:
 
     @property
     def is_understood(self) -> bool:
-        """Whether all is known that its worker depends on, its broker among it."""
+        """Whether the settings that its worker depends on are known, including its broker."""
         return self.source is None or self.application is not None
 
     def needs_load(self, now: float) -> bool:
@@ -201,7 +201,7 @@ class ManagedInstance:
 
     @property
     def is_consuming(self) -> bool:
-        """Whether its worker answers, consumes from queues and is not being told anything."""
+        """Whether its worker answers, consumes from queues and has no command in progress."""
         memory = self.memory
         is_well = memory.state is InstanceState.RUNNING and not memory.missed
         return is_well and memory.told_at != inf and bool(memory.queues)
@@ -209,7 +209,7 @@ class ManagedInstance:
     def unwanted(self, why: str, *, removed: bool) -> None:
         self.desired = replace(self.desired, runs=False, removed=removed, why_not=why)
 
-    # --- what is observed -----------------------------------------------------------------------
+    # --- observation ----------------------------------------------------------------------------
 
     def is_at_rest(self, workers: Workers, now: float) -> bool:
         """Return whether its worker runs as before, so that its pool need not be observed now."""
@@ -232,7 +232,7 @@ class ManagedInstance:
             self.process_status, self.checked_at = replace(status, age_s=age_s), now
 
     def observe(self, workers: Workers, now: float) -> bool:
-        """Look at its processes, and tell whether there is something new about them."""
+        """Observe its processes, and return whether they changed."""
         before, process = self.process_status, self.memory.process
         status = workers.observe(process) if process is not None else None
         self.process_status, self.observed_at, self.checked_at = status, now, now
@@ -258,11 +258,11 @@ class ManagedInstance:
         if before is None or before[0] != latest[0]:
             self.cpu_time, self.cpu = latest, None
         elif (passed_s := now - before[1]) >= CPU_WINDOW_S_MIN:
-            # What a child used that nobody reaped is lost with it, so the sum may fall.
+            # The time of an unreaped child is lost when it exits, so the sum may fall.
             self.cpu_time, self.cpu = latest, max(0.0, cpu_s - before[2]) / passed_s
 
     def observed(self, workers: Workers, view: BrokerView, now: float) -> ObservedState:
-        """Return what is seen of it; more is looked for where it is gone, starts or is silent."""
+        """Return the observed state. The log is read if the worker is gone or slow to start."""
         memory, answer, status = self.memory, self.answer, self.process_status
         observed = ObservedState(
             process_status=status,
@@ -299,19 +299,16 @@ class ManagedInstance:
         if answer.report is not None and answer.report.slots is not None:
             self.slots = answer.report.slots
 
-    # --- what is told ---------------------------------------------------------------------------
+    # --- status ---------------------------------------------------------------------------------
 
     @property
     def uptime_s(self) -> float | None:
-        """For how long a worker of it has run, in seconds; None if none does.
-
-        Of several, one of which finishes its tasks beside its successor, it is the oldest.
-        """
+        """The age of its oldest worker, including earlier ones, in seconds; None if none runs."""
         ages = [EVER_S if status is None else status.age_s for status in self.living()]
         return max(ages, default=None)
 
     def living(self) -> list[ProcessStatus | None]:
-        """Return how each of its living workers is, None for one that was not observed yet."""
+        """Return the status of each living worker; None for a worker not observed yet."""
         seen = [self.leaving.get(each.process) for each in self.memory.leaving]
         if self.memory.process is not None:
             seen.append(self.process_status)
@@ -324,7 +321,7 @@ class ManagedInstance:
         return self.process_status.why_cold if is_wanted and self.process_status else ""
 
     def status(self) -> InstanceStatus:
-        """Return what a caller is told of the instance."""
+        """Return the status that callers see."""
         pids: tuple[int, ...] = ()
         if self.process_status is not None and self.memory.process is not None:
             pids = self.process_status.pids
@@ -384,8 +381,8 @@ class ManagedInstance:
     def is_doubted(self) -> bool:
         """Whether it missed a question, or did not answer since its broker came back.
 
-        Silence of a pool that cannot answer while it works proves nothing, so it is not asked for
-        long, unless its process does not work at all.
+        Silence proves nothing for a pool that cannot answer during a task. Such a worker is doubted
+        only briefly, unless its process is paused.
         """
         memory, desired = self.memory, self.desired
         if memory.state in (InstanceState.STARTING, InstanceState.STOPPING):
@@ -398,7 +395,7 @@ class ManagedInstance:
         return memory.silent_since is not None or memory.queues is None
 
     def is_urgent(self, now: float) -> bool:
-        """Tell whether its first answer is waited for."""
+        """Return whether the supervisor is waiting for its first answer."""
         memory = self.memory
         if memory.state is InstanceState.RUNNING and memory.answered_since is None:
             return now - memory.since < ADOPTION_S
@@ -406,7 +403,7 @@ class ManagedInstance:
 
     @property
     def lacks_limits(self) -> bool:
-        """Whether it answers, and has not said yet how much it does at a time."""
+        """Whether it answers, but has not reported its concurrency limits yet."""
         memory = self.memory
         return (
             self.desired.limits is not None
@@ -416,12 +413,12 @@ class ManagedInstance:
 
 
 def _lives(status: ProcessStatus | None) -> bool:
-    """Tell whether a worker lives, as far as is known."""
+    """Return whether a worker lives, as far as is known."""
     return status is None or status.state is not ProcessState.GONE
 
 
 def watched(instances: Iterable[ManagedInstance], now: float) -> Mapping[Broker, Watched]:
-    """Return for every broker in use which workers its polls ask, and which of them often."""
+    """Return for each broker in use the workers to poll, and those to poll often."""
     by_broker: dict[Broker, list[ManagedInstance]] = {}
     for each in instances:
         asked = by_broker.setdefault(each.broker, [])

@@ -43,8 +43,8 @@ from cyme.supervisor.predecessors import Predecessors
 from cyme.supervisor.rules import decide
 from cyme.supervisor.rules.state import Decision, Leaving, Memory, Stop
 
-#: A worker that survived the branch's absence is held so long for want of a decision, in seconds:
-#: longer than the branches need to settle who owns an instance.
+#: A worker that survived the branch's absence is held this long without a decision, in seconds.
+#: That is longer than the branches need to agree on its owner.
 UNDECIDED_S = 60.0
 
 
@@ -52,11 +52,11 @@ class ManagedInstances:
     """The instances that are managed here, and which of them something happened to.
 
     Args:
-        journal: Where every decision is told.
+        journal: Records every decision.
         default_broker: That of instances whose app has none (any more).
-        is_unfenced: Tells whether this branch may start, stop and signal workers at this moment.
-        keeps: Tells whether the worker of an instance that another branch owns is to go on, as this
-            branch is about to own it again.
+        is_unfenced: Returns whether this branch may start, stop and signal workers at this moment.
+        keeps: Returns whether the worker of an instance that another branch owns is to go on, as
+            this branch is about to own it again.
         on_standby: Called once for every preparation: the instance, whether its worker runs, why.
         predecessors: Asks other branches for workers; None where there are no others.
     """
@@ -81,17 +81,17 @@ class ManagedInstances:
         self._defaults, self._default_broker = defaults, default_broker
         self._keeps, self._on_standby, self._predecessors = keeps, on_standby, predecessors
         self.by_name: dict[str, ManagedInstance] = {}
-        self.is_emptied = False  # whether all workers are to stop, from now on
-        #: The instances whose workers are prepared here; None once it was told what came of it.
+        self.is_emptied = False  # whether all workers must stop
+        #: The instances whose workers are prepared here; None once the result is reported.
         self.standby: dict[str, Instance | None] = {}
-        self.outdated: set[str] = set()  # whose desired state is to be read anew
-        self.touched: set[str] = set()  # that something happened to
-        self.wake: Callable[[], None] = lambda: None  # called when there is one
-        self._changed = Signalled()  # when a state changes next
+        self.outdated: set[str] = set()  # instances whose desired state is outdated
+        self.touched: set[str] = set()  # instances that need a decision
+        self.wake: Callable[[], None] = lambda: None  # called when an instance is touched
+        self._changed = Signalled()  # set at the next change of state
         self.starting: set[str] = set()
         self.restarts = 0  # how often a worker was started again
 
-    # --- what happens to them -------------------------------------------------------------------
+    # --- changes --------------------------------------------------------------------------------
 
     def touch(self, *names: str) -> None:
         self.touched.update(names)
@@ -102,7 +102,7 @@ class ManagedInstances:
         self.touch(*names)
 
     def accept(self, managed: ManagedInstance, decision: Decision) -> None:
-        """Remember what was decided, and say why."""
+        """Store the memory of a decision, and record its events."""
         before, after, name = managed.memory, decision.memory, managed.name
         managed.memory = after
         self.restarts += max(0, after.restarts - before.restarts)
@@ -134,12 +134,12 @@ class ManagedInstances:
         self.journal.record(kind, reason, app=managed.app, instance=managed.name, **facts)
 
     def announce(self) -> None:
-        """Wake all who wait for a change; who comes later waits for the next."""
+        """Wake all current waiters; later ones wait for the next change."""
         told, self._changed = self._changed, Signalled()
         told.set()
 
     def wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
-        """Wait until something has come to be so; tell whether it did in time."""
+        """Wait until ``done`` returns true; return whether it did in time."""
         deadline = self.clock.monotonic() + timeout_s
         while not done():
             left_s = deadline - self.clock.monotonic()
@@ -149,7 +149,7 @@ class ManagedInstances:
         return True
 
     def learnt(self, managed: ManagedInstance) -> None:
-        """Read at once what follows from an application, for all instances that run it."""
+        """Refresh the desired state of all instances that run a newly loaded application."""
         instances = self.by_name.values()
         self.outdate(*(each.name for each in instances if each.source == managed.source))
         self.outdated.discard(managed.name)
@@ -161,7 +161,7 @@ class ManagedInstances:
         self.outdate(managed.name)  # it may have been created again meanwhile
 
     def fenced(self, managed: ManagedInstance) -> str:
-        """Return why nothing may be done about an instance at this moment, in words; or empty."""
+        """Return why no action on an instance is allowed now; empty if actions are allowed."""
         if not self.is_unfenced():
             return "this branch has not synchronized with the cluster yet"
         if managed.managed_as is ManagedAs.HELD and not self.is_emptied:
@@ -187,10 +187,10 @@ class ManagedInstances:
         if self._predecessors is not None:
             self._predecessors.forget(managed.name)
 
-    # --- what runs already ----------------------------------------------------------------------
+    # --- adoption -------------------------------------------------------------------------------
 
     def adopt(self) -> None:
-        """Manage what an earlier run of the branch left running, whoever owns it now."""
+        """Adopt the workers of an earlier run of the branch, including those of other owners."""
         owned: list[str] = [each.name for each in self.records.instances_owned()]
         for name in owned:
             self.refresh(name)
@@ -211,7 +211,7 @@ class ManagedInstances:
         name, before = managed.name, managed.memory
         told, _ = self.workers.remembered(name)
         if told is None:
-            # Those count that were declared here: its application may have it consume from others.
+            # Assume that Cyme gave it the app's declared queues; its application may add others.
             declared = self.records.queues_of(managed.app)
             told = frozenset({direct_queue(name), *(queue.name for queue in declared)})
         adopted = decide.adopted(process, managed.desired, self.clock.monotonic(), told)
@@ -221,10 +221,10 @@ class ManagedInstances:
         facts = {"state": managed.memory.state.value, "was": before.state.value}
         self.tell("instance.adopted", why, managed, **facts)
 
-    # --- what is desired ------------------------------------------------------------------------
+    # --- desired state --------------------------------------------------------------------------
 
     def refresh(self, name: str) -> ManagedInstance | None:
-        """Read anew what is desired of an instance; return it if it is managed here."""
+        """Recompute the desired state of an instance; return the instance if it is managed here."""
         record, managed = self.records.instance_or_tombstone(name), self.by_name.get(name)
         managed_as = self._managed_as(name, record, managed)
         is_there = record is not None and not record.deleted
@@ -238,7 +238,7 @@ class ManagedInstances:
             self._forget_predecessor(managed)
             managed.may_run_elsewhere, managed.is_prepared = True, False
         if record is None or not is_there or is_gone:
-            # What is left of a record tells neither its broker nor how long its tasks may take.
+            # A remaining record no longer has the broker or the stop timeout, so keep the old ones.
             why = _why_gone(record)
             managed.unwanted(why, removed=True)
             if is_there and before not in (ManagedAs.STANDBY, ManagedAs.GONE):
@@ -298,7 +298,7 @@ class ManagedInstances:
         if managed is None:
             return ManagedAs.GONE
         if not self.is_unfenced() and managed.managed_as is not ManagedAs.GONE:
-            # What the records say may be old, so nothing is lost yet.
+            # The records may be outdated, so the instance is not given up yet.
             managed.undecided_since = None
             return ManagedAs.HELD
         return ManagedAs.HELD if self._is_held(record, managed) else ManagedAs.GONE
@@ -316,7 +316,7 @@ class ManagedInstances:
     # --- standby workers ------------------------------------------------------------------------
 
     def tell_standby(self, name: str) -> None:
-        """Say what preparing a worker came to, if that is known and was not told."""
+        """Report the result of a preparation, once it is known."""
         instance, managed = self.standby[name], self.by_name.get(name)
         record = self.records.instance_or_tombstone(name)
         impossible = self._why_impossible(record)
@@ -343,7 +343,7 @@ class ManagedInstances:
 
 
 def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
-    """Return whether a standby worker runs, and why; None while that is open."""
+    """Return whether a standby worker runs, and why; None while that is undecided."""
     desired, memory = managed.desired, managed.memory
     if not desired.is_enabled:
         return True, "it is not enabled, so no worker has to start"
@@ -353,7 +353,7 @@ def _came_to(managed: ManagedInstance) -> tuple[bool, str] | None:
         return True, memory.reason
     if managed.is_prepared and desired.is_exclusive and memory.process is None:
         return True, "its worker starts here when the old one has ended"
-    # The first failure is mended at once; who fails again will not run soon.
+    # The first failure is retried at once. A worker that fails again will not run soon.
     if memory.state in (InstanceState.BACKOFF, InstanceState.DISABLED):
         return False, memory.reason
     return None

@@ -34,22 +34,22 @@ logger = logging.getLogger(__name__)
 
 PERIOD_S = 5.0
 
-#: A worker that answers is asked again after so long, in seconds, before it is told to end.
+#: A worker that answers is asked again after this many seconds, before it is stopped.
 CONFIRM_S = 10.0
 
-#: Where nobody answers the pauses between questions double, in seconds.
+#: The pause between polls doubles while no worker answers, in seconds.
 PAUSE_S = 30.0
 PAUSE_S_MAX = 600.0
 
-#: One that was told to end and answers all the same is left alone for so long, in seconds: it has
-#: been started again, so its branch is there and only not heard.
+#: A worker that still answers after a shutdown is left alone this long, in seconds. It was
+#: restarted, so its branch is alive and only unreachable.
 AGAIN_S = 600.0
 
-#: So many workers are asked for at a time, and looked for at all.
+#: The limits on the workers in one poll, and on all possible orphans.
 ASKED_MAX = 500
 ORPHANS_MAX = 10_000
 
-#: Others run after so many records, for so long, in seconds.
+#: Yield to other greenlets after this many records, for this many seconds.
 YIELD_EVERY = 2_000
 YIELD_S = 0.0005
 
@@ -67,11 +67,11 @@ COMMAND_TIMEOUT_S = 0.5
 class _OrphanSearch:
     """The search on one broker."""
 
-    nodes: Set[str] = frozenset()  # who is asked for
+    nodes: Set[str] = frozenset()  # the nodes to poll
     due: float = -inf  # when to ask again, in monotonic seconds
     pause_s: float = PAUSE_S  # how long to wait if nobody answers
-    seen: Set[str] = frozenset()  # who answered last time, and was not told to end
-    told: Mapping[str, float] = field(default_factory=dict)  # when each was told to end
+    seen: Set[str] = frozenset()  # nodes that answered last time, and were not stopped
+    told: Mapping[str, float] = field(default_factory=dict)  # when each was asked to stop
 
 
 class OrphanWorkers(PeriodicTask):
@@ -98,10 +98,10 @@ class OrphanWorkers(PeriodicTask):
         self._leader_of = leader_of
         self._searches: dict[Broker, _OrphanSearch] = {}
         self._orphans: Sequence[Orphan] = ()
-        self._branches: tuple[Sequence[BranchId], ...] = ()  # that this was found by
+        self._branches: tuple[Sequence[BranchId], ...] = ()  # the inputs of that result
         self._is_outdated = True
-        self._named: set[BranchId] = set()  # by records, and known to nobody
-        self._pids: dict[str, tuple[int, ...]] = {}  # of workers, as their branches told
+        self._named: set[BranchId] = set()  # branches that only records name
+        self._pids: dict[str, tuple[int, ...]] = {}  # of workers, as their branches reported
         records.listen(self._on_records)
 
     def _on_records(self, _records: Sequence[Record], _here: bool) -> None:
@@ -118,7 +118,7 @@ class OrphanWorkers(PeriodicTask):
             self._orphans = self._possible(*branches)
         found: dict[Broker, list[Orphan]] = {}
         for orphan in self._orphans:
-            # What its application says of its broker may have been learnt meanwhile.
+            # The application may have been loaded meanwhile, and may name another broker.
             found.setdefault(self._broker_of(orphan.instance), []).append(orphan)
         self._searches = {broker: self._searches.get(broker, _OrphanSearch()) for broker in found}
         for broker, those in found.items():
@@ -126,7 +126,7 @@ class OrphanWorkers(PeriodicTask):
                 self._search(broker, {orphan.node: orphan for orphan in those})
 
     def _record_processes(self, gone: Sequence[BranchId]) -> None:
-        """Take note of the processes that branches told of before they went.
+        """Remember the pids that branches reported before they went away.
 
         Nobody else takes their instances over before this was done.
         """
@@ -156,7 +156,7 @@ class OrphanWorkers(PeriodicTask):
     def _search(self, broker: Broker, those: Mapping[str, Orphan]) -> None:
         search, now = self._searches[broker], self._clock.monotonic()
         if search.nodes != those.keys():
-            # Somebody went, or something changed hands: that is when there is one.
+            # Orphans arise when a branch goes away or an owner changes, so search at once.
             search.nodes, search.pause_s, search.due = frozenset(those), PAUSE_S, now
         if now < search.due:
             return
@@ -182,7 +182,7 @@ class OrphanWorkers(PeriodicTask):
             logger.info("cannot look for orphan workers: %s", exc.detail)
 
     def _is_ours(self, broker: Broker, node: str) -> bool:
-        """Tell whether a worker is the process that its branch told of, as far as that is known."""
+        """Return whether a worker has a pid that its branch reported; True if none is known."""
         if node not in self._pids:
             return True
         try:

@@ -23,7 +23,7 @@ PERIOD_S = 1.0
 ASK_S = 2.0
 ASKED_AT_A_TIME = 16
 
-#: A branch that fails to answer so many times in a row is not waited for.
+#: A branch that fails to answer this many times in a row is not waited for.
 FAILURES_MAX = 5
 
 #: The call by which another branch is asked: ``cyme.controller.task_reports``.

@@ -10,8 +10,8 @@ from cyme.models.status import IN_TURN, NOT_TAKEN_UP, ChangeState, InstanceState
 from cyme.supervisor.managed_instance import ManagedInstance
 from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 
-#: Some failures pass by themselves, such as a port that the earlier worker still has. This many
-#: of them do not count against a release.
+#: Some failures are temporary, such as a port that the earlier worker still has. This many of them
+#: do not count against a release.
 PASSING_FAILURES_FREE = 3
 
 #: A worker is idle when it has used next to no processor time for this long, in seconds.

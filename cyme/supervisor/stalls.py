@@ -33,7 +33,7 @@ logger = logging.getLogger(__name__)
 
 PERIOD_S = 30.0
 
-#: What a look at the queues of a broker may take, and a question to a worker.
+#: The timeouts for reading a broker's queues, and for a command to a worker.
 POLL_S = 4.0
 ASK_S = 2.0
 
@@ -41,16 +41,16 @@ ASK_S = 2.0
 QUEUES_MAX = 1_000
 WORKERS_MAX = 20
 
-#: So often the consumers of a worker are added again.
+#: A worker's consumers are added again at most this many times.
 RENEWALS_MAX = 2
 
-#: How many tasks a worker had begun when it was first seen to take nothing, and how often something
-#: was done about that.
+#: The number of tasks that a worker had begun when it first seemed stalled, and the number of
+#: repairs since.
 Stall = tuple[int, int]
 
 
 class StallMonitor(PeriodicTask):
-    """Finds and mends the workers of this branch that take nothing.
+    """Finds and repairs the stalled workers of this branch.
 
     ``consuming`` returns instances whose workers answer, and ``restart`` restarts one gracefully.
     ``can_start`` returns whether an instance would get its next worker.
@@ -96,7 +96,7 @@ class StallMonitor(PeriodicTask):
             for each, queues in group.items()
             if (waiting := queues & self._filled[broker] & before.get(broker, frozenset()))
         ]
-        # Who was suspected before goes first, so that each is looked at to the end.
+        # Earlier suspects go first, so that each examination completes.
         suspects.sort(key=lambda suspect: suspect[0].name not in self._stalls)
         stalls = {each.name: self._examined(each, q) for each, q in suspects[:WORKERS_MAX]}
         self._stalls = {name: stall for name, stall in stalls.items() if stall is not None}
@@ -115,7 +115,7 @@ class StallMonitor(PeriodicTask):
         return frozenset(name for name, observed in found.items() if observed.depth)
 
     def _examined(self, worker: ManagedInstance, waiting: frozenset[str]) -> Stall | None:
-        """Ask a worker what it does, and mend it if it does nothing; return what is suspected."""
+        """Examine a worker, and repair it if it is stalled; return the suspected stall."""
         before = self._stalls.get(worker.name)
         control = self._brokers.control(worker.broker)
         try:
@@ -134,7 +134,7 @@ class StallMonitor(PeriodicTask):
                 self._restart(worker.name)
             else:
                 return before
-        except CymeError as exc:  # one that is busy answers another time
+        except CymeError as exc:  # a busy worker is asked again later
             logger.debug("the worker %s cannot be examined: %s", worker.node, exc)
             return before
         return begun, remedies + 1

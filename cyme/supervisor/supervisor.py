@@ -52,17 +52,17 @@ logger = logging.getLogger(__name__)
 
 POLL_PERIOD_S = 1.0
 
-#: The loop lets others run after so many instances, for so long, in seconds. With no time at all
-#: between them the event loop would run whoever is ready, and no timer until it is through.
+#: The loop yields after this many instances, for this many seconds. With a zero sleep, the event
+#: loop would run ready greenlets, but no timers.
 YIELD_EVERY = 25
 YIELD_S = 0.0005
 
-#: A start whose application loads for longer holds up no others, in seconds; but no more than so
-#: many of them at a time, as each is an action under way.
+#: A start whose application loads for longer than this many seconds stops blocking other starts.
+#: Each is still an action in progress, so their number is limited.
 LOADING_S = 5.0
 LOADING_MAX = 50
 
-#: What changes within one state (its reason, its processes) is told so often at most, in seconds.
+#: Changes within one state (reason, processes) are reported at most once in this many seconds.
 SAME_STATE_PERIOD_S = 1.0
 
 #: Until an application was loaded, it is not known on which broker its worker will be.
@@ -79,8 +79,8 @@ class Supervisor:
     """Keeps the workers of this branch.
 
     Args:
-        parallel_starts: So many workers may be starting at once, 1 or more; as many again of those
-            that ran until then.
+        parallel_starts: How many workers may start at once, 1 or more. The same number again is
+            allowed for instances that were running until then.
         on_status: Called with every change of an instance's status, for changes within one state
             once a second at most. It must neither wait nor raise.
     """
@@ -106,7 +106,7 @@ class Supervisor:
         self._loop = PeriodicTask(
             self._turn, period_s=self._pause_s, what="reconciling", is_due=True
         )
-        self._look_at = 0.0  # when to look at all of them
+        self._look_at = 0.0  # when to check all instances next
         self.reconciles = Histogram(RECONCILE_BOUNDS_S)  # how long they took, in seconds
 
     # --- life -----------------------------------------------------------------------------------
@@ -126,7 +126,7 @@ class Supervisor:
         self._actions.stop(timeout_s)
 
     def stop_workers(self, timeout_s: float) -> bool:
-        """Stop every worker of this branch gracefully; tell whether all were gone in time."""
+        """Stop every worker of this branch gracefully; return whether all were gone in time."""
         self._instances.is_emptied = True
         self._instances.outdate(*self._managed)
         return self._instances.wait(lambda: not self.running(), timeout_s)
@@ -148,7 +148,7 @@ class Supervisor:
         return max(self._look_at - self._clock.monotonic(), YIELD_S)
 
     def reconcile(self, *, everything: bool = True) -> None:
-        """Reconcile the instances that something happened to; look for that at all, or not."""
+        """Reconcile the touched instances; with ``everything``, check all the others too."""
         began, instances = self._clock.monotonic(), self._instances
         self._take_changes()
         if everything:
@@ -158,7 +158,7 @@ class Supervisor:
         for count, name in enumerate(names, start=1):
             try:
                 self._reconcile(name, is_touched=name in touched)
-            except Exception:  # one instance must not cost the others their turn
+            except Exception:  # one instance's error must not stop the others
                 logger.exception("reconciling instance %s failed", name)
             if count % YIELD_EVERY == 0:
                 gevent.sleep(YIELD_S)
@@ -182,7 +182,7 @@ class Supervisor:
             self._instances.touched.update(self._managed)
 
     def _take_news_of_applications(self) -> None:
-        """Follow applications that were loaded for others than workers, as for who looks at one."""
+        """Apply applications that were loaded for another purpose, such as an API request."""
         by_source = {each.source: each for each in self._managed.values() if each.source}
         records = self._instances.records
         for managed in by_source.values():
@@ -208,7 +208,7 @@ class Supervisor:
             instances.tell_standby(name)
 
     def _watch_load(self, managed: ManagedInstance, now: float) -> None:
-        """Look after a start that waits until its application is loaded, which may hang."""
+        """Watch a start that waits for its application to load, which may hang."""
         self._actions.reconsider(managed)
         if not managed.loads_long and now - managed.memory.since >= LOADING_S:
             managed.loads_long = True
@@ -225,7 +225,7 @@ class Supervisor:
         if managed.waits_for_code and now >= managed.learn_at:
             managed.learn_at = now + LEARN_PERIOD_S
             self._actions.learn(managed)
-        # Which broker it uses its application may say.
+        # The application may choose the broker, which is unknown until it has loaded.
         view = self._brokers.view_of(managed.broker) if managed.is_understood else _ASSUMED
         is_due = managed.is_alive and managed.desired.runs and why_restart(managed.desired, before)
         has_turn = not managed.waits_for or is_asked(managed.desired, before)
@@ -236,8 +236,8 @@ class Supervisor:
         is_tried = managed.is_prepared or managed.managed_as is not ManagedAs.STANDBY
         starting = [self._managed[name] for name in instances.starting & self._managed.keys()]
         others = [each for each in starting if not each.loads_long]
-        # Those that ran until a moment ago have places of their own: one that is killed starts at
-        # once, though others may take minutes to start, or fail again and again.
+        # Instances that were just running have their own start slots. So a killed worker restarts
+        # at once, even if others take minutes to start or keep failing.
         beside = [each.memory.ran_before for each in others].count(before.ran_before)
         observed = replace(
             managed.observed(instances.workers, view, now),
@@ -268,12 +268,12 @@ class Supervisor:
         return managed.is_probing
 
     def _waits_for(self, managed: ManagedInstance) -> str:
-        """Return who has the turn to restart for a change, where this instance needs and lacks it.
+        """Return the instance that has the restart turn, if this one is waiting for it.
 
-        It keeps its turn until it runs with what changed, or is not to run any more.
+        An instance keeps its turn until it runs with the change, or should no longer run.
         """
         desired, memory = managed.desired, managed.memory
-        # One that this branch found running has not answered yet, and does its work all the same.
+        # An adopted worker may not have answered yet, but it is running tasks.
         is_well = managed.is_alive and memory.state is InstanceState.RUNNING
         may_work = is_well or (managed.is_alive and memory.state is InstanceState.UNKNOWN)
         # An instance whose code does not load must not keep the others waiting.
@@ -287,7 +287,7 @@ class Supervisor:
             self._turns.leave(managed.app, managed.name)
         return ""
 
-    # --- what is asked of it --------------------------------------------------------------------
+    # --- requests -------------------------------------------------------------------------------
 
     def nudge(self) -> None:
         """Reconcile at once."""
@@ -326,8 +326,8 @@ class Supervisor:
     def prepare(self, instance: Instance) -> None:
         """Run the worker of an instance that another branch owns as if this one owned it.
 
-        A worker of it that runs here already goes on. ``on_standby`` is told once whether it
-        runs. When the record names this branch it is an instance like any other.
+        An existing worker here keeps running. ``on_standby`` is called once with the result. When
+        the record names this branch it is an instance like any other.
         """
         managed = self._managed.get(instance.name)
         if managed and managed.memory.state in (InstanceState.BACKOFF, InstanceState.DISABLED):
@@ -336,7 +336,7 @@ class Supervisor:
         self._instances.outdate(instance.name)
 
     def abandon(self, name: str) -> None:
-        """Stop a worker that was prepared, or held; nothing happens to what this branch owns."""
+        """Stop a standby or held worker. Instances that this branch owns are not affected."""
         self._instances.standby.pop(name, None)
         if (managed := self._managed.get(name)) is not None:
             managed.survived = False
@@ -350,11 +350,11 @@ class Supervisor:
 
     def wait_left(self, timeout_s: float, *, staying: Collection[str] = ()) -> list[str]:
         self._instances.wait(lambda: self._managed.keys() <= set(staying), timeout_s)
-        # A worker without any record is managed by nobody, and runs all the same.
+        # A worker without a record is not managed, but it still runs.
         left = {*self._managed, *self._instances.workers.orphans(self._managed)}
         return sorted(left.difference(staying))
 
-    # --- what is told ---------------------------------------------------------------------------
+    # --- status ---------------------------------------------------------------------------------
 
     def _tell_status(self, managed: ManagedInstance, now: float) -> None:
         if managed.managed_as is ManagedAs.GONE:
@@ -365,7 +365,7 @@ class Supervisor:
             return
         is_same = told and (told[0], told[1].state) == (managed.managed_as, status.state)
         if is_same and now - managed.told_at < SAME_STATE_PERIOD_S:
-            self._instances.touched.add(managed.name)  # the next time will do
+            self._instances.touched.add(managed.name)  # report it in a later round
             return
         managed.told, managed.told_at = (managed.managed_as, status), now
         self._on_status(managed.name, status)
@@ -420,7 +420,7 @@ class Supervisor:
         return [each.vitals() for each in self._of(ManagedAs.OURS)]
 
     def consuming(self) -> list[ManagedInstance]:
-        """Return the instances whose workers answer, and are not being told anything."""
+        """Return the instances whose workers answer, and have no command in progress."""
         ours = self._of(ManagedAs.OURS) if self._instances.is_unfenced() else ()
         return [each for each in ours if each.is_consuming]
 

@@ -22,26 +22,26 @@ logger = logging.getLogger(__name__)
 PERIOD_S = 1.0
 ASK_S = 3.0
 
-#: A turn that is not asked for again ends after so long, in seconds.
+#: A turn that is not renewed expires after this many seconds.
 LEASE_S = 15.0
 
 #: The call by which another branch is asked: ``cyme.controller.workers``.
 _CALL = "take_turn_here"
 
-#: Who waits and has not heard yet for whom.
+#: The placeholder for the turn's holder until the first answer arrives.
 _SOMEBODY = "another instance"
 
 
 class RestartTurns(PeriodicTask):
-    """Says whose turn it is to restart, in the whole cluster."""
+    """Decides which instance of an app may restart, across the cluster."""
 
     def __init__(self, members: Members, clock: Clock, branch_id: str) -> None:
         super().__init__(self.ask, period_s=PERIOD_S, what="asking for turns to restart")
         self._members = members
         self._clock = clock
         self._branch_id = branch_id
-        self._kept: dict[str, tuple[str, float]] = {}  # by app: who has the turn, and until when
-        self._told: dict[tuple[str, str], str] = {}  # what was said to those who asked here
+        self._kept: dict[str, tuple[str, float]] = {}  # by app: the turn's holder, and its expiry
+        self._told: dict[tuple[str, str], str] = {}  # the last answer for each local instance
         self._left: set[tuple[str, str]] = set()  # whose turns are to be given back
 
     def take(self, app: str, instance: str) -> str:
@@ -51,7 +51,7 @@ class RestartTurns(PeriodicTask):
         return self._told.setdefault((app, instance), _SOMEBODY)
 
     def leave(self, app: str, instance: str) -> None:
-        """Give the turn back; where its branch cannot be told it ends by itself."""
+        """Release the turn. It expires if its branch cannot be reached."""
         if self._told.pop((app, instance), None) is not None:
             self.take_here(app, instance, leave=True)
             self._left.add((app, instance))
@@ -70,7 +70,7 @@ class RestartTurns(PeriodicTask):
         return ""
 
     def ask(self) -> None:
-        """Ask once, for those who wait, who have their turn, and who had it."""
+        """Request, renew and release the turns of this branch's instances."""
         while self._left:
             self._ask(*self._left.pop(), leave=True)
         for app, instance in list(self._told):
@@ -79,7 +79,7 @@ class RestartTurns(PeriodicTask):
                 self._told[app, instance] = told
 
     def _ask(self, app: str, instance: str, *, leave: bool) -> str:
-        """Ask one branch; where it does not answer, or is of an older Cyme, the next one is."""
+        """Ask the branch that keeps the turns; try the next if it is silent or too old."""
         silent: set[BranchId] = set()
         while (branch := self._branch_with_turns(app, silent)) not in (None, self._branch_id):
             assert branch is not None

@@ -1,4 +1,4 @@
-"""Worker processes that exist in a test only."""
+"""Fake worker processes for tests."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ from cyme.testing.clock import FakeClock
 
 BOOT_ID = "fake-boot"
 
-#: What each process of a worker takes.
+#: The memory of each process of a worker.
 MEMORY_BYTES = 50_000_000
 
 
 @dataclass(slots=True, kw_only=True)
 class FakeWorker:
-    """A worker process that exists in a test only, which changes it as it likes."""
+    """A fake worker process, whose fields a test may change."""
 
     launch: Launch
     process: Process
@@ -49,14 +49,14 @@ class FakeWorker:
     waits_for_events: bool = False
     ignores: set[str] = field(default_factory=set)  # signals
     signals: list[str] = field(default_factory=list)  # that it was sent, in order
-    #: What it runs; with some it does not end at TERM, but lets go of its name.
+    #: Its running tasks. If it has any, TERM releases its name and does not end it.
     tasks: RunningTasks = field(default_factory=lambda: RunningTasks(0))
-    finishing: Finishing | None = None  # what it reports of these
+    finishing: Finishing | None = None  # its report of these tasks
     why_cold: str = ""
 
 
 class FakeWorkers:
-    """The ``Workers`` port over processes that exist in a test only; lists are in order."""
+    """A fake of the ``Workers`` port. Its lists record calls in order."""
 
     def __init__(self, clock: FakeClock) -> None:
         self._clock = clock
@@ -75,14 +75,14 @@ class FakeWorkers:
         self.discarded: list[str] = []  # instances whose files were removed
         self.logs: dict[str, list[str]] = {}
         self.told: dict[str, list[str]] = {}  # lines that the branch added to them
-        self.noted: dict[str, frozenset[str]] = {}  # the queues that workers were told of
+        self.noted: dict[str, frozenset[str]] = {}  # the queues that Cyme gave to workers
         self.noted_starts: dict[str, float] = {}  # how long their starts took
         self.on_start: Callable[[FakeWorker], None] | None = None  # may change the worker
 
     # --- the port -------------------------------------------------------------------------------
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
-        """Tell nobody: a test that lets time pass has the processes looked at."""
+        """Do nothing: the supervisor observes the processes when a test advances the clock."""
 
     @contextmanager
     def preloaded(self, launch: Launch, version: CodeVersion, timeout_s: float) -> Iterator[str]:
@@ -204,7 +204,7 @@ class FakeWorkers:
         if not keep_log:
             self.logs.pop(instance, None)
 
-    # --- what a test does to them ---------------------------------------------------------------
+    # --- controls for tests ---------------------------------------------------------------------
 
     def of(self, instance: str) -> FakeWorker:
         """Return the latest worker of an instance; KeyError if it never had one."""
@@ -255,7 +255,7 @@ class FakeWorkers:
 
 
 class FakeMachine:
-    """The ``Machine`` port: a machine that has everything but what a test takes away."""
+    """A fake of the ``Machine`` port, which lacks only the paths in ``missing``."""
 
     def __init__(self) -> None:
         self.missing: set[str] = set()  # interpreters and directories

@@ -58,7 +58,7 @@ class LocalForeignWorkers:
                     continue
                 process = self._processes.identify(pid)
                 worker = process and _worker(process, hostname)
-                # All of it is of one process only if the pid was not reused meanwhile.
+                # The data belongs to one process only if the pid was not reused meanwhile.
                 if worker and self.is_alive(worker.process):
                     yield worker
 

@@ -32,23 +32,23 @@ _READ_FILE = "worker.out.read"
 _BEGIN_FILE = "worker.begin"
 _LEFT_FILE = "worker.left"
 
-#: The log of an instance that runs elsewhere by now is kept so long, in seconds.
+#: The log of an instance that runs elsewhere by now is kept this long, in seconds.
 LEFT_S = 7 * 24 * 3600.0
 
 #: The output is emptied once it is larger.
 OUTPUT_BYTES_MAX = 1024 * 1024
 
-#: So much of it is added to the log at a time; of a flood the rest is left out.
+#: At most this much output is copied to the log at a time; the excess is dropped.
 _ADDED_BYTES_MAX = 256 * 1024
 
-#: A line is whole, or will stay as it is, when nothing was printed for so long, in seconds.
+#: An unfinished line is copied after this long without output, in seconds.
 LINE_S = 1.0
 
-#: A worker is started only where so much can be written: on a full disk it would end at once, and
-#: could not even say why.
+#: A worker starts only if this much can be written. On a full disk it would exit at once, and could
+#: not log why.
 _ROOM_BYTES = 64 * 1024
 
-#: So much of each file is read for its last lines.
+#: This much of each file is read for its last lines.
 _TAIL_BYTES = 64 * 1024
 
 _READ_CHARS_MAX = 20
@@ -57,12 +57,12 @@ _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogLimits:
-    bytes_max: int = 10 * 1024 * 1024  # it is rotated once it is larger; 0 for never
-    kept: int = 5  # so many earlier files
+    bytes_max: int = 10 * 1024 * 1024  # the size above which a log is rotated; 0 for never
+    kept: int = 5  # the number of rotated files to keep
 
 
 def tend(place: Path, limits: LogLimits) -> None:
-    """Add to a worker's log what it printed, and rotate it if it is too large.
+    """Append a worker's direct output to its log, and rotate the log if it is too large.
 
     Raises:
         OSError: That cannot be written.
@@ -95,7 +95,7 @@ def leave_log(place: Path) -> None:
 
 
 def _rotate(place: Path, kept: int) -> None:
-    """Rename the files of a log, the oldest first, so that none is ever overwritten unseen."""
+    """Rename the files of a log, the oldest first, so that no rename overwrites a file."""
     for number in sorted(rotated(place), reverse=True):
         if number >= kept:
             (place / f"{LOG_FILE}.{number}").unlink(missing_ok=True)
@@ -106,7 +106,7 @@ def _rotate(place: Path, kept: int) -> None:
 
 
 def rotated(place: Path) -> list[int]:
-    """Return the numbers of the files that were a worker's log before, in no order."""
+    """Return the numbers of a worker's rotated log files, in no order."""
     numbers = []
     with contextlib.suppress(OSError), os.scandir(place) as entries:
         for entry in entries:
@@ -117,9 +117,9 @@ def rotated(place: Path) -> list[int]:
 
 
 def _append_to_log(place: Path, lines: bytes = b"") -> None:
-    """Add to a worker's log, which is made if need be, and readable for its owner alone."""
+    """Append to a worker's log. A missing log is created, readable only by its owner."""
     with os.fdopen(os.open(place / LOG_FILE, _APPEND, 0o600), "wb", buffering=0) as log:
-        if lines:  # in one piece, so that it does not mix with what the worker logs
+        if lines:  # one write, so that it does not mix with the worker's lines
             log.write(lines if lines.endswith(b"\n") else lines + b"\n")
 
 
@@ -131,11 +131,11 @@ def add_line(place: Path, text: str) -> None:
     _append_to_log(place, line.encode(errors="replace"))
 
 
-# --- what the worker prints ----------------------------------------------------------------------
+# --- direct output -------------------------------------------------------------------------------
 
 
 def open_output(place: Path) -> int:
-    """Return a descriptor of an empty ``worker.out``; what an earlier worker printed is kept."""
+    """Return a descriptor of an empty ``worker.out``, after saving its content in the log."""
     _add_output(place)
     _append_to_log(place)
     log = (place / LOG_FILE).stat()
@@ -148,7 +148,7 @@ def open_output(place: Path) -> int:
         try:
             while left:
                 left -= os.write(descriptor, bytes(left))
-        finally:  # or what was written by then would be taken for what a worker printed
+        finally:  # otherwise the test bytes would count as the worker's output
             os.ftruncate(descriptor, 0)
     except OSError:
         os.close(descriptor)
@@ -157,7 +157,7 @@ def open_output(place: Path) -> int:
 
 
 def _add_output(place: Path, *, is_written: bool = False) -> None:
-    """Add to a worker's log what it printed since the last time; whole lines, while it prints."""
+    """Copy new output to the log; only whole lines while the worker is printing."""
     path = place / OUTPUT_FILE
     try:
         size = path.stat().st_size
@@ -184,7 +184,7 @@ def _read(path: Path, begin: int, end: int) -> bytes:
 
 
 def _read_so_far(place: Path, size: int) -> int:
-    """Return how much of the output was read; nothing, if it was emptied since."""
+    """Return how many bytes of the output were copied; 0 if it was emptied since."""
     try:
         done = int((place / _READ_FILE).read_text(encoding="ascii")[:_READ_CHARS_MAX])
     except (OSError, ValueError):
@@ -196,7 +196,7 @@ def _read_so_far(place: Path, size: int) -> int:
 
 
 def tail(place: Path, lines_max: int) -> Sequence[str]:
-    """Return the last lines of a worker's log since its start, what it printed itself included."""
+    """Return the last lines of a worker's log since its start, including its direct output."""
     if lines_max <= 0:
         return ()
     inode, size = _log_begin(place)
@@ -210,7 +210,7 @@ def tail(place: Path, lines_max: int) -> Sequence[str]:
                 begin = size if size <= found.st_size else 0
             log.seek(max(begin, found.st_size - _TAIL_BYTES))
             lines += log.read(_TAIL_BYTES).decode(errors="replace").splitlines()
-    with contextlib.suppress(OSError):  # it printed what is not in its log yet
+    with contextlib.suppress(OSError):  # output that is not in the log yet
         path = place / OUTPUT_FILE
         size = path.stat().st_size
         new = _read(path, _read_so_far(place, size), size)
@@ -219,7 +219,7 @@ def tail(place: Path, lines_max: int) -> Sequence[str]:
 
 
 def _log_begin(place: Path) -> tuple[int, int]:
-    """Return in which file (its inode), and where in it, the log of the present worker begins."""
+    """Return the inode and the offset at which the current worker's log begins."""
     try:
         inode, size = (place / _BEGIN_FILE).read_text(encoding="ascii").split()
         return int(inode), int(size)

@@ -32,12 +32,12 @@ from cyme.store.files import replace_file
 LOG_FILE = "worker.log"
 TIMES_FILE = f"{LOG_FILE}.times"
 
-#: With more bytes than this every second of the older moments is dropped.
+#: Above this size, every other one of the older marks is dropped.
 TIMES_BYTES_MAX = 64 * 1024
 
 _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
 
-#: A file is known by so many of its first bytes.
+#: A file is identified by this many of its first bytes.
 _HEAD_BYTES = 256
 
 #: The time that a line begins with: as Celery has it (``[2026-11-21 15:59:01,123: INFO/...``),
@@ -52,7 +52,7 @@ _BLOCK_BYTES = 64 * 1024
 #: Time zones are apart by a multiple of this, in seconds.
 _ZONE_STEP_S = 900
 
-#: A file of a log, by its place in their row, and how far in it.
+#: The index of a log file, and an offset in it.
 Start = tuple[int, int]
 
 #: When a file was written last, in seconds since 1970, and how long it was then.
@@ -61,7 +61,7 @@ Size = tuple[float, int]
 
 @dataclass(frozen=True, slots=True)
 class LogFile:
-    """A file of a log, open to be read at any place."""
+    """A log file that is open for random access."""
 
     file: IO[bytes]
     inode: int
@@ -93,11 +93,11 @@ def start_since(
 ) -> Start:
     """Return where the first line begins that was written since a moment.
 
-    There is at least one file, the oldest first; ``sizes`` is what was noted of them.
+    ``files`` has at least one file, the oldest first. ``sizes`` has their marks.
     """
     for index, file in enumerate(files):
         if file.written >= since:
-            # It may have grown, and that have been noted, since it was opened.
+            # Ignore marks that were added after the file was opened.
             noted = [each for each in sizes.get(file.inode, ()) if each[1] <= file.size]
             low = max((size for at, size in noted if at < since), default=0)
             later = (each for each in noted if each[0] >= since)
@@ -106,14 +106,14 @@ def start_since(
 
 
 def _first_since(file: LogFile, since: float, low: int, written: float, high: int) -> int:
-    """Return where the first line since a moment begins between two places.
+    """Return the offset of the first line since a time, between two offsets.
 
-    The last line before ``high`` was ``written`` then. A stretch in which no line says when it was
-    written is taken as a whole.
+    ``written`` is the time of the last line before ``high``. A range without timestamps is included
+    whole.
     """
     stamps = list(_stamps(file, max(low, high - _BLOCK_BYTES), high))
     if not stamps:
-        # What is written meanwhile may end a line that had no end.
+        # A concurrent write may complete an unfinished line.
         return min(next((at for at, _ in _lines(file, low)), file.size), file.size)
     ahead_s = round((stamps[-1][1] - written) / _ZONE_STEP_S) * _ZONE_STEP_S
     places = range(low, high)
@@ -126,7 +126,7 @@ def _first_since(file: LogFile, since: float, low: int, written: float, high: in
 
 
 def _stamps(file: LogFile, begin: int, end: int) -> Iterator[tuple[int, float]]:
-    """Yield where the lines of a stretch begin that say when they were written, and when."""
+    """Yield the offset and time of each line in a range that has a timestamp."""
     for at, line in _lines(file, begin):
         if at >= end:
             return
@@ -135,7 +135,7 @@ def _stamps(file: LogFile, begin: int, end: int) -> Iterator[tuple[int, float]]:
 
 
 def _lines(file: LogFile, begin: int) -> Iterator[tuple[int, bytes]]:
-    """Yield where lines begin from a place on, and their first bytes."""
+    """Yield the offset and the first bytes of each line from an offset on."""
     at = max(0, begin - 1)
     file.file.seek(at)
     is_begin = begin == 0
@@ -146,7 +146,7 @@ def _lines(file: LogFile, begin: int) -> Iterator[tuple[int, bytes]]:
 
 
 def _stamp_of(line: bytes) -> float | None:
-    """Return when a line says that it was written, in UTC unless it names a zone."""
+    """Return the timestamp of a line, in UTC unless it names a zone."""
     found = _STAMP.match(line)
     if found is None:
         return None
@@ -159,11 +159,11 @@ def _stamp_of(line: bytes) -> float | None:
         return None
 
 
-# --- how long a log was when ---------------------------------------------------------------------
+# --- marks ---------------------------------------------------------------------------------------
 
 
 def record_size(place: Path) -> None:
-    """Note how long a worker's log is, if it has grown since that was noted last."""
+    """Append a mark for a worker's log, if the log has grown since the last mark."""
     log = (place / LOG_FILE).stat()
     path = place / TIMES_FILE
     with contextlib.suppress(FileNotFoundError):
@@ -175,17 +175,17 @@ def record_size(place: Path) -> None:
     descriptor = os.open(path, _APPEND, 0o600)
     try:
         os.write(descriptor, f"{log.st_mtime:.3f} {log.st_ino} {log.st_size}\n".encode("ascii"))
-        # So a look at both files tells whether the log has grown.
+        # Comparing the times of both files then shows whether the log has grown.
         os.utime(descriptor, ns=(log.st_mtime_ns, log.st_mtime_ns))
     finally:
         os.close(descriptor)
 
 
 def noted_sizes(place: Path) -> Mapping[int, Sequence[Size]]:
-    """Return what was noted of the files of a worker's log, by inode, the oldest first.
+    """Return the marks of a worker's log files by inode, the oldest first.
 
-    A log is written to one file at a time, and that one only grows. So what was noted before
-    another file, or a larger size, is of one that is gone or was emptied.
+    Only one file is written at a time, and it only grows. So a mark from before a change of file,
+    or with a larger size, belongs to a file that was removed or emptied.
     """
     found: dict[int, list[Size]] = {}
     latest, grown_to = 0, 0
@@ -203,7 +203,7 @@ def noted_sizes(place: Path) -> Mapping[int, Sequence[Size]]:
 
 
 def _thin_out(path: Path) -> None:
-    """Drop every second of the older half of the moments."""
+    """Drop every other mark in the older half."""
     lines = path.read_text("ascii", "replace").splitlines(keepends=True)
     older = len(lines) // 2
     replace_file(path, "".join((*lines[:older:2], *lines[older:])))

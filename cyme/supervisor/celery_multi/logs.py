@@ -33,21 +33,21 @@ from cyme.supervisor.celery_multi.log_since import (
     start_since,
 )
 
-#: Files of one log that are looked at, the one that is written included.
+#: At most this many files of a log are read, including the current one.
 FILES_MAX = 101
 
 _BLOCK_BYTES = 64 * 1024
 
-#: So much of a file is looked at for the last lines.
+#: At most this much of a file is searched for the last lines.
 _LINES_BYTES_MAX = 64 * 1024 * 1024
 
-#: Files are opened again so often if they are rotated meanwhile.
+#: The number of attempts to open the files, which may be rotated meanwhile.
 _TRIES = 5
 
 
 _CUT = b" ... (cut here)"
 
-#: What would order a terminal about is shown as an escape; tabs are harmless.
+#: Control characters are escaped so that they cannot affect a terminal; tabs are harmless.
 _ESCAPES = {
     **{code: f"\\x{code:02x}" for code in (*range(0x20), *range(0x7F, 0xA0)) if code != ord("\t")},
     0x2028: "\\u2028",
@@ -117,7 +117,7 @@ def _opened(place: Path) -> Iterator[Sequence[LogFile]]:
                 opened = [
                     LogFile.of(stack.enter_context(each.open("rb"))) for each in _paths(place)
                 ]
-                # What was renamed while the files were opened is seen twice, or not at all.
+                # A file that was renamed meanwhile would be seen twice, or not at all.
                 if [file.inode for file in opened] == [
                     each.stat().st_ino for each in _paths(place)
                 ]:
@@ -151,7 +151,7 @@ def _start_of_lines(files: Sequence[LogFile], lines: int, *, whole: bool) -> Sta
 
 
 def _line_starts(file: LogFile) -> Iterator[int]:
-    """Return where the lines of a file begin, the last first; of a huge one not all of them."""
+    """Yield the offsets of a file's lines, the last first, within ``_LINES_BYTES_MAX``."""
     end = file.size - 1  # the end of the last line begins no other
     stop = max(0, end - _LINES_BYTES_MAX)
     while end > stop:
@@ -176,7 +176,7 @@ def _piece(
     whole: bool,
     lost: bool = False,
 ) -> LogPiece:
-    """Return the lines from a place on, as many as fit, and none of the file behind."""
+    """Return as many lines as fit in a piece from an offset on, all from one file."""
     index, offset = start
     while index < len(files) - 1 and offset >= files[index].size:
         index, offset, in_line = index + 1, 0, False
@@ -196,8 +196,8 @@ def _piece(
 def _lines(data: bytes, in_line: bool, *, ends: bool) -> tuple[list[bytes], int, bool]:
     """Return the lines in what was read, how many bytes they take, and whether the last was cut.
 
-    It may begin within a line that was cut. Where it ``ends``, what stands behind the last line's
-    end is a line as well.
+    With ``in_line``, the data begins inside a line that was cut. With ``ends``, the text after the
+    last newline counts as a line.
     """
     begin = 0
     if in_line:

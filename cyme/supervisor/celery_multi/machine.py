@@ -1,4 +1,4 @@
-"""What this machine has for workers: ``cyme.supervisor.interfaces.Machine``."""
+"""This machine's resources for workers: ``cyme.supervisor.interfaces.Machine``."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ _LIMITS = (
     (Path("/sys/fs/cgroup/memory"), "memory.limit_in_bytes", "memory.usage_in_bytes"),
 )
 
-#: A worker counts its uptime from the end of its imports, which may take so long, in seconds.
+#: A worker counts its uptime from the end of its imports, which may take this long, in seconds.
 _START_S = 120.0
 
 #: ``-B`` alone or beside ``-E``; the title of a process has the options in brackets.
@@ -74,5 +74,5 @@ def _left_in_container() -> Iterator[int]:
             statistics = dict(
                 line.split() for line in (group / "memory.stat").read_text().splitlines()
             )
-            # What files left in memory makes room for programs.
+            # Inactive page cache can be reclaimed, so it counts as free.
             yield max(0, allowed - taken + int(statistics.get("inactive_file", 0)))

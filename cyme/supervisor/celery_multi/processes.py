@@ -34,9 +34,9 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.workers import Process, ProcessState
 from cyme.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
 
-#: No tree of one worker is followed beyond so many processes.
+#: At most this many processes of a worker's tree are followed.
 TREE_PROCESSES_MAX = 10_000
-#: So often the descendants are searched again for what was born while others were killed.
+#: The number of searches for processes that were forked while others were killed.
 KILL_ROUNDS_MAX = 50
 KILL_ROUND_S = 0.02
 READ_BYTES = 65_536
@@ -49,7 +49,7 @@ _GO_AND_BECOME = 'cd -- "$0" && exec "$@"'
 _STDERR = 2
 _PR_SET_CHILD_SUBREAPER = 36
 
-# Python ignores these for itself; a child expects them as they are by default.
+# Python ignores these signals, but a child expects their default handlers.
 _RESTORED_SIGNALS = (signal.SIGPIPE, signal.SIGXFSZ)
 
 _TICKS_PER_S = os.sysconf("SC_CLK_TCK")
@@ -80,12 +80,12 @@ class ProcessSample:
 
 class Processes:
     def __init__(self) -> None:
-        # Several scans at once would take the interpreter from the hub for most of the time.
+        # Concurrent scans would keep the GIL from the hub for most of the time.
         self._scanning = BoundedSemaphore(1)
 
     @cached_property
     def boot_id(self) -> str:
-        """What tells this boot of the machine from others."""
+        """The id of this boot of the machine."""
         return Path("/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
 
     def identify(self, pid: int, digest: str = "") -> Process | None:
@@ -94,7 +94,7 @@ class Processes:
         return None if seen is None else Process(pid, seen.started, self.boot_id, digest)
 
     def sample(self, process: Process) -> ProcessSample | None:
-        """Return what is seen of this very process, None if it is gone; a zombie is gone."""
+        """Return a sample of this exact process; None if it is gone or a zombie."""
         seen = _sample(process.pid) if process.boot_id == self.boot_id else None
         return seen if seen is not None and seen.started == process.started else None
 
@@ -102,7 +102,7 @@ class Processes:
         return self.sample(process) is not None
 
     def leads_session(self, pid: int) -> bool:
-        """Tell whether the process leads its session, as every worker that was started does."""
+        """Return whether the process leads its session, as every worker that was started does."""
         seen = _sample(pid)
         return seen is not None and seen.session == pid
 
@@ -134,7 +134,7 @@ class Processes:
             block = _read(f"/proc/{pid}/environ")
         except OSError:
             return None
-        # A search first: hardly any process of the machine carries the name at all.
+        # Search before splitting, because few processes have the variable.
         wanted = os.fsencode(name) + b"="
         if wanted not in block:
             return None
@@ -170,10 +170,10 @@ class Processes:
         except ProcessLookupError:
             return False
         except (AttributeError, OSError):
-            # Neither every Python has it, nor every kernel and sandbox.
+            # Some Python builds, kernels and sandboxes lack pidfds.
             return self.is_alive(process) and _kill(process.pid, signum)
-        # The descriptor stays with one process. If that has the right start time now, it is
-        # the one that is meant, and no later process can take its place.
+        # A pidfd refers to one process. If the start time matches now, it is the right process, and
+        # pid reuse cannot change that.
         try:
             if not self.is_alive(process):
                 return False
@@ -187,9 +187,9 @@ class Processes:
     def kill_all(self, search: Callable[[], Iterable[Process]]) -> int:
         """Kill what ``search`` finds, search again until it finds nothing, and return how many.
 
-        A process that is being killed may just have made another one, so one look is not enough.
-        A process that the kernel does not let go (it waits for a device) ends the search after
-        ``KILL_ROUNDS_MAX`` rounds of ``KILL_ROUND_S`` seconds.
+        A process that is being killed may just have made another one, so one look is not enough. A
+        process in uninterruptible sleep ends the search after ``KILL_ROUNDS_MAX`` rounds of
+        ``KILL_ROUND_S`` seconds.
         """
         killed: set[Process] = set()
         for _ in range(KILL_ROUNDS_MAX):
@@ -213,19 +213,19 @@ def _kill(pid: int, signum: int) -> bool:
 
 
 def _sample(pid: int) -> ProcessSample | None:
-    """Return what is seen of a process, None if there is none or it is a zombie."""
+    """Return a sample of a process; None if there is none or it is a zombie."""
     try:
         stat = _read(f"/proc/{pid}/stat")
     except OSError:
         return None
-    # The command's name stands in parentheses and may hold anything, parentheses included.
+    # The command's name is in parentheses and may contain anything, even parentheses.
     fields = stat[stat.rindex(b")") + 2 :].split()
     state = _STATES.get(fields[0][0], ProcessState.ALIVE)
     if state is ProcessState.GONE:
         return None
     started = float(fields[19])
-    # All of it stands in the one line that is read anyhow. What processes share is told apart
-    # in smaps_rollup alone, which makes the kernel walk all pages: a millisecond and more.
+    # The ``stat`` line has all these fields. Only smaps_rollup separates shared pages, and it makes
+    # the kernel walk all pages, which takes a millisecond or more.
     return ProcessSample(
         pid,
         started,
@@ -251,7 +251,7 @@ def _children(pid: int, threads: int) -> list[int]:
     """Return the pids of a process's children; none if it is gone."""
     pids: list[int] = []
     try:
-        # A child stands under the thread that made it. An only thread has the process's id.
+        # Each thread lists its own children. A single thread has the process's id.
         for thread in (pid,) if threads == 1 else os.listdir(f"/proc/{pid}/task"):  # noqa: PTH208 - pathlib takes thrice as long, and this runs every second
             pids += map(int, _read(f"/proc/{pid}/task/{thread}/children").split())
     except FileNotFoundError:
@@ -265,11 +265,11 @@ def _children(pid: int, threads: int) -> list[int]:
 
 
 def _read(path: str) -> bytes:
-    """Return what a file of ``/proc`` says; files there have no size to read by."""
+    """Return the content of a file in ``/proc``, where files report no size."""
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         content = os.read(descriptor, READ_BYTES)
-        if content:  # a file may be told in pieces, and only nothing more is its end
+        if content:  # a read may be partial; only an empty one marks the end
             while more := os.read(descriptor, READ_BYTES):
                 content += more
         return content
@@ -281,9 +281,9 @@ def _read(path: str) -> bytes:
 
 
 class Child:
-    """A child process, whose end is learnt of at once.
+    """A child process whose exit is noticed immediately.
 
-    It must have been made in this very turn of the event loop.
+    The process must have been created in the current iteration of the event loop.
     """
 
     def __init__(self, pid: int) -> None:
@@ -321,10 +321,10 @@ def spawn(
     log_fd: int,
     input_fd: int | None = None,
 ) -> Child:
-    """Start a program in a session of its own, so that it outlives us.
+    """Start a program in its own session, so that it outlives the branch.
 
-    Its output goes to ``log_fd``; of our other files it inherits none, and of our variables ``env``
-    alone. The paths are absolute.
+    Its output goes to ``log_fd``, and its input comes from ``input_fd`` if given. It inherits no
+    other files, and only the variables in ``env``. The paths must be absolute.
     """
     pid = os.posix_spawn(
         _SHELL,
@@ -345,10 +345,10 @@ def spawn(
 
 
 def _inheritable_files() -> list[int]:
-    """Return open files that were handed to us and would be handed on; Python makes none."""
+    """Return the inheritable descriptors that the branch got; Python creates none."""
     found = []
     for fd in [int(entry.name) for entry in Path("/dev/fd").iterdir()]:
-        with suppress(OSError):  # it was the one that the list itself was read by
+        with suppress(OSError):  # the descriptor of the listing itself is closed
             if fd > _STDERR and os.get_inheritable(fd):
                 found.append(fd)
     return found

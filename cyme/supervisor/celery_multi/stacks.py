@@ -18,7 +18,7 @@ from cyme.models.stacks import FRAMES_MAX, StackFrame, Thread
 
 PROGRAM: Final = "py-spy"
 
-#: Threads that are told of.
+#: At most this many threads are reported.
 THREADS_MAX: Final = 64
 
 _LACKS: Final = (
@@ -50,7 +50,7 @@ def read_stacks(pid: int, timeout_s: float) -> tuple[Thread, ...]:
 
 
 def _threads_in(output: bytes) -> tuple[Thread, ...]:
-    """Return what py-spy wrote."""
+    """Parse the output of py-spy."""
     return tuple(
         Thread(
             name=each["thread_name"] or "",

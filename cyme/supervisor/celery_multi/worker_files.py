@@ -32,18 +32,18 @@ _FRESH = "worker.fresh"
 
 
 def facts(place: Path) -> Mapping[str, Any]:
-    """Return what is written of the worker; nothing, where that is not legible."""
+    """Return the stored facts about the worker; empty if the file is unreadable."""
     found = _read(place / _WORKER)
     return found if isinstance(found, dict) else {}
 
 
 def remember(place: Path, process: Process | None = None, **more: object) -> None:
-    """Write who the worker is, and what else is known of it, beside what is written already."""
+    """Add the worker's identity and other facts to its file."""
     _write(place / _WORKER, {**facts(place), **(asdict(process) if process else {}), **more})
 
 
 def recorded(place: Path) -> Process | None:
-    """Return who the worker is or was; None if nothing legible says so."""
+    """Return the stored identity of the worker; None if it is missing or unreadable."""
     return _process(facts(place))
 
 
@@ -52,14 +52,14 @@ def remember_leaving(place: Path, leaving: Sequence[Process]) -> None:
 
 
 def recorded_leaving(place: Path) -> list[Process]:
-    """Return which workers finish their tasks, or did, the oldest first."""
+    """Return the recorded earlier workers, living or not, the oldest first."""
     listed = _read(place / _LEAVING) or []
     known = [_process(fields) for fields in listed if isinstance(fields, dict)]
     return [process for process in known if process is not None]
 
 
 def finishing(place: Path, pid: int) -> Finishing | None:
-    """Return what a worker has written of its last tasks; None if nothing legible."""
+    """Return a worker's report of its last tasks; None if it is missing or unreadable."""
     try:
         found = _read(place / f"finishing-{pid}.json")
         tasks = [
@@ -87,7 +87,7 @@ def _moment(value: Any) -> float | None:
 
 
 def forget_finishing(place: Path, but: Collection[int]) -> None:
-    """Remove the lists of tasks of all workers but those with some pids."""
+    """Remove the task lists of all workers except those with the pids in ``but``."""
     kept = {f"finishing-{pid}" for pid in but}
     for path in place.glob("finishing-*"):
         if path.stem not in kept:
@@ -96,7 +96,7 @@ def forget_finishing(place: Path, but: Collection[int]) -> None:
 
 
 def forget(place: Path) -> None:
-    """Remove what says who the worker was, the pid file that it may have left included."""
+    """Remove the worker's identity files, including any pid file that it left."""
     for name in (_WORKER, PID_FILE, _FRESH):
         (place / name).unlink(missing_ok=True)
 
@@ -121,7 +121,7 @@ def _read(path: Path) -> Any:
 
 
 def _write(path: Path, content: object) -> None:
-    """Write a file for this user only; a reader sees all of it or nothing."""
+    """Write a file atomically, readable only by this user."""
     new = path.with_name(f"{path.name}.new")
     try:
         descriptor = os.open(new, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
@@ -129,5 +129,5 @@ def _write(path: Path, content: object) -> None:
             json.dump(content, file)
         new.replace(path)
     except OSError as exc:
-        # The worker runs, and its mark tells who it is as well.
+        # The worker runs, and its mark also identifies it.
         logger.warning("cannot write %s: %s", path, exc)

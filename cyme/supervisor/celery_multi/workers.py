@@ -67,34 +67,34 @@ logger = logging.getLogger(__name__)
 
 EXIT_STATUS_WAIT_S = 1.0
 
-#: Processes that were begun by others than this branch are found so late, in seconds.
+#: A scan for processes that this branch did not start is reused this long, in seconds.
 LOOK_S = 1.0
 
-#: So many processes that left a worker's tree are remembered.
+#: At most this many processes that left a worker's tree are remembered.
 ESCAPED_MAX = 1_000
 
 
 @dataclass(slots=True, eq=False)
 class Worker:
     place: Path  # the directory of its instance
-    process: Process  # that was started or found, by which others name the worker
+    process: Process  # the process that was started or found; callers use it as the id
     child: Child | None = None  # that was started; None for a worker that was found
-    main: Process | None = None  # its main process, once Celery has told which that is
+    main: Process | None = None  # its main process, once Celery has written the pid file
     #: Its descendants as last seen, and those that left its tree but live.
     family: Set[Process] = frozenset()
-    is_stopping: bool = False  # whether it was told to finish its tasks and end
+    is_stopping: bool = False  # whether it was asked to finish its tasks and end
     is_leaving: bool = False  # whether it finishes its tasks beside its successor
     why_cold: str = ""  # why it was not forked in spite of ``preload``
 
     @property
     def has_let_go(self) -> bool:
-        """Whether it gave up its queues and its name, as ``cyme.tasks.handover`` has it.
+        """Whether it has released its queues and its name (``cyme.tasks.handover``).
 
         It removes its pid file then, which Celery keeps until the end.
         """
         if self.main is None or self.is_leaving:
             return False
-        # By pathlib it would take five times as long.
+        # pathlib would take five times as long.
         return not os.access(f"{self.place}/{PID_FILE}", os.F_OK)
 
     @property
@@ -107,10 +107,10 @@ class Worker:
         return wanted in [(each.pid, each.started, each.boot_id) for each in named]
 
     def known_main(self, processes: Processes) -> Process:
-        """Return its main process; what was started, until Celery tells who it is.
+        """Return the main process, or the started process until Celery writes its pid file.
 
-        The pid that Celery wrote counts if it is that of what was started, of a descendant of it,
-        or of a process with the mark of the instance.
+        The pid in that file must belong to the started process, to a descendant of it, or to a
+        process with the instance's mark.
         """
         if self.main is None:
             try:
@@ -133,8 +133,8 @@ class CeleryMulti:
 
     Args:
         directory: Holds one directory for each instance.
-        environment: What workers inherit, beside what their launch adds; without what is meant
-            for the branch alone, which is taken out here.
+        environment: The variables that workers inherit, beside those of their launch. Variables
+            meant only for the branch are removed here.
         log_limits: How large the logs of workers grow.
     """
 
@@ -154,8 +154,8 @@ class CeleryMulti:
         self._processes = Processes()
         self._workers: dict[int, Worker] = {}  # that were started or found, by their pids
         self._starting: set[str] = set()
-        self._forks: dict[str, Fork] = {}  # that wait to become the workers of instances
-        self._seen: Mapping[Process, str] = {}  # processes by whose marks workers are found
+        self._forks: dict[str, Fork] = {}  # waiting to become workers, by instance
+        self._seen: Mapping[Process, str] = {}  # the marked processes of the last scan
         self._looked_at = -LOOK_S
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
@@ -197,7 +197,8 @@ class CeleryMulti:
                     "it before you start another."
                 )
             self._make(place)
-            # Celery refuses to start beside a pid file whose pid is in use, whoever uses it.
+            # Celery refuses to start beside a pid file whose pid is in use, even by another
+            # program.
             forget(place)
             forget_finishing(place, but=[each.pid for each in self.leaving(instance)])
             worker = self._spawn(resolved_launch(launch), place)
@@ -292,7 +293,7 @@ class CeleryMulti:
     def _marked(self) -> Mapping[Process, str]:
         """Return the living processes with the mark of an instance, and that mark.
 
-        To look for those of a thousand instances takes one look at all processes.
+        One scan of all processes serves all instances.
         """
         if time.monotonic() - self._looked_at > LOOK_S:
             root = f"{self._root}{os.sep}"
@@ -304,7 +305,7 @@ class CeleryMulti:
     # --- the workers that are known -------------------------------------------------------------
 
     def _keep(self, worker: Worker) -> None:
-        """Know a worker from now on, in place of the one that its instance had."""
+        """Track a worker in place of its instance's previous one."""
         for known in self._of(worker.place, is_leaving=False):
             del self._workers[known.process.pid]
         self._workers[worker.process.pid] = worker
@@ -314,14 +315,14 @@ class CeleryMulti:
         return [each for each in known if each.place == place and each.is_leaving is is_leaving]
 
     def _worker(self, process: Process) -> Worker | None:
-        """Return what is known of a worker, by the process that it was started as or is."""
+        """Return the entry of a worker, given its started process or its main process."""
         known = self._workers.get(process.pid)
         if known is None:
             known = next((each for each in self._workers.values() if each.is_of(process)), None)
         return known if known is not None and known.is_of(process) else None
 
     def _known(self, place: Path, process: Process) -> Worker:
-        """Return what is known of a living worker, from now on if it was not."""
+        """Return the entry of a living worker, and create it if needed."""
         if (worker := self._worker(process)) is None:
             known = facts(place)
             worker = Worker(place, process, is_stopping=known.get("is_stopping") is True)
@@ -354,7 +355,7 @@ class CeleryMulti:
         if seen is None:
             if worker.is_leaving:
                 del self._workers[worker.process.pid]
-            # The news of its end may come a moment after it.
+            # The exit status may arrive a moment after the exit.
             ended = worker.child.ended.wait(EXIT_STATUS_WAIT_S) if worker.child else None
             return ProcessStatus(state=ProcessState.GONE, exit_status=ended)
         family = self._processes.descendants(main.pid)
@@ -424,9 +425,10 @@ class CeleryMulti:
         return self._kill_family(place)
 
     def _kill_family(self, place: Path, leaving: Worker | None = None) -> int:
-        """Kill what belongs to a worker that has ended: to one beside its successor, or the last.
+        """Kill the processes of an ended worker: ``leaving``, or else the latest worker.
 
-        All that has the mark of an instance belongs to the last, unless others finish their tasks.
+        All processes with the instance's mark belong to the latest worker, unless earlier workers
+        still run.
         """
         workers = [leaving] if leaving else self._of(place, is_leaving=False)
         remembered = [member for each in workers for member in each.members]
@@ -452,7 +454,7 @@ class CeleryMulti:
             add_line(place, text)
 
     def tend_logs(self) -> None:
-        """Add to the logs what workers printed, and rotate those that are too large."""
+        """Copy the workers' direct output to their logs, and rotate the large logs."""
         with self._tending:
             in_thread(self._tend_all)
 
@@ -465,13 +467,13 @@ class CeleryMulti:
                         tend(Path(entry.path), self._log_limits)
                     except OSError as exc:
                         untended[entry.name] = exc
-        for name in untended.keys() - self._untended:  # as long as a disk is full it is told once
+        for name in untended.keys() - self._untended:  # warn only once while a disk is full
             logger.warning("cannot rotate the log of %s: %s", name, untended[name])
         self._untended = untended.keys()
 
     def discard(self, instance: str, *, keep_log: bool = False) -> None:
         place = self._place(instance)
-        with self._tending:  # what is added to a log while it is removed would stay
+        with self._tending:  # a concurrent write would leave a file behind
             if keep_log:
                 in_thread(lambda: leave_log(place))
             else:

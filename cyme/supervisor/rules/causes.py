@@ -26,7 +26,7 @@ _NO_CAUSE = re.compile(
     r"|^absolutely not recommended|^Please specify a different user|^User information: "
 )
 
-#: What passes by itself, or is mended elsewhere than at the instance.
+#: Errors that are temporary, or whose cause lies outside the instance.
 _PASSING = re.compile(
     r"No space left on device|Disk quota exceeded|Read-only file system"
     r"|Connection refused|Connection reset|Connection timed out|Broken pipe|[Cc]annot connect to"
@@ -43,18 +43,18 @@ _TRANSIENT_QUEUES = "transient_nonexcl_queues"
 _NO_CELERY = "No module named 'celery'"
 _REFUSED_LOGIN = re.compile(r"ACCESS_REFUSED|WRONGPASS|NOAUTH|invalid username|invalid password")
 
-#: Begins what Celery prints then, in several sentences with nothing of use at the end.
+#: The start of Celery's refusal to run as root, whose last line is of no use.
 _REFUSED_ROOT = "Running a worker with superuser privileges"
 
 _MS_EACH_MIN = 60_000
-#: What is proposed for a task that needs longer, in milliseconds: a day.
+#: The timeout to suggest for longer tasks, in milliseconds: one day.
 _TIMEOUT_PROPOSED_MS = 86_400_000
 
 
 @dataclass(frozen=True, slots=True)
 class ExitCause:
-    text: str = ""  # with what to do where that is known; empty if nothing is known
-    passes: bool = False  # whether it passes by itself, and is not held against the instance
+    text: str = ""  # with the remedy, if known; empty if the cause is unknown
+    passes: bool = False  # whether it is temporary, and does not count as a failure
 
     def explaining(self, how: str) -> str:
         """Return what happened, the cause first where it is known."""
@@ -65,7 +65,7 @@ UNKNOWN = ExitCause()
 
 
 def cause_in(lines: Sequence[str]) -> ExitCause:
-    """Return the cause that the last lines of a log tell, the newest last."""
+    """Return the cause found in the last lines of a log, which are ordered oldest first."""
     if any(line.startswith(_REFUSED_ROOT) for line in lines):
         return ExitCause(
             "its application accepts pickle, which Celery refuses as root; run the branch as "
@@ -76,9 +76,9 @@ def cause_in(lines: Sequence[str]) -> ExitCause:
 
 
 def fatal_cause_in(lines: Sequence[str]) -> ExitCause:
-    """Return why a worker that had run ended: what it says itself to be the end of it.
+    """Return the unrecoverable error that a running worker logged as it ended.
 
-    A traceback alone proves nothing then: most of them tell of tasks that failed.
+    A traceback alone proves nothing here, because most belong to failed tasks.
     """
     for number in range(len(lines) - 1, -1, -1):
         if "Unrecoverable error" in lines[number]:
@@ -87,7 +87,7 @@ def fatal_cause_in(lines: Sequence[str]) -> ExitCause:
 
 
 def hindrance_in(lines: Sequence[str]) -> ExitCause:
-    """Return what keeps a worker that lives from being ready: a broker that it cannot reach."""
+    """Return why a living worker is not ready: a problem with its broker."""
     for line in reversed(lines):
         if "Cannot connect to" in line or _TRANSIENT_QUEUES in line:
             return explained(_cut(_LOG_PREFIX.sub("", line)))
@@ -99,7 +99,7 @@ def is_ready_in(lines: Sequence[str]) -> bool:
 
 
 def explained(text: str) -> ExitCause:
-    """Return what the words of a failure come to."""
+    """Classify an error message, and add a remedy if one is known."""
     if timeout := _CONSUMER_TIMEOUT.search(text):
         after = f" of {int(timeout['ms']) // _MS_EACH_MIN} minutes" if timeout["ms"] else ""
         return ExitCause(
@@ -144,7 +144,7 @@ def _exception(lines: Sequence[str]) -> str:
 
 
 def _words_of_command(lines: Sequence[str]) -> str:
-    """Return what Celery's command, or Python's, says behind its last ``Error:``."""
+    """Return the message after the last ``Error:`` of Celery's or Python's command."""
     begun = [number for number, line in enumerate(lines) if line.startswith("Error:")]
     if not begun:
         return ""

@@ -49,18 +49,18 @@ from cyme.supervisor.rules.stopping import begin_stop, leaving, returning, stopp
 
 _SIGKILL: Final = 9
 
-#: A worker may do what it was told so long after it said that it does, in seconds.
+#: A worker may apply a command this many seconds after it has confirmed it.
 HEEDING_S = 1.0
 
-#: A worker that dies so soon after it was told of a queue probably died of it, in seconds.
+#: A worker that dies within this many seconds after a queue was added probably died of it.
 BAD_QUEUE_WINDOW_S = 10.0
 
 
-#: What is said of one whose application takes long to load.
+#: The reason shown while an instance's application is slow to load.
 LOADS = "its application is still loading; if it hangs, fix the code and restart the instance"
 
 
-# --- what is learnt between decisions ------------------------------------------------------------
+# --- updates between decisions -------------------------------------------------------------------
 
 
 def adopted(
@@ -74,13 +74,13 @@ def adopted(
         process=process,
         starts=1,
         restarts_seen=desired.restarts_asked,
-        # Which declarations it had is not known; those desired now are held to be the same.
+        # Its actual declarations are unknown, so assume that they are the desired ones.
         told={queue: desired.queues.get(queue, "") for queue in told},
     )
 
 
 def loading(memory: Memory) -> Decision:
-    """Return the decision about one whose start waits long until its application is loaded."""
+    """Return the decision for an instance whose application is slow to load."""
     return Decision(
         replace(memory, reason=LOADS), events=(PendingEvent("instance.starting", LOADS),)
     )
@@ -130,10 +130,9 @@ def _quarantined(desired: DesiredState, memory: Memory, queue: str, why: str) ->
 
 
 def queue_differs(memory: Memory, queue: str, why: str) -> Decision:
-    """Return the decision after a queue proved to be otherwise on the broker than declared.
+    """Return the decision for a queue that differs on the broker from its declaration.
 
-    Its worker takes it as it is; programs that declare it before they send are refused all the
-    same.
+    The worker uses the queue as it is. The broker still refuses senders that declare it.
     """
     reason = f"the worker uses queue {queue!r} as the broker has it, not as declared: {why}"
     if memory.differing.get(queue) == reason:
@@ -151,15 +150,15 @@ def queue_fits(memory: Memory, queue: str) -> Memory:
 
 
 def commanded(memory: Memory, now: float, *, is_sure: bool = True) -> Memory:
-    """Return the memory after the worker was told of queues or limits, or perhaps was not."""
+    """Return the memory after queue or limit commands, which may have failed."""
     return replace(memory, told_at=now + HEEDING_S, queues=memory.queues if is_sure else None)
 
 
 def withheld(before: Memory, memory: Memory) -> Memory:
     """Return the memory after an action on the process was not performed, as it was fenced.
 
-    It is decided anew from what was remembered ``before``; what was learnt by remote control since
-    then stays.
+    The rules decide again from the memory ``before``. The results of remote control since then are
+    kept.
     """
     return replace(
         before,
@@ -189,7 +188,7 @@ def decide(case: Situation, memory: Memory) -> Decision:
 
 
 def _fenced(case: Situation, memory: Memory) -> Decision:
-    """Return what is to be remembered of an instance about which nothing may be done."""
+    """Return the decision for a fenced instance, which has no actions."""
     why = case.observed.fenced
     if memory.process is None:
         if memory.state is InstanceState.PENDING and case.desired.runs:
@@ -198,7 +197,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
     if memory.state is InstanceState.STOPPING:
         return Decision(memory)
     if case.observed.is_gone:
-        # The state tells the rules of a later decision how far it had come.
+        # The state records for later decisions how far the worker had come.
         if memory.state not in (InstanceState.STARTING, InstanceState.UNKNOWN):
             reason = f"its process is gone and is not restarted yet: {why}"
             memory = memory.turned(InstanceState.UNKNOWN, case.now, reason)
@@ -215,7 +214,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
 
 
 def _told(before: Memory, decision: Decision) -> Decision:
-    """Tell of a change of state where the decision tells nothing."""
+    """Add an event for a change of state, if the decision has no events."""
     after = decision.memory
     if decision.events or after.state is before.state:
         return decision
@@ -238,7 +237,7 @@ def _unfenced(case: Situation, memory: Memory) -> Decision:
 
 
 def _ended(case: Situation, memory: Memory) -> Decision:
-    """The process is gone: as it was told to, or by itself."""
+    """Decide about a process that has ended, on request or by itself."""
     bare = memory.without_process()
     if not case.desired.runs:
         return _stopped(case, bare, has_ended=True)
@@ -254,7 +253,7 @@ def _ended(case: Situation, memory: Memory) -> Decision:
         bare = _quarantined(
             case.desired, bare, queue, f"its worker ended after queue {queue!r} was added: {why}"
         )
-    # Whatever it says itself: without its broker a worker may end, and is no worse for that.
+    # A worker may exit when its broker is down. That is temporary, whatever its log shows.
     passes = case.observed.cause.passes or case.observed.broker_up is False
     return replace(after_failure(case, bare, why, passes=passes), actions=(KillLeftovers(),))
 
@@ -271,7 +270,7 @@ def _how_it_ended(memory: Memory, observed: ObservedState) -> str:
 
 
 def _stopped(case: Situation, memory: Memory, *, has_ended: bool = False) -> Decision:
-    """Nothing is to run, and nothing does, unless earlier workers still finish their tasks."""
+    """Decide about an instance that should not run and has no current worker."""
     why_not, removed = case.desired.why_not, case.desired.removed
     if memory.leaving:
         return _waiting_for_leaving(case, memory)
@@ -315,7 +314,7 @@ def predecessor_wait(desired: DesiredState, memory: Memory, branch: str) -> str:
     """Return which earlier worker has to end before the next one starts, in words; or nothing."""
     if branch:
         return f"waiting for its worker on branch {branch!r} to end (stop-first)"
-    # That the two must not overlap may have become known after the old one made room.
+    # The ban on overlap may have become known only after the old worker handed over.
     if memory.leaving and memory.is_replacing and not desired.may_overlap:
         pid = memory.leaving[-1].process.pid
         return f"waiting for its earlier worker, process {pid}, to end (stop-first)"
@@ -337,7 +336,7 @@ def _why_wait(observed: ObservedState) -> str:
 
 
 def _forgiven(case: Situation, memory: Memory) -> Memory:
-    """Wipe the record when a restart was asked for, or what failed was changed."""
+    """Reset the restart record after a requested restart, or a change of the failed settings."""
     asked = is_asked(case.desired, memory)
     is_held_back = memory.record.given_up or case.now < memory.record.retry_at
     changed = is_held_back and case.desired.settings != memory.failed_with

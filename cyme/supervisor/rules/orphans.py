@@ -36,10 +36,10 @@ class Orphan:
 
 
 def orphans(instances: Iterable[Instance], gone: Collection[BranchId]) -> Iterator[Orphan]:
-    """Yield the workers of branches that are gone that may run on and are not to."""
+    """Yield the workers that may still run on absent branches, and should not."""
     for instance in instances:
         for branch in gone:
-            # One that was deleted ran where it was last, or where it was at home.
+            # A deleted instance ran on its last owner or on its home.
             if instance.deleted:
                 if branch in (instance.owner, instance.home):
                     yield Orphan(instance, branch)

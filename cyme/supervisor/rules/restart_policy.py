@@ -38,7 +38,7 @@ from cyme.supervisor.rules.state import (
     Situation,
 )
 
-#: What passes by itself may be tried a thousand times; a float has no room for as many doublings.
+#: A temporary error may be retried a thousand times, and that many doublings overflow a float.
 _DOUBLINGS_MAX = 30
 
 #: A measurement within this many seconds after the start shows what a fresh worker uses.
@@ -53,7 +53,7 @@ _BESIDE = "an earlier worker is still running; restart_order=stop-first would wa
 
 
 def why_restart(desired: DesiredState, memory: Memory) -> str | None:
-    """Tell why a living worker has to be started anew; None if it has not."""
+    """Return why a living worker must restart; None if it need not."""
     if memory.process is None:
         return None
     if is_asked(desired, memory):
@@ -74,7 +74,7 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
 
 
 def is_asked(desired: DesiredState, memory: Memory) -> bool:
-    """Tell whether somebody asked for a restart of this very instance."""
+    """Return whether a restart of this instance was requested."""
     return desired.restarts_asked > memory.restarts_seen
 
 
@@ -157,9 +157,9 @@ def _limit(use: MemoryUse) -> str:
 
 
 def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:
-    """Charge the restart policy with one failure, and say what follows.
+    """Count one failure against the restart policy, and return the decision.
 
-    A cause that ``passes`` by itself leaves the number of restarts that are left as it is.
+    A temporary cause (``passes``) uses up no restart.
     """
     ran_s = 0.0 if memory.answered_since is None else case.now - memory.answered_since
     policy = case.policy.restarts

@@ -68,7 +68,7 @@ class WorkerProgress:
 
     instance: str
     is_current: bool = False  # whether its worker runs with that revision, and answers
-    is_failing: bool = False  # whether it does not come to run, with any revision
+    is_failing: bool = False  # whether it fails to run, with any revision
     failures: int = 0  # how often a worker with that revision failed
     trouble: str = ""  # why it failed last
     up_s: float = 0.0  # for how long the current worker has answered
@@ -311,7 +311,7 @@ class _Rollout:
 
     @property
     def _is_blind(self) -> bool:
-        """Whether waiting for tasks would tell nothing."""
+        """Whether waiting for tasks would give no information."""
         return self.release.kind is ReleaseKind.ROLLBACK or not self.fleet.tasks.has_baseline
 
     def _running(self) -> Release:

@@ -30,34 +30,34 @@ from cyme.supervisor.rules.state import (
 )
 from cyme.supervisor.rules.stopping import begin_stop
 
-#: So many missed questions in a row are shown as ``unresponsive``; fewer are no silence at all,
-#: however long ago the first of them was asked.
+#: A worker is shown as ``unresponsive`` after this many missed polls in a row. Fewer do not count
+#: as silence, however long ago the first was.
 MISSED_SHOWN = 3
 
-#: Silence that outlasts ``unresponsive_after_s`` by this factor is believed without the
-#: processor's testimony.
+#: After ``unresponsive_after_s`` times this factor, a silent worker counts as hung even if it uses
+#: processor time.
 LONG_SILENCE_FACTOR = 5.0
 
 #: Less processor time than this, during the whole silence, is none.
 FROZEN_CPU_S = 0.02
 
-#: A worker whose start took long has that much longer next time, as others may start beside it.
+#: The next start may take this many times as long as the last, because others may start beside it.
 START_FACTOR = 2.0
 
-#: No start has more than so many times ``start_timeout_s``: it may hang.
+#: The extended limit is at most this many times ``start_timeout_s``, because a start may hang.
 START_FACTOR_MAX = 10.0
 
-#: So many failures in a row are worth an alert: the first may be chance.
+#: This many failures in a row raise an alert; a single one may be chance.
 TROUBLE_FAILURES_MIN = 2
 
-#: What is said of a worker that runs.
+#: The reasons shown for a running worker.
 ANSWERS = "it answers"
 WORKS = "its worker is running a task and answers when that ends"
 
-#: What is said of one that did not answer as its broker was away, until it has had time to.
+#: The reason shown while a worker has time to reconnect after a broker outage.
 COMES_BACK = "its broker is back, and the worker has not reconnected yet"
 
-#: What is said of one whose greenlets should take turns and have not for long.
+#: The reason shown when one greenlet has blocked the others for long.
 HELD_UP = "one of its tasks blocks all the others"
 
 
@@ -86,7 +86,7 @@ def _lacks_successor(case: Situation, memory: Memory) -> bool:
 
 
 def _supervised(case: Situation, memory: Memory) -> Decision:
-    """Return what to do about a worker that goes on."""
+    """Decide about a worker that keeps running."""
     if case.observed.broker_up is not True:
         return Decision(without_broker(case, memory))
     if case.observed.report is not None:
@@ -101,7 +101,7 @@ def _supervised(case: Situation, memory: Memory) -> Decision:
 
 
 def without_broker(case: Situation, memory: Memory) -> Memory:
-    """Return the memory while nothing can be learnt of it; what it missed is forgiven."""
+    """Return the memory while the broker is unavailable; missed polls are forgotten."""
     forgiven = replace(memory, silent_since=None, missed=0, queues=None)
     if memory.state is InstanceState.STARTING:
         return replace(forgiven, since=case.now)
@@ -113,7 +113,7 @@ def without_broker(case: Situation, memory: Memory) -> Memory:
 
 
 def answered(case: Situation, memory: Memory, report: Report) -> Decision:
-    """Return what is learnt from an answer, without doing anything about it."""
+    """Update the memory from an answer, without any actions."""
     was = memory.state
     answering = replace(
         memory,
@@ -123,7 +123,7 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
         silent_since=None,
         missed=0,
         queues=report.queues,
-        # Without those that it has left as it was told to.
+        # Drop the queues that the worker has left on request.
         told={
             queue: digest or case.desired.queues.get(queue, "")  # unknown when it was adopted
             for queue, digest in memory.told.items()
@@ -172,7 +172,7 @@ def start_limit_s(case: Situation, memory: Memory) -> float:
 
 
 def _abandon(case: Situation, memory: Memory, why: str, *, passes: bool = False) -> Decision:
-    """A living worker is beyond hope: stop it without much patience; else as ``after_failure``."""
+    """Stop a hung worker with a short deadline, and count it as in ``after_failure``."""
     failed = after_failure(case, memory, why, passes=passes)
     signal = "KILL" if case.observed.is_paused else "TERM"
     limit_s = case.policy.kill_timeout_s
@@ -198,7 +198,7 @@ def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
     silent_s = case.now - silent_since
     paused = case.observed.is_paused
     idle = abs(status.cpu_s - memory.cpu_s_at_silence) < FROZEN_CPU_S
-    # What its pool lets it answer, whatever its tasks do: greenlets that wait for events let it.
+    # A pool of greenlets that waits for events can answer, whatever its tasks do.
     is_free = case.desired.runs_greenlets and status.waits_for_events
     can_answer = case.desired.answers_when_busy or is_free
     is_silent_for_long = silent_s >= LONG_SILENCE_FACTOR * policy.unresponsive_after_s
@@ -222,7 +222,7 @@ def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
 
 
 def _working(case: Situation, memory: Memory) -> Memory:
-    """Return the memory of a worker that is silent as its pool is, while a task runs."""
+    """Return the memory of a worker whose pool cannot answer while a task runs."""
     if memory.state is InstanceState.RUNNING:
         return replace(memory, reason=WORKS)
     since = case.now if memory.answered_since is None else memory.answered_since
@@ -233,12 +233,12 @@ def _mend(case: Situation, memory: Memory) -> Decision:
     """Make the worker's queues and limits what they should be."""
     actions: list[Command] = []
     events: list[PendingEvent] = []
-    if memory.told_at == inf:  # it is being told something
+    if memory.told_at == inf:  # a command is in progress
         return Decision(memory)
     if memory.queues is not None:
         may_have = memory.allowed(case.desired.queues)
         missing = sorted(may_have.keys() - memory.queues)
-        # What it was not told of its application has it consume from.
+        # Queues that Cyme did not add are the application's choice, and stay.
         surplus = sorted((memory.queues & memory.told.keys()) - case.desired.queues.keys())
         if case.desired.source is not None and not case.desired.digest:
             surplus = []  # the queues of its application are not known
@@ -269,14 +269,14 @@ def _mend(case: Situation, memory: Memory) -> Decision:
     return Decision(memory, tuple(actions), tuple(events))
 
 
-# --- what is told of it --------------------------------------------------------------------------
+# --- reporting -----------------------------------------------------------------------------------
 
 
 def trouble_of(desired: DesiredState, memory: Memory, policy: Policy, now: float) -> str:
     """Return what keeps an instance from doing its work, in words; empty if nothing does.
 
-    One that fails again and again is in trouble until it has run well for a while, however often
-    it is being started at the moment.
+    An instance that fails repeatedly is in trouble until it has run well for a while, even during
+    its restarts.
     """
     record = memory.record
     ran_s = 0.0 if memory.answered_since is None else now - memory.answered_since

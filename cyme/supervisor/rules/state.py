@@ -22,22 +22,22 @@ _SETTLED_WITHOUT_PROCESS = frozenset({InstanceState.STOPPED, InstanceState.DISAB
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartPolicy:
-    """How much failing is borne; ``restart_policy`` has the rules."""
+    """The limits on restarts after failures; ``restart_policy`` has the rules."""
 
     period_s: float = 60.0  # a worker that ran so long has a clean record again
     delay_s_first: float = 2.0  # before the second restart within a period
     delay_s_max: float = 120.0
-    delay_s_max_passing: float = 30.0  # after failures that pass by themselves
+    delay_s_max_passing: float = 30.0  # after temporary errors
     jitter: float = 0.25  # the share by which a pause is lengthened at the most
     failures_max: int = 9
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestartRecord:
-    """What an instance has used of its restart policy."""
+    """The part of its restart policy that an instance has used."""
 
     failures: int = 0  # since it last ran well for a period
-    delays: int = 0  # failures in a row that pass by themselves; they are not among the others
+    delays: int = 0  # temporary errors in a row; not included in ``failures``
     retry_at: float = 0.0  # not to be started before this moment
     given_up: bool = False
 
@@ -47,7 +47,7 @@ CLEAN = RestartRecord()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """The patience of the supervisor, in seconds."""
+    """The supervisor's timeouts, in seconds."""
 
     start_timeout_s: float = 60.0  # from the start of a worker to its first answer
     start_timeout_s_each: float = 10.0  # added for every other start that is under way
@@ -55,37 +55,37 @@ class Policy:
     kill_timeout_s: float = 10.0  # from a forced stop until the process is killed
     #: Silence after which a worker without processor time is hung, once it was asked several times.
     unresponsive_after_s: float = 60.0
-    wait_after_broker_revived_s: float = 35.0  # for workers to come back with their broker
+    wait_after_broker_revived_s: float = 35.0  # for workers to reconnect after an outage
     restarts: RestartPolicy = field(default_factory=RestartPolicy)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DesiredState:
-    """What the records say of an instance."""
+    """The state that the records require of an instance."""
 
     runs: bool  # whether it should run here
     removed: bool = False  # whether it was deleted, or belongs to another branch now
     is_enabled: bool = True  # whether its user wants it to run anywhere
     why_not: str = ""  # why it should not run, in words
-    #: As ``Launch.digest``: a worker started with another one must be restarted. Empty while it is
-    #: not known what its application says.
+    #: As ``Launch.digest``: a worker started with another one must be restarted. Empty while the
+    #: application's settings are unknown.
     digest: str = ""
-    source: object = None  # from where that application is loaded, until that has succeeded
-    #: The queues that it consumes from, each with a digest of its declaration, which tells one that
-    #: was mended from the one that did harm.
+    source: object = None  # the source of that application, until it has loaded
+    #: Its queues, each with a digest of its declaration. The digest distinguishes a corrected
+    #: declaration from a quarantined one.
     queues: Mapping[str, str] = field(default_factory=dict)
-    limits: tuple[int, int] | None = None  # of concurrency; None where its pool cannot be told
+    limits: tuple[int, int] | None = None  # of concurrency; None if its pool cannot autoscale
     answers_when_busy: bool = True  # whether its pool leaves the main process free to answer
     runs_greenlets: bool = False
     restarts_asked: int = 0  # how often a restart was asked for
-    stop_timeout_s: float | None = None  # as in ``Policy``, as its instance or app says
+    stop_timeout_s: float | None = None  # as in ``Policy``, from its instance or app
     max_memory_bytes: int | None = None  # for all processes of its worker together
     may_overlap: bool = True  # whether its next worker may start while the last finishes its tasks
     is_exclusive: bool = False  # whether it also waits for a worker on another branch
 
     @property
     def settings(self) -> object:
-        """What changes when somebody changes how it is started."""
+        """A value that changes whenever its launch is changed."""
         return self.source or self.digest
 
 
@@ -94,8 +94,8 @@ class ObservedState:
     """What was observed of an instance since the last decision."""
 
     process_status: ProcessStatus | None = None
-    cause: ExitCause = UNKNOWN  # why it ended, or why its start takes so long, as its log tells it
-    is_ready: bool = False  # whether the log of a worker that starts says so
+    cause: ExitCause = UNKNOWN  # from its log: why it ended, or why its start is slow
+    is_ready: bool = False  # whether a starting worker has logged that it is ready
     broker_up: bool | None = True  # None while that is not known
     broker_fault: str = ""  # why the broker does not answer, in a few words
     broker_since: float = 0.0  # since when it does, or does not
@@ -103,8 +103,8 @@ class ObservedState:
     report: Report | None = None  # its answer to that poll
     may_start: bool = True  # whether one more worker may be starting
     starts_under_way: int = 0
-    is_loading: bool = False  # whether another start waits long until their application is loaded
-    fenced: str = ""  # why nothing may be done about it now, in words
+    is_loading: bool = False  # whether another start waits long for the same application
+    fenced: str = ""  # why no action is allowed now, in words
     #: Whether its application has yet to load, so that its worker might have no successor.
     waits_for_code: bool = False
     #: Which instance of its app has its turn to restart, while it is not this one's.
@@ -113,7 +113,7 @@ class ObservedState:
     predecessor_on: str = ""  # the other branch whose worker has to end before this one starts
     to_end: frozenset[int] = frozenset()  # earlier workers whose tasks are to be dropped, by pid
     leaving: tuple[ProcessStatus, ...] = ()  # the processes of ``Memory.leaving``
-    #: How long its tasks have from now on if it is to stop, if somebody has just said so.
+    #: A newly requested time limit for its stop, in seconds from now.
     stop_within_s: float | None = None
 
     @property
@@ -123,7 +123,7 @@ class ObservedState:
 
     @property
     def is_paused(self) -> bool:
-        """Whether its process is there and stands still."""
+        """Whether its process exists and is suspended."""
         return self.process_status is not None and self.process_status.state is ProcessState.PAUSED
 
 
@@ -131,11 +131,11 @@ class ObservedState:
 class Stop:
     signal: str  # the latest one: TERM, QUIT or KILL
     since: float
-    deadline: float | None = None  # of a firmer signal; None for when the limit says that is set
-    limit_s: float = inf  # how long the tasks have to finish, as it was told
-    cpu_s: float = 0.0  # what the worker had used of the processor when it began
+    deadline: float | None = None  # of the next signal; None to use the configured limit
+    limit_s: float = inf  # the time for its tasks to finish, as reported
+    cpu_s: float = 0.0  # the worker's processor time when the stop began
     was_silent: bool = False  # whether the worker had not answered for a while then
-    tasks: RunningTasks | None = None  # what the worker ran then, if it said that
+    tasks: RunningTasks | None = None  # its running tasks then, if it reported them
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,13 +170,13 @@ class Memory:
     cause: str = ""
     process: Process | None = None
     starts: int = 0  # how often it was started, the adopted start included
-    start_took_s: float = 0.0  # from its last start to the first answer, or to its end in vain
+    start_took_s: float = 0.0  # from its last start to the first answer, or to the timeout
     #: The longest start so far with ``preload``. A quick fork says nothing about the next load.
     load_took_s: float = 0.0
     answered_since: float | None = None  # since when it answers without a failure
     ran_before: bool = False  # whether the worker before this one, or before the next, had answered
     trouble: str = ""  # why it failed last, in words
-    silent_since: float | None = None  # when it was first asked in vain, unless it answered last
+    silent_since: float | None = None  # when the first of the missed polls was sent
     missed: int = 0  # polls in a row that it did not answer
     cpu_s_at_silence: float = 0.0
     stop: Stop | None = None
@@ -185,14 +185,14 @@ class Memory:
     queues: frozenset[str] | None = None  # that it consumes from, if known
     limits: tuple[int, int] | None = None  # of its concurrency, if known
     told: Mapping[str, str] = field(default_factory=dict)  # the declarations that it was given
-    #: When it was started, or told of queues or limits, last; infinite while it is being told. What
-    #: it was asked until then says nothing of it now.
+    #: When it was last started or sent a command; infinite during a command. Answers to earlier
+    #: polls are outdated.
     told_at: float = -inf
-    added: tuple[str, float] | None = None  # the queue that it was told of last, and when
-    #: Declarations that are kept from it, each with the reason in words.
+    added: tuple[str, float] | None = None  # the queue that was added last, and when
+    #: Declarations that are withheld from the worker, each with the reason in words.
     quarantined: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    #: Queues that it consumes from although the broker has them otherwise than its application
-    #: declares them, and how they differ, in words.
+    #: Queues that it consumes from although they differ on the broker from its application's
+    #: declaration, and how they differ, in words.
     differing: Mapping[str, str] = field(default_factory=dict)
     use: MemoryUse = field(default_factory=MemoryUse)
     record: RestartRecord = CLEAN
@@ -205,7 +205,7 @@ class Memory:
 
     @property
     def why_start(self) -> str:
-        """Why it is to be started, or was stopped to be, whatever that waited for."""
+        """The reason for its next start, including a restart, regardless of any wait."""
         return self.cause or self.reason
 
     @property
@@ -217,7 +217,7 @@ class Memory:
     def turned(
         self, state: InstanceState, now: float, reason: str, *, cause: str = "", **more: Any
     ) -> Memory:
-        """Return it in another state from now on, with the reason and what else changes."""
+        """Return a copy in a new state from ``now``, with the reason and other changes."""
         return replace(self, state=state, since=now, reason=reason, cause=cause, **more)
 
     def without_process(self) -> Memory:
@@ -236,7 +236,7 @@ class Memory:
         )
 
     def allowed(self, queues: Mapping[str, str]) -> dict[str, str]:
-        """Return the declarations that the worker may have: all but those that did harm."""
+        """Return the declarations that the worker may have: all but the quarantined ones."""
         return {
             queue: digest
             for queue, digest in queues.items()
@@ -246,7 +246,7 @@ class Memory:
 
 @dataclass(frozen=True, slots=True)
 class Start:
-    """Start the worker; ``decide.started`` or ``not_started`` is told of the outcome."""
+    """Start the worker; the outcome goes to ``decide.started`` or ``not_started``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,7 +266,7 @@ class Leave:
 
 @dataclass(frozen=True, slots=True)
 class KillLeftovers:
-    """Kill what the dead worker left behind."""
+    """Kill the processes that the dead worker left behind."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -297,7 +297,7 @@ Action = ProcessAction | Command
 
 @dataclass(frozen=True, slots=True)
 class PendingEvent:
-    """An event in the making: its kind, as in ``cyme.events``, and the reason."""
+    """An event to record: its kind, as in ``cyme.events``, and the reason."""
 
     kind: str
     reason: str
@@ -305,7 +305,7 @@ class PendingEvent:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The new memory, then what to do, then what to tell."""
+    """The new memory, the actions to perform, and the events to record."""
 
     memory: Memory
     actions: tuple[Action, ...] = ()
@@ -314,7 +314,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class Situation:
-    """What a decision about an instance rests on, beside what is remembered."""
+    """The inputs of a decision about an instance, other than the memory."""
 
     desired: DesiredState
     observed: ObservedState

@@ -32,14 +32,14 @@ from cyme.supervisor.rules.state import (
     Stop,
 )
 
-#: So many earlier workers of an instance may finish their tasks at a time; each takes as much
-#: memory as the one that runs.
+#: At most this many earlier workers of an instance run at a time, because each uses as much memory
+#: as the current one.
 LEAVING_MAX = 3
 
 #: A worker without tasks that does not end is stuck after ``unresponsive_after_s`` times this.
 STUCK_FACTOR = 5.0
 
-#: Who uses less of a processor than this share does nothing.
+#: A worker that uses less than this share of a processor is idle.
 IDLE_SHARE = 0.01
 
 
@@ -60,7 +60,7 @@ def begin_stop(case: Situation, memory: Memory, cause: str) -> Decision:
 
 
 def counted(memory: Memory, tasks: RunningTasks) -> Decision:
-    """Return the decision after a worker said, as it was told to stop, what it runs."""
+    """Return the decision after a worker reported its running tasks, just before TERM."""
     if memory.stop is None:
         return Decision(memory)
     told = f"{memory.cause}; {_limit_told(memory.stop.limit_s, tasks)}"
@@ -71,7 +71,7 @@ def counted(memory: Memory, tasks: RunningTasks) -> Decision:
 
 
 def stopping(case: Situation, memory: Memory) -> Decision:
-    """Return what to do about a worker that is being stopped: be patient, then firmer."""
+    """Decide about a stopping worker: wait, then escalate the signal."""
     if memory.stop is None:
         cause, stop = "its worker was already stopping", Stop(signal="TERM", since=case.now)
         told = f"{cause}; it finishes its tasks first"
@@ -112,13 +112,13 @@ def leaving(case: Situation, memory: Memory) -> Decision:
 
 
 def _limit_s(case: Situation) -> float:
-    """Return how long tasks may take to finish, as it is set; without a limit there is no end."""
+    """Return the configured time for tasks to finish; infinite if there is no limit."""
     limits = (case.desired.stop_timeout_s, case.policy.stop_timeout_s)
     return next((limit for limit in limits if limit is not None), inf)
 
 
 def _limit_told(limit_s: float, tasks: RunningTasks | None) -> str:
-    """Say how long the tasks of a worker have, and what is known of them."""
+    """Describe a worker's tasks and their time limit."""
     what, have, so_far = "its tasks", "have", ""
     if tasks is not None:
         if not tasks.count:
@@ -134,7 +134,7 @@ def _limit_told(limit_s: float, tasks: RunningTasks | None) -> str:
 
 
 def _next(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> tuple[Stop, str]:
-    """Return a stop as it goes on, and why a firmer signal is due; empty while none is."""
+    """Return the updated stop, and why a stronger signal is due; empty if none is."""
     within_s = case.observed.stop_within_s
     if process_status is not None and not case.observed.to_end.isdisjoint(process_status.pids[:1]):
         within_s = 0.0
@@ -164,7 +164,7 @@ def _has_tasks(stop: Stop) -> bool:
 
 
 def _is_stuck(case: Situation, stop: Stop, process_status: ProcessStatus | None) -> bool:
-    """Tell whether a worker has nothing to finish, as far as is known, and yet does not end."""
+    """Return whether a worker has no known tasks to finish, and still does not exit."""
     was_hung = stop.was_silent and case.desired.answers_when_busy
     if process_status is None or (_has_tasks(stop) and not was_hung):
         return False
@@ -175,7 +175,7 @@ def _is_stuck(case: Situation, stop: Stop, process_status: ProcessStatus | None)
 
 
 def _is_out_of_the_way(case: Situation, memory: Memory, stop: Stop) -> bool:
-    """Tell whether a successor may start while a worker finishes its tasks."""
+    """Return whether a successor may start while a worker finishes its tasks."""
     return (
         case.desired.runs
         and case.desired.may_overlap

@@ -166,7 +166,7 @@ def _is_slow(new: Sequence[TaskRun], old: Sequence[TaskRun]) -> bool:
 
 
 def chance_of(hits: int, tries: int, other_hits: int, other_tries: int) -> float:
-    """Return how likely at least so many hits are if both groups are alike (Fisher's test)."""
+    """Return how likely at least this many hits are if both groups are alike (Fisher's test)."""
     all_hits, all_tries = hits + other_hits, tries + other_tries
     ways = sum(
         comb(tries, count) * comb(other_tries, all_hits - count)

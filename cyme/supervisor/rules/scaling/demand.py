@@ -41,7 +41,7 @@ IDLE_PART: Final = 0.5
 
 @dataclass(frozen=True, slots=True)
 class _Interval:
-    """The time between two looks."""
+    """The time between two observations."""
 
     ended_at: float
     span_s: float
@@ -52,7 +52,7 @@ class _Interval:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Demand:
-    """The latest look at a group, and the intervals before it."""
+    """The latest observation of a group, and the intervals before it."""
 
     at: float | None = None
     depth: int = 0
@@ -112,7 +112,7 @@ class Demand:
         )
 
     def is_behind(self, wait_under_s: float) -> bool:
-        """Tell whether the backlog calls for more slots."""
+        """Return whether the backlog calls for more slots."""
         return not self.has_idle_slots and (self.wait_s or 0.0) > AIM_PART * wait_under_s
 
     def slots_needed(self, wait_under_s: float, backlog: int) -> float:
@@ -136,7 +136,7 @@ class Demand:
 
 
 def observed(before: Demand, group: Group, now: float) -> Demand:
-    """Return the demand after another look at a group."""
+    """Return the demand after another observation of a group."""
     running = [each for each in group.counted if each.phase is Phase.RUNNING]
     counters = {each.name: each.load.begun for each in group.workers if each.load is not None}
     names = {each.name for each in group.workers}
@@ -148,7 +148,7 @@ def observed(before: Demand, group: Group, now: float) -> Demand:
         active=sum(each.active for each in running),
         slots=sum(each.slots for each in running),
         running=len(running),
-        # A worker that is on its way has begun nothing, and a silent one keeps its count.
+        # A starting worker has begun nothing, and a silent one keeps its count.
         counters={each.name: 0 for each in group.workers if each.phase is Phase.STARTING}
         | {name: count for name, count in before.counters.items() if name in names}
         | counters,

@@ -1,4 +1,4 @@
-"""What the scaler sees of an app at one moment, and what it decides: plain values."""
+"""The scaler's inputs and outputs for an app, as plain values."""
 
 from __future__ import annotations
 

@@ -44,7 +44,7 @@ STEP_S: Final = 2.0
 
 @dataclass(frozen=True, slots=True)
 class _Peak:
-    """What a group needed at one moment."""
+    """The needs of a group at one moment."""
 
     at: float
     workers: int
@@ -338,7 +338,7 @@ def _worth(worker: Worker) -> tuple[bool, int, int]:
 
 
 def _with_peak(peaks: Iterable[_Peak], new: _Peak, since: float) -> tuple[_Peak, ...]:
-    """Return the peaks after a moment that no later one covers."""
+    """Return the peaks after ``since`` that no later peak equals or exceeds."""
     kept = (
         each
         for each in peaks
