@@ -1,5 +1,5 @@
-"""What the user's Celery application says of itself, and what a worker is started with.
+"""The settings of the user's Celery application, and the launch of its workers.
 
-Its own interpreter loads it and tells. What Cyme was told counts first, then what the application
-says, then Cyme's defaults.
+The application's own interpreter loads it and reports its settings. Parameters set in Cyme take
+precedence, then the application's settings, then Cyme's defaults.
 """

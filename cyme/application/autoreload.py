@@ -1,7 +1,7 @@
 """Restarts workers when the code of their application changes; for development.
 
-What counts are the files that an application has loaded, and the directories that packages are
-installed into. Code that cannot be loaded restarts nothing: the workers run on until it can.
+It watches the files that an application has loaded, and the directories that packages are installed
+into. Code that cannot be loaded restarts nothing: the workers run on until it can.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from cyme.store.records import RecordStore
 
 PERIOD_S: Final = 1.0
 
-#: Names of changed files that are told.
+#: An event names at most this many changed files.
 FILES_TOLD_MAX: Final = 3
 
 
@@ -52,7 +52,7 @@ class Autoreload(PeriodicTask):
         self._python = python
         self._restart = restart
         self._journal = journal
-        self._running: dict[ApplicationSource, Moments] = {}  # what workers were started with
+        self._running: dict[ApplicationSource, Moments] = {}  # the files that workers started with
         self._latest: dict[ApplicationSource, Moments] = {}
 
     def poll(self) -> None:

@@ -28,9 +28,10 @@ from cyme.models.clock import Clock
 logger = logging.getLogger(__name__)
 
 PERIOD_S: Final = 1.0
-#: The files of each application are compared so often, in seconds.
+#: The files of each application are compared this often, in seconds.
 LOOK_S: Final = 5.0
-#: A failed load is retried after so many seconds, or after so many times its own duration.
+#: A failed load is retried after this many seconds, or this many times its duration if that is
+#: longer.
 RETRY_S: Final = 15.0
 RETRY_FACTOR: Final = 10.0
 LOADS_MAX: Final = 4

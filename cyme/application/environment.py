@@ -1,12 +1,12 @@
-"""From a launch to the command line and the environment of its worker.
+"""Builds the command line and the environment of a worker from its launch.
 
 The command line is built by ``celery.apps.multi.Node``, which joins its options into one line,
-expands ``%`` in it and splits it as a shell would. Whatever goes in is therefore quoted and escaped
-first, so that every value reaches the worker as it was given.
+expands ``%`` in it and splits it as a shell would. All input is therefore quoted and escaped first,
+so that every value reaches the worker as it was given.
 
 ``Node`` would start ``celery worker --detach`` and wait for it, which loads Celery twice and hides
 how the worker ends. Here the worker becomes a child with a session of its own: it outlives the
-branch as a detached one does, and while that lives it learns of the end at once.
+branch as a detached one does, and a running branch notices its exit immediately.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ from cyme.models.workers import Launch
 #: The command that workers are started with.
 COMMAND = Path(__file__).resolve().parents[1] / "tasks" / "bin" / "celery"
 
-#: The variable by which a worker and its descendants are known.
+#: The variable that identifies a worker and its descendants.
 MARK = "CYME_WORKER"
 
-#: What is meant for the branch itself, not for its workers (sd_notify(3), sd_listen_fds(3)).
+#: Variables meant for the branch itself, not for its workers (sd_notify(3), sd_listen_fds(3)).
 _BRANCH_ONLY = frozenset(
     {
         *("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "MAINPID", "INVOCATION_ID"),
@@ -55,18 +55,18 @@ def command_line(launch: Launch, place: Path) -> list[str]:
         extra_args=" ".join(["--", *settings]) if settings else "",
     )
     interpreter, _, _, *rest = node.prepare_argv(node.argv, shlex.quote(launch.python))
-    return [interpreter, str(COMMAND), *rest]  # as workers of Cyme run ``python -m celery``
+    return [interpreter, str(COMMAND), *rest]  # Cyme's replacement for ``python -m celery``
 
 
 class _PlainNode(Node):  # type: ignore[misc] # Celery has no types
-    """A node without default options: for those celery multi makes directories of quoted paths."""
+    """A node without default options, for which Celery would create misquoted directories."""
 
     def _annotate_with_default_opts(self, options: dict[str, str]) -> dict[str, str]:
         return {**options, "-n": self.name}
 
 
 def inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
-    """Return what workers inherit of the branch's environment."""
+    """Return the variables of the branch's environment that workers inherit."""
     return {
         **{
             name: value
@@ -80,7 +80,7 @@ def inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
 
 
 def check_place(python: str, workdir: str) -> None:
-    """Make sure that an interpreter and a working directory are there.
+    """Make sure that an interpreter and a working directory exist.
 
     Raises:
         WorkerStartFailed: One is not, or the interpreter may not be executed.

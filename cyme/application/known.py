@@ -1,4 +1,4 @@
-"""What this branch knows of the applications that instances run, and which of them do not load."""
+"""Tracks the applications that instances run, and which of them fail to load."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _T = TypeVar("_T")
 
 _SOURCES_MAX = 4096
 
-#: Another branch is asked for its application again after so long, in seconds.
+#: Another branch is asked for its application again after this long, in seconds.
 HEARD_S = 60.0
 #: Applications for which the time of that question is remembered.
 HEARD_MAX = 1024

@@ -60,7 +60,7 @@ class LastGoodCode:
         self._source_of = source_of
         self._wanted: dict[User, WorkerSpec] = {}
         self._by_source: dict[ApplicationSource | None, LastGood] | None = None
-        self._named: dict[User, ApplicationSource] = {}  # where it differs from the wanted code
+        self._named: dict[User, ApplicationSource] = {}  # only if it differs from the wanted code
         self._by_named: dict[ApplicationSource, list[User]] | None = None
         self.good: dict[User, LastGood] = {}
         self.version = 0

@@ -1,14 +1,14 @@
-"""From the records of an instance to what it takes to start its worker.
+"""Computes the launch of a worker from the records of its instance.
 
 Laws:
 
-* what Cyme was told counts first, then what the application says, then Cyme's defaults; a worker is
-  given no option for what its application says by itself;
-* no secret is among the options and settings: a command line is read by everybody;
-* the digest covers what a running worker cannot be told, and nothing else: a change of it
-  restarts the worker. What the branch chose for itself (its directory, its log level, its own
-  interpreter) is not covered, so that a branch that starts anew adopts its workers; nor is what the
-  application says, but for its broker: to restart workers for new code is for who brings it.
+* parameters set in Cyme take precedence, then the application's settings, then Cyme's defaults; a
+  worker gets no option for a setting that its application already has;
+* no secret is among the options and settings: every user can read a command line;
+* the digest covers only the settings that a running worker cannot change, because a new digest
+  restarts the worker. It excludes the branch's own choices (directory, log level, interpreter), so
+  that a restarted branch adopts its workers. It also excludes the application's settings, except
+  its broker: the user who deploys new code restarts the workers.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ from cyme.models.worker_options import read_arguments
 from cyme.models.worker_settings import read_settings
 from cyme.models.workers import Launch
 
-#: Cyme's own Celery application, which also holds the task that requests a queued URL.
+#: Cyme's own Celery application, which also has the task that requests a queued URL.
 OWN_APP = "cyme.tasks"
 
 #: Where Celery looks for the URL of its broker before it asks the application.
@@ -68,30 +68,30 @@ _BY_DIRECTION = {
     "broker_write_url": "CELERY_BROKER_WRITE_URL",
 }
 
-#: How often a worker sends a heartbeat event, in seconds: seldom, as there are many workers.
+#: How often a worker sends a heartbeat event, in seconds: rarely, because there are many workers.
 HEARTBEAT_INTERVAL_S = 60
 
 #: Kinds of broker that keep results too.
 RESULT_KEEPING_SCHEMES = frozenset({"redis", "rediss", "sentinel"})
 
-#: Where results go when nothing else is named: back to who sent the task.
+#: The default result backend, which sends results back to the task's sender.
 RPC_BACKEND = "rpc://"
 
-# Workers wait for their broker as long as it takes; Celery would give up after 100 tries.
+# Workers wait for their broker indefinitely; Celery would give up after 100 tries.
 _RETRY_SETTINGS = {
     "broker_connection_retry_on_startup": "(bool)true",
     "broker_connection_max_retries": "(json)null",
 }
 
-# Celery kills a process of the pool that is added later and has not loaded what it needs within 4
-# s, and begins it anew for ever; the first ones may take as long as they like.
+# Celery kills a pool process that is added later and does not initialize within 4 s, and restarts
+# it endlessly. The initial processes have no such limit.
 _PROCESS_START = {"worker_proc_alive_timeout": "(float)300"}
 
-# Cyme reaches its workers by remote control; of an application that turns it off nothing could be
-# known.
+# Cyme needs remote control to observe its workers, even if the application turns it off.
 _REACHED = {"worker_enable_remote_control": "(bool)true"}
 
-#: Settings that are part of every digest, as workers run that were started with such ones.
+#: Settings that are part of every digest, because running workers may have digests that include
+#: them.
 _DIGESTED = {
     **_RETRY_SETTINGS,
     **_REACHED,
@@ -102,22 +102,22 @@ _DIGESTED = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerDefaults:
-    """What a branch gives to all its workers, unless they are told otherwise."""
+    """The defaults that a branch gives to all its workers."""
 
     branch: str
     python: str  # absolute path of the interpreter
     loglevel: str = "INFO"
     default_broker: Broker | None = None
     default_result_backend: str | None = None  # of that broker, if it has one of its own
-    webhook_allow: tuple[str, ...] = ()  # what queued URLs may reach beside public addresses
-    task_events: bool = True  # whether workers tell of their tasks
-    failed_tasks: bool = True  # whether they keep what it takes to run failed tasks again
+    webhook_allow: tuple[str, ...] = ()  # non-public targets allowed for queued URLs
+    task_events: bool = True  # whether workers send task events
+    failed_tasks: bool = True  # whether they keep the messages of failed tasks for retries
     cancelled_tasks: str | None = None  # absolute path of the file that names cancelled tasks
     limits: str | None = None  # absolute path of the directory with the limits of each app
 
 
 def told_spec(instance: Instance | None, app: App | None) -> WorkerSpec:
-    """Return what Cyme was told of how an instance is run: its own spec over its app's."""
+    """Return the parameters set in Cyme: the instance's spec over its app's."""
     mine = instance.spec if instance is not None else WorkerSpec()
     return mine.over(app.spec if app is not None else WorkerSpec())
 
@@ -128,11 +128,11 @@ def effective_spec(
     default_broker: Broker | None,
     said: Said = nothing_said,
 ) -> WorkerSpec:
-    """Return how an instance is run: what Cyme was told, what its application says, the defaults.
+    """Return an instance's spec from Cyme's parameters, its application and the defaults.
 
-    A limit that nobody named follows the one that somebody named, so that ``max_concurrency=4``
-    alone is enough for a pool that cannot grow, and ``min_concurrency=3`` alone for one that can.
-    Without an instance it is what the app alone says.
+    An unset concurrency limit is derived from the other one. So ``max_concurrency=4`` alone is
+    enough for a pool that cannot grow, and ``min_concurrency=3`` alone for a pool that can. Without
+    an instance, the result is the app's spec.
     """
     told = told_spec(instance, app)
     application = said(told) or Application()
@@ -150,7 +150,7 @@ def effective_spec(
 def broker_of(
     instance: Instance | None, app: App | None, default_broker: Broker, said: Said = nothing_said
 ) -> Broker:
-    """Return the broker of an instance, or of an app alone, with what it takes to reach it."""
+    """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
     if not any(spec.celery_app or spec.extra_config for spec in specs):
         return next((spec.broker for spec in specs if spec.broker is not None), default_broker)
@@ -173,7 +173,7 @@ def _broker_of(
 
 @lru_cache(maxsize=1024)
 def _options_in(extra_config: str) -> BrokerOptions:
-    """Return what settings that Cyme was told for its own application say of the broker."""
+    """Return the broker options in the ``extra_config`` of Cyme's own application."""
     settings = dict(settings_told(extra_config))
     transport = settings.get("broker_transport_options", "(json){}").removeprefix("(json)")
     exchange = settings.get("event_exchange", PLAIN.event_exchange).removeprefix("(string)")
@@ -181,10 +181,10 @@ def _options_in(extra_config: str) -> BrokerOptions:
 
 
 def settings_told(extra_config: str) -> Sequence[tuple[str, str]]:
-    """Return the settings that Cyme was told for workers, as Celery's command line takes them."""
+    """Return the settings in ``extra_config``, in the form of Celery's command line."""
     try:
         return read_settings(extra_config).pairs
-    except InvalidRequest:  # a newer Cyme knows more of them; the worker is refused for it
+    except InvalidRequest:  # a newer Cyme wrote them; the launch is refused later
         return ()
 
 
@@ -212,7 +212,7 @@ def _loading_options(text: str) -> tuple[str, ...]:
     """Return the options that take part in loading, as the words of a command line."""
     try:
         arguments = read_arguments(text)
-    except InvalidRequest:  # a newer Cyme knows more of them; the worker is refused for it
+    except InvalidRequest:  # a newer Cyme wrote them; the launch is refused later
         return ()
     words: list[str] = []
     for name, value in arguments.options:
@@ -235,8 +235,7 @@ def consumed_queues(
 ) -> Sequence[Queue]:
     """Return the queues that an instance consumes from, beside its direct one.
 
-    Where Cyme was told no ``queues``, they are those that the application's workers consume from by
-    themselves.
+    If the instance sets no ``queues``, these are the application's default queues.
     """
     if application is None:
         return queues
@@ -280,7 +279,7 @@ def launch_of(
     defaults: WorkerDefaults,
     application: Application | None = None,
 ) -> Launch:
-    """Return what it takes to start the worker of an instance with an effective spec.
+    """Return the launch of the worker of an instance with an effective spec.
 
     Raises:
         InvalidRequest: The spec's arguments or settings are not acceptable (any more).
@@ -293,7 +292,7 @@ def launch_of(
         **usual_settings(spec, application),
         **settings_of(pool_of(spec)),
         **told,
-        **worker_settings(broker),  # Celery does not read all that the URL of a broker says
+        **worker_settings(broker),  # Celery ignores parts of a broker's URL
     }
     env = _environment(spec, defaults)
     node = node_name(instance.name, defaults.branch)
@@ -308,8 +307,8 @@ def launch_of(
         "pool": spec.pool,
         "limits": None if pool_of(spec).can_autoscale else spec.max_concurrency,
         "options": given,
-        # Cyme reaches workers by no other exchange than the one that they hear. What its pool needs
-        # restarts no worker.
+        # Cyme reaches a worker only through the control exchange that it listens on. The settings
+        # that a pool needs restart no worker.
         "config": [
             *{**_DIGESTED, "control_exchange": broker.options.control_exchange, **told}.items()
         ],
@@ -342,7 +341,7 @@ def launch_of(
 
 
 def usual_settings(spec: WorkerSpec, application: Application | None) -> Mapping[str, str]:
-    """Return the settings that Cyme has an opinion on, without those that are the application's."""
+    """Return Cyme's default settings, except those that the application may and does set."""
     if application is None:
         return {**_RETRY_SETTINGS, **({} if spec.celery_app is None else _PROCESS_START)}
     ours = {**_RETRY_SETTINGS, **(_PROCESS_START if pool_of(spec).name == "prefork" else {})}
@@ -353,7 +352,7 @@ def usual_settings(spec: WorkerSpec, application: Application | None) -> Mapping
 
 
 def _is_named(queue: Queue, application: Application | None) -> bool:
-    """Tell whether a worker declares a queue itself, whose name it gets; else it is told all."""
+    """Return whether a queue's name is enough for the worker, without a full declaration."""
     return queue.is_plain and (
         application is None
         or application.missing_queue is not None
@@ -382,8 +381,8 @@ def _features(
     defaults: WorkerDefaults,
     application: Application | None,
 ) -> Mapping[str, str | None]:
-    """Return the options that the user may override, overridden where the user did."""
-    # The option would win over the setting, which is the user's if there is one.
+    """Return Cyme's default options, with the user's overrides applied."""
+    # The option would override the user's setting.
     is_said = application is not None and "worker_send_task_events" in application.said
     tells_of_tasks = defaults.task_events and not (is_said or "worker_send_task_events" in config)
     features: dict[str, str | None] = {
@@ -397,14 +396,14 @@ def _features(
     features = {name: value for name, value in features.items() if _YIELDING[name] not in variables}
     features.update(given)
     if spec.celery_app is not None and (application is None or application.has_own_tasks):
-        # Mind that the user may include modules too.
+        # Keep the modules that the user includes.
         included = given.get("--include") or ",".join(application.included if application else ())
         features["--include"] = f"{included},{OWN_APP}" if included else OWN_APP
     return features
 
 
 def _sets_backend(spec: WorkerSpec) -> bool:
-    # Celery prefers its variable to what the user's application says of its own results.
+    # Celery's variable would override the application's own result backend.
     return spec.result_backend is not None or spec.celery_app is None
 
 
@@ -423,7 +422,7 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
 def _with_broker(
     env: Mapping[str, str], spec: WorkerSpec, application: Application | None
 ) -> Mapping[str, str]:
-    """Return the variables that give a worker its broker, which takes none if it is its own."""
+    """Return the environment with the broker's variables, unless the application names it."""
     broker = env.get(BROKER_VARIABLE)
     if broker is None:
         return env
@@ -436,7 +435,7 @@ def _with_broker(
 
 
 def _declarations(queues: Sequence[Queue]) -> Mapping[str, str]:
-    """Return the variable that hands over what ``-Q`` cannot say."""
+    """Return the variable with the queue declarations that ``-Q`` cannot express."""
     fields = ("name", "exchange", "exchange_type", "routing_key")
     declared = [
         {**{field: getattr(queue, field) for field in fields}, "options": _options(queue)}

@@ -65,6 +65,6 @@ def _name_of(code: Any) -> str:
 
 
 def _is_built_in(name: str) -> bool:
-    # A project may have a package called cyme, which then lacks what Cyme's own has.
+    # A project may have its own package called cyme, which lacks ``ADDED``.
     is_cyme = name.startswith("cyme.tasks.") and hasattr(sys.modules.get("cyme.tasks"), "ADDED")
     return is_cyme or name.startswith(("celery.", "_cyme."))

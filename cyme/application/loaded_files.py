@@ -60,7 +60,7 @@ class LoadedFiles:
             if isinstance(path, str) and not os.path.realpath(path).startswith(roots)
         )
         limits: dict[str, float] = dict.fromkeys(list(own)[:FILES_MAX], self._began_ns)
-        # To install or remove a package changes the directory that it stands in.
+        # Installing or removing a package changes its parent directory.
         limits.update((path, math.inf) for path in installed if "-packages" in path)
         moments = {
             path: Path(path).stat().st_mtime_ns for path in limits if os.access(path, os.F_OK)
@@ -76,11 +76,11 @@ def _configuration(name: object) -> str:
     is_dotenv = path.rpartition(os.sep)[2].startswith(".env")
     if not (is_dotenv or path.endswith(_SUFFIXES) or path.startswith(_SECRETS)):
         return ""
-    return os.path.abspath(path)  # noqa: PTH100 - links are to stay as they are
+    return os.path.abspath(path)  # noqa: PTH100 - links must stay unresolved
 
 
 def _file_of(module: Any) -> Any:
-    """Return the file of a module, and run none of the code by which it may load parts late."""
+    """Return the file of a module without triggering its lazy imports."""
     try:
         return object.__getattribute__(module, "__dict__").get("__file__")
     except AttributeError:

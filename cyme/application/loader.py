@@ -1,8 +1,8 @@
-"""What applications say of themselves: ``cyme.application.known.LoadedApplications``.
+"""Loads applications and caches their settings: ``cyme.application.known.LoadedApplications``.
 
-The interpreter of an application loads it once for each change of its files, its interpreter or
-what Cyme adds to its environment. What it said is kept beside the workers, so that a branch that
-starts again knows it before any worker is spoken to; what it printed is kept there too.
+An application's interpreter loads it once for each change of its files, its interpreter or the
+variables that Cyme adds. The settings are stored beside the workers, so a restarted branch knows
+them before it contacts any worker. The application's output is stored there too.
 """
 
 from __future__ import annotations
@@ -35,32 +35,32 @@ logger = logging.getLogger(__name__)
 
 _READER = "cyme.application.reader"
 
-#: An application may take so long to load, in seconds: some read models of gigabytes. Its
-#: interpreter ends then, and has a moment more to say where it was.
+#: An application has this long to load, in seconds: some read models of gigabytes. Its interpreter
+#: then exits, and has ``LAST_WORDS_S`` more to print its traceback.
 LOAD_TIMEOUT_S = 600.0
 LAST_WORDS_S = 5.0
 KNOWN_MAX = 256
-#: Of so many it is remembered that nothing is kept of them; for further ones the disk is asked each
-#: time.
+#: The loader remembers this many applications without stored settings. For further ones, it checks
+#: the disk each time.
 UNKNOWN_MAX = 10_000
-#: So many files are kept of what applications said, and as many of what they printed.
+#: At most this many files of settings are kept, and as many files of output.
 FILES_MAX = 2_000
-#: So many characters of what an application printed are kept.
+#: At most this many characters of an application's output are kept.
 OUTPUT_CHARS_MAX = 65_536
 REASON_CHARS_MAX = 500
 
 
 class ApplicationLoader:
-    """Has applications tell what they say of themselves, and keeps it in a directory."""
+    """Reads the settings of applications, and caches them in a directory."""
 
     def __init__(self, directory: Path, environment: Mapping[str, str]) -> None:
         self._directory = directory
         self._environment = inheritable(environment)
         self._known: dict[ApplicationSource, Application] = {}
-        #: Answers that are newer than the known ones, and the same as they are written.
+        #: Answers that are newer than the known ones, each with its serialized form.
         self._checked: dict[ApplicationSource, tuple[Application, str]] = {}
         self._unknown: set[ApplicationSource] = set()
-        #: An earlier version kept the known answers of these, and asked fewer questions.
+        #: Sources whose stored answers come from an earlier Cyme, and lack some fields.
         self._incomplete: set[ApplicationSource] = set()
         self._loading: dict[ApplicationSource, gevent.Greenlet] = {}
 
@@ -81,7 +81,7 @@ class ApplicationLoader:
         return application
 
     def check(self, source: ApplicationSource) -> Application:
-        """Load an application, once for all callers that ask at a time, also where that fails."""
+        """Load an application. Concurrent callers share one load, and its failure."""
         if (loading := self._loading.get(source)) is None:
             loading = gevent.spawn(wrap_errors(WorkerStartFailed, self._load), source)
             self._loading[source] = loading
@@ -94,7 +94,7 @@ class ApplicationLoader:
         return done
 
     def break_off(self, source: ApplicationSource) -> None:
-        """Give up a load that is under way; who waits for it hears so."""
+        """Cancel a load in progress; its waiting callers get an error."""
         if (loading := self._loading.pop(source, None)) is not None:
             loading.kill(block=False)
 
@@ -162,7 +162,7 @@ class ApplicationLoader:
         environment = str(Path(source.python).parent.parent)
         return {**said, "files": _as_named(_as_named(said["files"], workdir), environment)}
 
-    # --- what is kept ---------------------------------------------------------------------------
+    # --- stored settings ------------------------------------------------------------------------
 
     def _keep_in_mind(self, source: ApplicationSource, application: Application) -> None:
         while len(self._known) >= KNOWN_MAX:
@@ -190,15 +190,15 @@ class ApplicationLoader:
             return None
 
     def _write(self, source: ApplicationSource, suffix: str, text: str) -> None:
-        """Keep a text; who cannot write it asks again next time."""
+        """Store a text. Write errors are ignored, because the application can be loaded again."""
         with suppress(OSError):
             in_thread(lambda: _keep(self._file(source, suffix), text))
 
 
 def _keep(path: Path, text: str) -> None:
-    """Write a file, and remove the oldest of its kind: each deployment may bring another one."""
+    """Write a file, and remove the oldest of its kind, because each deploy may add one."""
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    replace_file(path, text)  # private, as it may hold the password of a broker
+    replace_file(path, text)  # private, as it may contain a broker's password
     kept = sorted(path.parent.glob(f"*{path.suffix}"), key=lambda each: each.stat().st_mtime)
     for old in kept[:-FILES_MAX]:
         old.unlink()
@@ -235,15 +235,15 @@ def _last_line(output: str, status: int) -> str:
 def _run(
     command: Sequence[str], *, env: Mapping[str, str], workdir: str
 ) -> tuple[str, str, int | None]:
-    """Run a program; return its standard output, what it printed besides, and how it ended.
+    """Run a program; return its standard output, standard error and exit status.
 
-    That is None where it did not in time. Processes that it has begun end with it.
+    The status is None after a timeout. The processes that the program started are ended too.
 
     Raises:
         WorkerStartFailed: It cannot be executed.
     """
     began, status = time.monotonic(), None
-    # Not into pipes: those stay open as long as a process lives that it has begun.
+    # Use files, because pipes stay open as long as any child of the program lives.
     with (
         os.fdopen(os.memfd_create("answer"), "rb") as answer,
         os.fdopen(os.memfd_create("output"), "rb") as output,
@@ -267,7 +267,7 @@ def _run(
             if child.returncode is None:
                 child.kill()
             with suppress(ProcessLookupError):
-                # What cleans up after others, as Python's resource tracker does, ignores it.
+                # Cleanup helpers, such as Python's resource tracker, ignore TERM.
                 os.killpg(child.pid, signal.SIGTERM)
         is_late = time.monotonic() - began >= LOAD_TIMEOUT_S
         return _all_of(answer), _all_of(output), None if is_late and status else status

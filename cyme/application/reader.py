@@ -22,9 +22,9 @@ from cyme.application.loaded_files import LoadedFiles
 from cyme.loading import Loaded, load
 from cyme.zone_names import name_of_zone
 
-#: Stands for the name of a queue in the declaration of one that the application does not name.
+#: The placeholder for the name in the declaration of a missing queue.
 ANY_QUEUE = "<queue>"
-#: What Cyme would say for itself, or shows; what the application says of these counts more.
+#: Settings that Cyme has defaults for, or shows. The application's values take precedence.
 ASKED = (
     "accept_content", "broker_connection_max_retries", "broker_connection_retry_on_startup",
     "broker_heartbeat", "broker_read_url", "broker_transport_options", "broker_use_ssl",
@@ -35,7 +35,7 @@ ASKED = (
     "worker_proc_alive_timeout", "worker_send_task_events",
 )  # fmt: skip
 
-#: The command ``celery worker`` reads each of its options from a variable that begins so.
+#: The command ``celery worker`` reads each of its options from a variable with this prefix.
 OPTION_PREFIX = "CELERY_WORKER_"
 
 #: Where ``os.environ`` looks for a variable, by the versions of Python.
@@ -43,11 +43,11 @@ OS_FILES = ("<frozen os>", os.__file__)
 
 
 class Unsayable(ValueError):
-    """A value is none that a literal of Python can tell."""
+    """A value cannot be written as a Python literal."""
 
 
 def plain(value: Any) -> Any:
-    """Return a value as a literal can tell it, numbers with names of their own as numbers."""
+    """Return a value in a form that has a literal; enum members become plain values."""
     if value is None or isinstance(value, bool):
         return value
     kinds: tuple[type[Any], ...] = (int, float, str, bytes)
@@ -62,7 +62,7 @@ def plain(value: Any) -> Any:
 
 
 def sayable(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
-    """Return what can be told of a map, and the names of what cannot."""
+    """Return the entries of a map that have literals, and the names of the others."""
     told: dict[Any, Any] = {}
     left_out = []
     for key, value in dict(mapping or {}).items():
@@ -142,7 +142,7 @@ def destinations(app: Any) -> set[str]:
 
 
 def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
-    """Return what the application declares, consumes from, and would declare of any other name."""
+    """Return the declared queues, the consumed ones, and the template for missing ones."""
     queues = app.amqp.queues
     queues.select(options.get("queues"))
     queues.deselect(options.get("exclude_queues"))
@@ -195,7 +195,7 @@ def concurrency_of(loaded: Loaded) -> Any:
 
 
 def pool_of(app: Any) -> str | None:
-    """Return the name of the pool; the command takes its own default for no choice."""
+    """Return the name of the pool. Celery treats ``prefork`` in the variable as unset."""
     chosen = os.environ.get(f"{OPTION_PREFIX}POOL", "")
     pool = app.conf.worker_pool if chosen in ("", "prefork") else chosen
     name = pool if isinstance(pool, str) else getattr(pool, "__name__", None)
@@ -263,8 +263,8 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
 
 def has_own_tasks() -> bool:
     try:
-        import cyme.tasks  # noqa: F401, PLC0415 - whether that works is the question
-    except Exception:  # noqa: BLE001 - what is wrong with it must not cost the application
+        import cyme.tasks  # noqa: F401, PLC0415 - this tests the import
+    except Exception:  # noqa: BLE001 - its failure must not fail the application
         traceback.print_exc()
         return False
     return True
@@ -273,7 +273,7 @@ def has_own_tasks() -> bool:
 def failure(exc: BaseException) -> dict[str, Any]:
     """Return why the application cannot be loaded, and which line of it is at fault."""
     reason = traceback.format_exception_only(type(exc), exc)[-1].strip()
-    if isinstance(exc, SyntaxError):  # what the traceback ends with only read the file
+    if isinstance(exc, SyntaxError):  # the last frame belongs to the importer
         return {"error": reason, "where": f"{exc.filename}, line {exc.lineno}"}
     frames = traceback.extract_tb(exc.__traceback__)
     if isinstance(exc, KeyError) and frames[-1].filename in OS_FILES:
@@ -285,9 +285,9 @@ def failure(exc: BaseException) -> dict[str, Any]:
 
 
 def cause(exc: BaseException) -> BaseException:
-    """Return what keeps Django's settings from loading, where that is behind an error.
+    """Return the error in Django's settings that caused an exception, else the exception.
 
-    Celery takes a KeyError in them for a setting that is missing, and names one of its own.
+    Celery mistakes a KeyError in them for a missing setting, and reports one of its own.
     """
     django = sys.modules.get("django.conf")
     settings = os.environ.get("DJANGO_SETTINGS_MODULE")
@@ -304,7 +304,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
     files = LoadedFiles()
     files.watch()
     try:
-        import celery  # noqa: PLC0415 - whether it is there is the first question
+        import celery  # noqa: PLC0415 - Celery may be missing
     except ImportError as exc:
         return {"lacks": exc.name or str(exc)}
     try:
@@ -325,12 +325,12 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
 
 def main(timeout_s: str, *question: str) -> None:
     sys.dont_write_bytecode = True  # reading leaves no trace in the project
-    # It also ends an application that loads for ever where the branch that asked was killed.
+    # The timeout also ends a hanging load if the branch was killed meanwhile.
     faulthandler.dump_traceback_later(float(timeout_s), exit=True)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as output:
         os.dup2(2, 1)
         output.write(repr(answer(*question)))
     sys.stdout.flush()
     sys.stderr.flush()
-    # Threads that the application has begun shall keep nobody waiting.
+    # Do not wait for threads that the application started.
     os._exit(0)

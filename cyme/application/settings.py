@@ -1,7 +1,7 @@
-"""The settings that the workers of an app run with, and who says so.
+"""The settings that the workers of an app run with, and the origin of each.
 
-What Cyme was told of the app counts first, then what its Celery application says, then the default:
-Cyme's where it has one, else Celery's.
+Parameters set in Cyme take precedence, then the application's settings, then the default: Cyme's if
+it has one, else Celery's.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ _TYPED = re.compile(r"\A\((?:json|string|bool|int|float)\)")
 
 
 class Origin(Enum):
-    """Who says what a setting is."""
+    """Where the value of a setting comes from."""
 
     TOLD = "told"
     APPLICATION = "application"
@@ -33,7 +33,7 @@ class Origin(Enum):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SettingInUse:
-    """A setting by Celery's name for it, its value without secrets, and who says so."""
+    """A setting by Celery's name for it, its value without secrets, and its origin."""
 
     name: str
     value: str | None
@@ -46,7 +46,7 @@ def settings_in_use(
     default_broker: Broker,
     default_result_backend: str | None = None,
 ) -> Sequence[SettingInUse]:
-    """Return the settings that the workers of an app run with, unless they are told others."""
+    """Return the settings of an app's workers, unless an instance overrides them."""
     spec = effective_spec(None, app, default_broker, lambda _told: application)
     results = result_backend_of(spec, default_broker, default_result_backend) or "rpc://"
     if app.spec.result_backend is not None:
@@ -93,7 +93,7 @@ def settings_in_use(
 
 
 def doubts(app: App, application: Application, default_broker: Broker) -> Sequence[str]:
-    """Return what somebody should know of an application who expects it to run as it is."""
+    """Return warnings for a user who expects an application to run unchanged."""
     found = []
     told, own = app.spec.broker, application.broker
     if told is not None and own is not None and _place(told) != _place(own):
@@ -159,11 +159,11 @@ def _truth(value: bool) -> str:
 
 
 def _harmless(options: Mapping[str, object]) -> str | None:
-    """Return options of a transport as a text; what may be a secret is masked."""
+    """Format transport options, with possible secrets masked."""
     return ", ".join(f"{name}={value}" for name, value in harmless_options(options).items()) or None
 
 
 def _place(broker: Broker) -> tuple[object, ...]:
-    """Return where a broker is, however it is spelt."""
+    """Return the normalized address of a broker."""
     host = "" if broker.hostname in _THIS_MACHINE else broker.hostname
     return (host, broker.port, broker.virtual_host)
