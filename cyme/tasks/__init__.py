@@ -1,11 +1,11 @@
-"""What Cyme adds to a worker: the task that requests queued URLs, and what keeps tasks in hand.
+"""Cyme's additions to a worker: the task that requests queued URLs, and task management.
 
 Laws of this package:
 
 * only the standard library, Celery and Kombu are imported, and nothing of Cyme but its version and
   ``cyme.worker_protocol``, so that it runs in the user's own environment, on Python 3.8 or newer;
-* to import it into the user's application changes nothing there but that the task is known;
-* what goes out is what was queued, byte for byte;
+* importing it into the user's application only registers the task;
+* a request is sent as it was queued, byte for byte;
 * the address that was checked is the one that is connected to: a name is looked up once for each
   request, and a redirect is a new request;
 * every wait ends at one deadline, however slowly the target sends;
@@ -56,10 +56,10 @@ __all__ = [
     "WebhookInvalid",
 ]
 
-#: Is set for the workers of a branch.
+#: The variable that marks the workers of a branch.
 MARK = "CYME_WORKER"
 
-#: What is added to them as they start, and to no others that import this package.
+#: The additions to those workers. Other workers that import this package do not get them.
 ADDED = (
     heed_cancelled_tasks,
     speak_json,
@@ -82,9 +82,9 @@ ADDED = (
 
 RETRY_S_FIRST = 1.0
 RETRY_S_MAX = 60.0
-#: So much of a result is logged, and sent with events: its status, and not the URL behind it.
+#: Logs and events show this much of a result: its status, but not the URL that follows.
 LOGGED_CHARS = len("{'status_code': 200")
-#: Answers from here on are the target's own failures.
+#: Statuses from this one on are server errors.
 SERVER_ERROR = 500
 
 app = Celery("cyme", set_as_current=False)
@@ -135,8 +135,8 @@ def webhook(
         url: Its path and query go on the wire as they are.
         body: The body's bytes in base64.
         timeout_s: How long all of it may take, redirects included, in seconds.
-        retries: How often to try again, later and later, when the target cannot be reached or
-            answers with 5xx; the last 5xx is the result.
+        retries: How often to try again, with backoff, when the target cannot be reached or answers
+            with 5xx; the last 5xx is the result.
 
     Returns:
         ``status_code``, ``url`` (where redirects led to), ``headers``, ``content``; with
@@ -163,7 +163,7 @@ def webhook(
         failure = exc
     except (binascii.Error, UnicodeError) as exc:
         raise WebhookInvalid(f"The request cannot be made: {exc}") from exc
-    # A URL may hold a password or a token, so what is logged of the new message is said here.
+    # A URL may contain a password or a token, so set the logged arguments explicitly.
     raise self.retry(
         exc=failure,
         countdown=retry_delay_s(self.request.retries),
@@ -174,6 +174,6 @@ def webhook(
 
 
 def retry_delay_s(retries: int) -> float:
-    """Return how long to wait before a request is tried again that was so often already."""
+    """Return the delay before the next attempt, after ``retries`` earlier retries."""
     longest = min(RETRY_S_MAX, RETRY_S_FIRST * 2 ** min(retries, 16))
     return random.uniform(longest / 2, longest)  # noqa: S311 - spreads load, keeps no secret

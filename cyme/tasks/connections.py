@@ -18,7 +18,7 @@ SEND_BYTES = 64 * 1024
 
 
 def connected(url: Url, reach: Reach, deadline: float) -> socket.socket:
-    """Connect to the first address of a URL's host that may be reached and can be.
+    """Connect to the first permitted address of a URL's host that accepts the connection.
 
     Raises:
         WebhookForbidden: None of its addresses may be reached.
@@ -51,7 +51,7 @@ def _secured(sock: socket.socket, url: Url, deadline: float) -> socket.socket:
 
 
 def _addresses(url: Url, deadline: float) -> list[tuple[int, Any]]:
-    """Look a name up; the resolver has no deadline of its own, so it is left behind at ours."""
+    """Resolve a host name in a thread that is abandoned at the deadline."""
     found: list[list[Any] | Exception] = []
 
     def look_up() -> None:
@@ -79,9 +79,9 @@ def _left_s(deadline: float) -> float:
 
 
 class Wire(io.RawIOBase):
-    """A connected socket of which every wait ends at one deadline, with TimeoutError.
+    """A connected socket whose waits all raise TimeoutError at one deadline.
 
-    A time limit of the socket alone begins anew with every byte that comes.
+    A plain socket timeout restarts with every received byte.
     """
 
     def __init__(self, sock: socket.socket, deadline: float) -> None:
@@ -105,4 +105,4 @@ class Wire(io.RawIOBase):
         return io.BufferedReader(self)
 
     def close(self) -> None:
-        """Leave the socket to who connected it: the response is read after the request's end."""
+        """Leave the socket open for its owner, because the response is still to be read."""

@@ -1,4 +1,4 @@
-"""Has a worker answer Cyme in JSON, whatever serializer its application uses.
+"""Makes a worker answer Cyme in JSON, whatever serializer its application uses.
 
 An application may use pickle alone, and a branch never unpickles, since that runs code. So the
 remote control messages of Cyme name the serializer of the reply. All others, such as those of

@@ -1,10 +1,10 @@
-"""Has a worker tell more of its tasks: their group, and in time.
+"""Makes a worker's task events more complete and timely.
 
-The events of Celery name no group, so that nobody could say how far one is that a web server sent.
+Celery's events name no group, so the progress of a group that a web server sent would be unknown.
 Nor do they name the rest of a chain or the callback of a chord, which a failure leaves unsent.
 
-Celery gathers the events of tasks and sends them from its event loop. A solo worker runs tasks in
-that loop, so the others would hear of a task only when it is over.
+Celery buffers task events and sends them from its event loop. A solo worker runs tasks in that
+loop, so a task's events would arrive only after it has ended.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def tell_at_once(app: Any) -> None:
 
 
 def tell_groups(_app: Any) -> None:
-    """Have the event that tells of a task's start name its group, and a failure its followers."""
+    """Add the group to a task's start event, and its followers to a failure event."""
     request_class = worker_request.Request
     send_event = request_class.send_event
 
@@ -64,12 +64,12 @@ def _tasks_in(signature: Any, *, is_callback: bool) -> Iterator[tuple[str, str, 
 
 
 class PromptEvents(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step that follows each connection to the broker, when there is a new dispatcher."""
+    """A step that runs after each connect, which creates a new event dispatcher."""
 
     requires = ("celery.worker.consumer.events:Events",)
 
     def start(self, consumer: Any) -> None:
-        """Let no event of a solo worker wait."""
-        # A worker that is told to send neither events nor heartbeats has no dispatcher.
+        """Turn off the buffering of events in a solo worker."""
+        # A worker that sends neither events nor heartbeats has no dispatcher.
         if consumer.event_dispatcher and type(consumer.pool).__module__ == _SOLO:
             consumer.event_dispatcher.buffer_group = frozenset()

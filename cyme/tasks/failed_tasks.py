@@ -2,11 +2,12 @@
 
 Laws:
 
-* whatever goes wrong here is logged once, and what becomes of the task is as without Cyme;
+* an error here is logged once, and does not affect the task;
 * the body is kept byte for byte, and nothing of it is read;
-* the broker holds all of it within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest go.
+* the broker keeps the messages within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest
+  are dropped.
 
-On AMQP they are in a queue, each as a line of JSON that tells how it was sent, and its body. On
+On AMQP they are in a queue, each as a line of JSON that describes how it was sent, and its body. On
 Redis the hash ``MESSAGES`` has them by the ids of their tasks, and the sorted set ``MOMENTS`` has
 when they failed. Other transports keep nothing.
 """
@@ -38,7 +39,8 @@ BYTES_MAX = 64 * 1024 * 1024
 MESSAGE_BYTES_MAX = 1024 * 1024
 AGE_S_MAX = 7 * 24 * 3600
 
-#: After a fault nothing is kept for so long, lest the worker wait for its broker each time.
+#: After an error, no message is kept for this many seconds, so that the worker does not wait for
+#: its broker each time.
 REST_S = 5.0
 
 QUEUE_ARGUMENTS = {
@@ -48,7 +50,7 @@ QUEUE_ARGUMENTS = {
     "x-message-ttl": AGE_S_MAX * 1000,
 }
 
-#: The field of the hash that has the bytes of all the others; no task has an empty id.
+#: The hash's field with the empty name has the total size of the others; no task has an empty id.
 KEEP_SCRIPT = """
 local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
 bytes = bytes + #ARGV[2] - redis.call('HSTRLEN', KEYS[1], ARGV[1])
@@ -71,7 +73,7 @@ redis.call('EXPIRE', KEYS[2], ARGV[6])
 
 
 def keep_failed_tasks(app: Any) -> None:
-    """Have a starting worker of a branch keep what fails for good, unless that is switched off."""
+    """Make a starting worker keep the messages of failed tasks, unless that is switched off."""
     if not _is_wanted(app):
         return
     keeper = FailedTaskKeeper(app)
@@ -81,11 +83,11 @@ def keep_failed_tasks(app: Any) -> None:
 
     def on_failure_noted(self: Any, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
         exception = exc_info.exception
-        # What a task rejects is dealt with by its queue.
+        # A rejected message is left to its queue.
         self.is_rejected = isinstance(getattr(exception, "exc", exception), Reject)
         return on_failure(self, exc_info, *args, **kwargs)
 
-    # Celery tells of a failure once it is for good, and not of retries and of what is requeued.
+    # Celery sends this event only for final failures, not for retries or requeued tasks.
     def send_event_and_keep(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
         if type == "task-failed" and not getattr(self, "is_rejected", False):
             keeper.keep(self)
@@ -100,13 +102,13 @@ def _is_wanted(app: Any) -> bool:
 
 
 class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step that follows each connection to the broker, when there is a new event dispatcher."""
+    """A step that runs after each connect, which creates a new event dispatcher."""
 
     requires = ("celery.worker.consumer.events:Events",)
     keeper: FailedTaskKeeper
 
     def start(self, consumer: Any) -> None:
-        """Prepare to keep messages: later on others may wait for an answer on the connection."""
+        """Prepare to keep messages now, because the connection may be in use later."""
         self.keeper.connect(consumer.event_dispatcher)
         consumer.failed_task_keeper = self.keeper
 
@@ -129,7 +131,7 @@ class FailedTaskKeeper:
         if connection is None or connection.transport.driver_type != "amqp":
             return
         try:
-            # A channel of its own, since the broker closes the one on which it refuses something.
+            # Use a separate channel, because the broker closes a channel when it refuses something.
             channel = connection.channel()
             channel.queue_declare(
                 QUEUE, durable=True, auto_delete=False, arguments=dict(QUEUE_ARGUMENTS)
@@ -142,7 +144,7 @@ class FailedTaskKeeper:
 
     def keep(self, request: Any) -> None:
         """Keep the message of a request that has failed for good; never raises."""
-        # A task that ran out of time is told of twice.
+        # Celery reports a timed-out task twice.
         if getattr(request, "is_kept_by_cyme", False):
             return
         request.is_kept_by_cyme = True
@@ -161,7 +163,7 @@ class FailedTaskKeeper:
     def _keep(self, task_id: str, message: Any, is_in_chord: bool) -> None:
         exchange = message.delivery_info.get("exchange") or ""
         if self._exchange_type(exchange) == "fanout":
-            return  # to send it again would have all workers run it
+            return  # a retry would make all workers run it
         body = body_sent(message)
         if len(body) > MESSAGE_BYTES_MAX:
             logger.info("The message of the failed task %s is too large to be kept", task_id)
@@ -186,7 +188,7 @@ class FailedTaskKeeper:
 
     def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
         if self._channel is None or self._is_blocked:
-            return  # a broker that takes nothing at the moment would have the worker wait
+            return  # publishing to a blocked broker would block the worker
         described = {"application_headers", "content_type", "content_encoding"}
         sent = {
             **about,

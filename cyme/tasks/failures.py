@@ -1,4 +1,4 @@
-"""Why a URL was not requested. Their arguments are text alone, which JSON and pickle can hold."""
+"""The errors of queued URLs. Their arguments are strings, so JSON and pickle can carry them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ class WebhookFailed(WebhookError):
 
 
 class WebhookForbidden(WebhookError):
-    """The URL leads to where this worker may not go."""
+    """This worker is not allowed to reach the URL's target."""
 
 
 class WebhookInvalid(WebhookError):

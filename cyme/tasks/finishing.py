@@ -64,7 +64,7 @@ class FinishingReport:
                 return
 
     def _list_tasks(self) -> None:
-        # The pool also runs the tasks that it has got and not begun.
+        # The pool also runs the tasks that it has received and not begun.
         handed = {each for each in state.reserved_requests if each._apply_result is not None}  # noqa: SLF001 - set by the pool
         requests = sorted({*state.active_requests, *handed}, key=lambda each: str(each.id))
         tasks = [

@@ -1,4 +1,4 @@
-"""Has a worker that stops make room at once, while the tasks that it runs go on to their end.
+"""Lets a successor start at once, while a stopping worker finishes its running tasks.
 
 Celery leaves three things as they are until the last task has ended, which may take hours:
 
@@ -8,7 +8,7 @@ Celery leaves three things as they are until the last task has ended, which may 
 * the pid file, beside which no other worker starts.
 
 All three are given up here, so that another worker of the same name can start. The pid file goes
-last: where it is gone and the worker lives, there is room.
+last: once it is gone, the branch may start the successor.
 
 From then on ``cyme.tasks.finishing`` reports on the tasks that are left.
 """
@@ -37,7 +37,7 @@ def make_room(app: Any) -> None:
 
 
 class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step of the worker that stops after its consumer did, and before its pool waits."""
+    """A worker step that stops after the consumer, and before the pool waits for its tasks."""
 
     requires = ("celery.worker.components:Pool",)
 
@@ -55,7 +55,7 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
                     message.ack()  # given back, it would stay in lists that no worker reads
                 else:
                     messages.append((message, queue_of(worker.consumer, message)))
-            # Else the broker would give them to this very worker again.
+            # Otherwise the broker would deliver them to this worker again.
             worker.consumer.task_consumer.cancel()
             _end_poll(worker.consumer.task_consumer.channel)
             for request in waiting:
@@ -68,7 +68,7 @@ class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
             )
 
     def stop(self, worker: Any) -> None:
-        """Give up what keeps another worker from starting."""
+        """Release the state file and the pid file, so that another worker can start."""
         report = FinishingReport(worker)
         try:
             report.start()
@@ -103,14 +103,14 @@ def _subscriptions(channel: Any) -> set[str]:
 
 
 def _end_poll(channel: Any) -> None:
-    """End what a channel of Redis waits for: the next message would come to it, and stay there."""
+    """Finish a Redis channel's pending read, which would otherwise take the next message."""
     if getattr(channel, "_in_poll", None):
         with suppress(Empty):
             channel._brpop_read()  # noqa: SLF001 - as the channel does when it is closed
 
 
 def _waiting() -> Iterator[Any]:
-    """Find the tasks that the pool has not seen: they wait for room in it, or for their time."""
+    """Yield the tasks that the pool has not received: they wait for a slot or their ETA."""
     for request in tuple(state.reserved_requests):
         if request not in state.active_requests and request._apply_result is None:  # noqa: SLF001 - nothing else tells
             yield request

@@ -1,4 +1,4 @@
-"""The queues of a worker, as its broker has them; some no command line can declare."""
+"""Adapts a worker's queues to its broker, and declares those that ``-Q`` cannot."""
 
 from __future__ import annotations
 
@@ -20,15 +20,15 @@ logger = logging.getLogger(__name__)
 
 #: Queues to consume from beside those of ``-Q``: a JSON list of declarations.
 QUEUES_VARIABLE = "CYME_QUEUES"
-#: How long a broker may take to be connected to before a declaration is tried out, in seconds.
+#: The timeout for the connection on which declarations are tried, in seconds.
 TRIAL_S = 5
 
 
-# Before the worker is put together: with a quorum queue it gets a part that others lack.
+# This runs before the worker is built, because a quorum queue needs an additional boot step.
 def consume_declared(app: Any) -> None:
-    """Have a starting worker of a branch consume from its queues, as these are on the broker.
+    """Make a starting worker consume from its queues, as they exist on the broker.
 
-    A declaration that cannot be used is logged and left out: it shall not cost the worker.
+    An unusable declaration is logged and left out, so that it does not end the worker.
     """
     queues = app.amqp.queues
     try:
@@ -48,7 +48,7 @@ def consume_declared(app: Any) -> None:
 
 
 def try_later_queues(app: Any) -> None:
-    """Have a running worker try the queues that it is given, and all queues after a reconnect.
+    """Make a running worker try the queues that it is given, and all queues after a reconnect.
 
     The broker may have been away at the start, and a queue may have got another type since.
     """
@@ -92,7 +92,7 @@ def declared_queue(declaration: Mapping[str, Any]) -> Queue:
 
 
 def _take_as_they_are(app: Any, queues: Iterable[Queue]) -> list[str]:
-    """Try each queue on a connection of its own: a refusal would cost the worker its own.
+    """Try each queue on a separate connection, because a refusal would close the worker's.
 
     A broker that is away cannot be asked; the worker waits for it and tries the queues then.
 
@@ -119,7 +119,7 @@ def _take_as_they_are(app: Any, queues: Iterable[Queue]) -> list[str]:
 
 
 def _take_as_it_is(queue: Queue, connection: Any) -> None:
-    """Declare a queue, or have it consumed from as it is where it has other arguments."""
+    """Declare a queue, or use the existing one if its arguments differ."""
     queue.no_declare = vars(queue).setdefault("was_no_declare", queue.no_declare)
     arguments = queue.queue_arguments or {}
     try:
@@ -132,7 +132,7 @@ def _take_as_it_is(queue: Queue, connection: Any) -> None:
         try:
             connection.channel().queue_declare(queue.name, passive=True)
         except NotFound:
-            # Its exchange is of another type than was said; what it has can be bound to.
+            # The exchange exists with another type, so bind the queue to it as it is.
             queue(connection.channel()).queue_declare()
             queue(connection.channel()).queue_bind()
         queue.no_declare = True

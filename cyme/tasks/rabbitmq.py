@@ -35,7 +35,7 @@ class GlobalQos:
 
 
 def avoid_global_qos(_app: Any) -> None:
-    """Have the worker limit each consumer, and not its channel, if its broker needs that."""
+    """Make the worker use per-consumer QoS, if its broker needs that."""
     matches_spec, consume = pyamqp.Transport.qos_semantics_matches_spec, Channel.basic_consume
 
     def is_per_consumer(self: Any, connection: Any) -> bool:

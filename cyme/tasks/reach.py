@@ -1,4 +1,4 @@
-"""Which addresses a worker may connect to for those who queue URLs."""
+"""Decides which addresses a worker may connect to for queued URLs."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import os
 from dataclasses import dataclass
 from typing import Union
 
-#: What may be reached beside public addresses: networks (CIDR), names of hosts, ``private``,
+#: The allowed targets beside public addresses: networks (CIDR), names of hosts, ``private``,
 #: ``loopback``, ``any``; separated by commas.
 ALLOW_VARIABLE = "CYME_WEBHOOK_ALLOW"
 
@@ -25,8 +25,8 @@ WORDS = {
     ),
     "loopback": _networks("127.0.0.0/8", "::1/128"),
 }
-#: Link-local addresses and those where clouds hand out credentials: a network of its own or
-#: ``any`` must allow them, no other word and no name does.
+#: Link-local and cloud metadata addresses. Only an explicit network or ``any`` allows them; other
+#: words and host names do not.
 GUARDED = _networks(
     "169.254.0.0/16",
     "fe80::/10",
@@ -36,8 +36,8 @@ GUARDED = _networks(
     "168.63.129.16/32",
     "192.0.0.192/32",
 )
-#: What the module ``ipaddress`` of some Python versions holds to be globally routable and is not:
-#: special purposes of the IANA registries, and all of IPv6 that is not global unicast.
+#: Networks that ``ipaddress`` wrongly treats as global in some Python versions: special purposes of
+#: the IANA registries, and all of IPv6 that is not global unicast.
 NOT_GLOBAL = _networks("192.0.0.0/24", "192.88.99.0/24", "3fff::/20")
 GLOBAL_UNICAST = ipaddress.IPv6Network("2000::/3")
 #: IPv4 addresses are embedded in the last 32 bits of these (RFC 4291, RFC 6052).
@@ -46,7 +46,7 @@ EMBEDDING = _networks("::/96", "::ffff:0:0/96", "64:ff9b::/96")
 
 @dataclass(frozen=True)
 class Reach:
-    """What webhooks of this worker may reach beside public addresses."""
+    """The non-public targets that this worker's webhooks may reach."""
 
     networks: tuple[Network, ...] = ()
     names: frozenset[str] = frozenset()
@@ -58,7 +58,7 @@ class Reach:
 
     @classmethod
     def read(cls, text: str) -> Reach:
-        """Read a list separated by commas; what is neither word nor network is a name."""
+        """Parse a comma-separated list. An item that is no keyword or network is a host name."""
         networks: list[Network] = []
         names, words = set(), set()
         for item in filter(None, (part.strip().lower() for part in text.split(","))):
@@ -72,7 +72,7 @@ class Reach:
         return cls(tuple(networks), frozenset(names), frozenset(words))
 
     def permits(self, text: str, host: str) -> bool:
-        """Tell whether an address may be connected to that the resolver gave for a host."""
+        """Return whether the worker may connect to an address that a host resolved to."""
         address = ipaddress.ip_address(text)
         return self._names(address) or self._permits(_embedded(address) or address, host)
 
@@ -92,7 +92,7 @@ class Reach:
 
 
 def _embedded(address: Address) -> Address | None:
-    """Return the IPv4 address that a packet to an IPv6 address ends up at, if it is such one."""
+    """Return the IPv4 address that an IPv6 address embeds; None if it embeds none."""
     if not isinstance(address, ipaddress.IPv6Address):
         return None
     if address.sixtofour is not None:

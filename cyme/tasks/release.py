@@ -1,4 +1,4 @@
-"""Has a worker tell which release of the code it runs, with its signs of life.
+"""Makes a worker report the release of its code in its heartbeats.
 
 The release is found as Sentry's client finds it, so that both name the same: in the environment, or
 as the commit that the working directory is at.
@@ -12,7 +12,7 @@ from typing import Any
 
 from celery.worker import state
 
-#: Where platforms say it, after Sentry's own variable and git.
+#: The variables in which platforms name the release, read after Sentry's variable and git.
 PLATFORMS = (
     "HEROKU_BUILD_COMMIT",
     "HEROKU_SLUG_COMMIT",
@@ -30,7 +30,7 @@ def tell_release(_app: Any) -> None:
 
 
 def release_of(directory: Path) -> str:
-    """Return the release of the code in a directory; empty if nothing tells it."""
+    """Return the release of the code in a directory; empty if it is unknown."""
     told = (os.environ.get(name) for name in PLATFORMS)
     return (
         os.environ.get("SENTRY_RELEASE") or _commit(directory) or next(filter(None, told), "") or ""

@@ -28,7 +28,7 @@ REDIRECTS_WITHOUT_BODY = frozenset({301, 302, 303})
 REDIRECTED_METHODS = frozenset({"GET", "HEAD"})
 METHODS_WITH_BODY = frozenset({"PATCH", "POST", "PUT"})
 
-#: So many bytes of a response are kept.
+#: At most this many bytes of a response are kept.
 RESPONSE_BYTES_VARIABLE = "CYME_WEBHOOK_RESPONSE_BYTES"
 RESPONSE_BYTES_MAX = 1024 * 1024
 
@@ -71,7 +71,7 @@ def follow(request: OutgoingRequest, reach: Reach, deadline: float) -> dict[str,
 
     Raises:
         WebhookFailed: There is no answer, or there are too many redirects.
-        WebhookForbidden: A URL leads to where this worker may not go.
+        WebhookForbidden: This worker is not allowed to reach a URL's target.
         WebhookInvalid: A URL or a header cannot be put on the wire.
     """
     for _ in range(REDIRECTS_MAX + 1):
@@ -124,7 +124,7 @@ def _send(request: OutgoingRequest, wire: Wire) -> http.client.HTTPResponse:
 
 
 def _content_of(response: http.client.HTTPResponse, method: str) -> dict[str, object]:
-    """Read what is to be kept of a response's content, as ``cyme.tasks.webhook`` returns it."""
+    """Read a response's content up to the size limit, as ``cyme.tasks.webhook`` returns it."""
     bytes_max = _response_bytes_max()
     length = response.length
     is_tunnel = method == "CONNECT" and 200 <= response.status < 300  # noqa: PLR2004 - HTTP's
@@ -143,7 +143,7 @@ def _content_of(response: http.client.HTTPResponse, method: str) -> dict[str, ob
 
 
 def _text(data: bytes, response: http.client.HTTPResponse, *, truncated: bool) -> str | None:
-    """Return content as text, or None if it is none."""
+    """Return content as text, or None if it is not text."""
     if response.headers.get("Content-Encoding", "identity").strip().lower() != "identity":
         return None
     charset = response.headers.get_content_charset() or "utf-8"
@@ -151,7 +151,7 @@ def _text(data: bytes, response: http.client.HTTPResponse, *, truncated: bool) -
         try:
             text = data.decode(charset)
         except UnicodeDecodeError as exc:
-            # The end may have been cut through a character.
+            # Truncation may have split the last character.
             if not truncated or exc.start < len(data) - 8:
                 raise
             text = data[: exc.start].decode(charset)

@@ -1,4 +1,4 @@
-"""Where results of queued URLs go: to where the branch looks for them.
+"""Stores the results of queued URLs in the backend that the branch reads.
 
 The user's application may keep the results of its own tasks wherever it likes. Celery reads
 ``CELERY_RESULT_BACKEND`` before the application's own configuration, so a branch that set it
@@ -19,7 +19,7 @@ from cyme.worker_protocol.redis import settings_at_broker
 
 VARIABLE = "CYME_RESULT_BACKEND"
 
-#: How the URLs of brokers begin that keep results, too.
+#: The URL prefixes of brokers that also store results.
 REDIS = ("redis", "sentinel")
 
 

@@ -1,7 +1,7 @@
-"""Has a worker take each run of a schedule once, though its broker may bring the message again.
+"""Makes a worker run each scheduled run once, even if the broker redelivers it.
 
-A broker that has lost a worker for a moment brings back what that had not acknowledged, while the
-worker goes on with it; Celery then runs it twice. A run of a schedule is recognized by its id here.
+A broker that has lost a worker for a moment redelivers its unacknowledged messages, while the
+worker still runs them; Celery then runs it twice. A run of a schedule is recognized by its id here.
 It runs again if it had not begun, if its process died, if it was cancelled, if the task itself
 retries, and if it failed and ``cyme retry`` sends it again.
 """
@@ -19,12 +19,12 @@ from celery.worker import state
 
 logger = logging.getLogger(__name__)
 
-#: The header that tells that a task is a run of a schedule, and when that was due.
+#: The header that marks a task as a run of a schedule, with its due time.
 DUE_HEADER = "cyme_due"
 #: The header with the time of sending. A redelivery keeps it, and ``cyme retry`` renews it.
 SENT_AT_HEADER = "cyme_sent_at"
 
-#: So many runs are remembered.
+#: At most this many runs are remembered.
 BEGUN_MAX = 10_000
 
 
@@ -89,18 +89,19 @@ def _is_run(request: Any) -> bool:
 
 
 def _hand_over(first: Any, again: Any) -> None:
-    """Have a run that goes on acknowledge the message that has come again, when it is done."""
+    """Make a run in progress acknowledge the redelivered message when it ends."""
     goes_on = first is not None and first.time_start and not first.acknowledged
-    # A run that was sent twice comes again without a lost connection: each message has its own.
+    # A run that was sent twice arrives on the same channel, and each message needs its own
+    # acknowledgement.
     is_cut_off = goes_on and first.message.channel is not again.message.channel
     if is_cut_off and first.task.acks_late:
-        first._on_ack = again._on_ack  # noqa: SLF001 - that of the lost connection reaches nobody
+        first._on_ack = again._on_ack  # noqa: SLF001 - the old one uses the lost connection
     else:
         again.acknowledge()
 
 
 def _release(again: Any, first: Any) -> None:
-    """Take back that Celery reserved a run: a worker that stops returns what has not begun."""
+    """Undo Celery's reservation, because a stopping worker would requeue the duplicate."""
     state.reserved_requests.discard(again)
     state.requests.pop(again.id, None)
     if first in state.reserved_requests:  # it goes on

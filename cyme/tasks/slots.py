@@ -54,7 +54,7 @@ def _extended(cls: Any, mixin: type) -> type:
 
 
 def in_pool(pool: Any) -> set[Any]:
-    """Return the tasks that a pool has got and will report the end of."""
+    """Return the tasks that a pool has received and still tracks."""
     jobs = getattr(getattr(pool, "_pool", None), "_cache", None)
     if jobs is None:  # it is no pool of processes
         return set(state.active_requests)

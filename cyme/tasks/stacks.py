@@ -1,7 +1,7 @@
-"""Tells where in its code a task is that runs in a greenlet.
+"""Reports the stack of a task that runs in a greenlet.
 
-Whoever reads a process from outside sees only the greenlet that runs at that moment, and that is
-none of the tasks that wait.
+A tool that reads the process from outside sees only the running greenlet, and none of the waiting
+tasks.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ _TICK_S = 0.02
 
 
 class _Process(NamedTuple):
-    """A process; its start, in seconds since boot, tells it from a later one with its pid."""
+    """A process, identified by its pid and its start time in seconds since boot."""
 
     pid: int
     parent: int
@@ -65,7 +65,7 @@ class Terminations:
             consumer.timer.call_after(GRACE_S, termination.kill)
 
     def has_killed(self, request: Any, success: Mapping[str, Any]) -> bool:
-        """Take in the event of a success; return whether it is that of a killed greenlet.
+        """Process a success event; return whether it comes from a killed greenlet.
 
         Celery's pools of greenlets report such a task as a success without a runtime.
         """

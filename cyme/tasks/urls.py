@@ -1,4 +1,4 @@
-"""A URL taken to pieces so that it can be put on the wire as it was queued."""
+"""Parses a URL without changing it, so that it is sent as it was queued."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ DEFAULT_PORTS = {"http": 80, "https": 443}
 
 _URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://([^/?#\\]+)((?:[/?][^#]*)?)(?:#.*)?\Z")
 _NOT_IN_URL = re.compile(r"[^!-~]")
-#: Everything that may stand in a URL as it is, so that only the rest is quoted.
+#: The characters that may appear unquoted in a URL.
 _URL_SAFE = "".join(chr(code) for code in range(0x21, 0x7F))
 
 
 @dataclass(frozen=True)
 class Url:
-    """A URL taken to pieces, none of them changed."""
+    """The parts of a URL, unchanged."""
 
     scheme: str
     host: str  # name or address, without brackets
@@ -29,7 +29,7 @@ class Url:
 
     @classmethod
     def read(cls, text: str) -> Url:
-        """Take a URL to pieces.
+        """Parse a URL.
 
         Raises:
             WebhookForbidden: The scheme is neither http nor https.
@@ -68,12 +68,12 @@ class Url:
 
     @property
     def told(self) -> str:
-        """The URL as errors and logs have it: without its query too, which may hold a token."""
+        """The URL for errors and logs, which also omits the query: it may contain a token."""
         return self.shown.partition("?")[0]
 
     @property
     def origin(self) -> tuple[str, str, int]:
-        """What a login may be sent to again."""
+        """The scheme, host and port. A redirect keeps the login only if these match."""
         return self.scheme, self.host.lower(), self.port
 
     def joined(self, location: str) -> Url:
