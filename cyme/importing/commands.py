@@ -29,7 +29,7 @@ _NO_WRAPPERS: Final = frozenset({
     "echo", "printf", "pip", "pip3", "mkdir", "chown", "chmod", "rm", "touch", "pkill", "pgrep",
     "grep", "which", "useradd", "adduser", "docker", "docker-compose", "podman", "ssh", "kubectl",
 })  # fmt: skip
-#: These have no effect that a worker could miss.
+#: These commands have no effect on a worker.
 _IDLE: Final = frozenset({"set", "echo", "printf", "sleep", "true", ":", "wait", "exit", "trap"})
 _INSTEAD: Final = {
     "newrelic-admin": "call newrelic.agent.initialize() in the application",
@@ -64,7 +64,7 @@ def celery_calls(service: Service, sources: Sources) -> list[Call]:
 
 
 def on_this_machine(service: Service, path: str) -> str | None:
-    """Return where this machine has a path of a service; None if only its container has it."""
+    """Return the local path for a service's path; None if only its container has it."""
     if service.mounts is None:
         return path
     for target in sorted(service.mounts, key=len, reverse=True):

@@ -188,7 +188,7 @@ class _Values:
             return Secret(value) if variable and self._is_private(variable, value) else value
         known = UNKNOWN.sub("", value)
         if any(secrets_in(known)) or (known and variable and self._is_secret(variable, known)):
-            return MASK  # half a secret can stand neither in the file nor in a variable
+            return MASK  # a partial secret fits neither the file nor a variable
         self.needed.update(UNKNOWN.findall(value))
         return Verbatim(UNKNOWN.sub(r"${\1}", value.replace("$", "$$")))
 

@@ -107,7 +107,7 @@ def absolute(path: str | Path, base: str | Path = "") -> str:
 
 
 def bounded(text: str) -> str:
-    """Return a text, unless variables that repeat each other have blown it up."""
+    """Return a text, or raise ``Unreadable`` if variable expansion has made it too long."""
     if len(text) > TEXT_CHARS_MAX:
         raise Unreadable("a value is longer than 256 KiB")
     return text

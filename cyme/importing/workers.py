@@ -1,4 +1,4 @@
-"""From a service to the parameters of the workers and the beat that it runs."""
+"""Computes the parameters of the workers and the beat that a service runs."""
 
 from __future__ import annotations
 
@@ -246,7 +246,7 @@ def _drop_refused(parameters: dict[str, Any], notes: list[str]) -> None:
 
 
 def _interpreter(service: Service, call: Call, workdir: str | None) -> str | None:
-    """Return the interpreter that runs a call of Celery, None if the files do not tell."""
+    """Return the interpreter that runs a call of Celery, None if the files do not name it."""
     if service.mounts is None:
         path = [each for each in call.env.get("PATH", "").split(":") if each.startswith("/")]
         if environment := call.env.get("VIRTUAL_ENV"):
