@@ -1,4 +1,4 @@
-"""What workers answer to commands of Celery, as values: whatever is missing is not known."""
+"""Parses workers' replies to Celery's commands. Missing fields count as unknown."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from cyme.brokers.connection.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.models.workers import RunningTasks
 
-#: The questions, with their arguments. ``safe`` keeps what tasks were called with out of it.
+#: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "active_queues": {},
     "active": {"safe": True},
@@ -19,7 +19,7 @@ QUESTIONS: Mapping[str, Mapping[str, object]] = {
     "stats": {},
 }
 
-#: ``registered`` tells of a task as ``name [rate_limit=10/m]``.
+#: ``registered`` lists a task as ``name [rate_limit=10/m]``.
 _REGISTERED = re.compile(r"(?P<name>\S+)(?: \[rate_limit=(?P<limit>[^\]]+)\])?\Z")
 
 #: A UUID, with or without its dashes.
@@ -27,7 +27,7 @@ _MADE_UP = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
 
 def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
-    """Return what a worker said, by the names of the questions that it answered."""
+    """Return a worker's answer from its replies, which are keyed by command."""
     active = [_held(each, Holding.ACTIVE) for each in _maps(told.get("active"))]
     reserved = [_held(each, Holding.RESERVED) for each in _maps(told.get("reserved"))]
     scheduled = list(_scheduled(told.get("scheduled")))
@@ -67,12 +67,12 @@ def limits(stats: object) -> tuple[int, int] | None:
 
 
 def slots(stats: object) -> int | None:
-    """Return how many tasks at a time an answer to ``stats`` tells of, None if it does not."""
+    """Return the concurrency in an answer to ``stats``; None if it has none."""
     return _number(stats, "pool", "max-concurrency") or None
 
 
 def running_tasks(active: object, now: float) -> RunningTasks:
-    """Return what an answer to ``active`` tells of; one without a moment has just begun."""
+    """Summarize an answer to ``active``. A task without a start time has just begun."""
     began = [task.get("time_start") for task in _maps(active)]
     moments = [moment for moment in began if isinstance(moment, int | float)]
     return RunningTasks(len(began), max(0.0, now - min(moments, default=now)))

@@ -4,10 +4,10 @@ Laws:
 
 * one connection a control, one call at a time, no pool: calls that share a pool of connections
   can wait for each other for ever;
-* silence of the workers is told from silence of the broker: with every question goes an echo to
-  ourselves, and a broker that does not bring it back in time is not there;
-* whatever fails costs the connection, so that the next call begins anew; nothing on the way out
-  of a failed call waits for a broker that may never answer.
+* silent workers are distinguished from a silent broker: every command is sent with an echo to this
+  control, and a broker that does not return the echo in time is unavailable;
+* any failure drops the connection, so the next call reconnects; the cleanup after a failed call
+  never waits for a broker that may not answer.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ from cyme.models.records import Broker, Queue
 from cyme.models.workers import Report, RunningTasks
 
 TIMEOUT_S = 2.0
-#: So many polls may be answered late.
+#: Late answers to this many earlier polls are accepted.
 POLLS_MAX = 10
-#: What an orderly leave may take; Redis answers to the latest wait within a second.
+#: The timeout of a clean disconnect. Redis answers the last blocking read within a second.
 CLOSE_TIMEOUT_S = 1.5
 
 
@@ -44,9 +44,8 @@ class CeleryControl:
     """The ``Control`` port.
 
     Args:
-        wait_s: A broker is given at least so long to bring back an echo, however short a
-            call's time is: a machine that is busy with starting workers is late itself, and its
-            broker is not away.
+        wait_s: The minimum time for the broker to return an echo, even in a shorter call. A machine
+            that is busy starting workers is slow itself, which must not count as a broker outage.
     """
 
     def __init__(
@@ -87,7 +86,7 @@ class CeleryControl:
         return reports
 
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
-        # One that is known by its name alone is declared as the worker's application does others.
+        # The worker declares a plain queue as its application declares missing queues.
         declaration = {} if queue.is_plain else declared(queue)
         self._tell(node, "add_consumer", {**declaration, "queue": queue.name}, timeout_s)
 
@@ -137,7 +136,7 @@ class CeleryControl:
 
     def check_queue(self, queue: Queue, *, timeout_s: float) -> None:
         def check(_: float) -> None:
-            # One of its own, as brokers answer some declarations by closing the connection.
+            # Use a separate connection, because brokers close it on some declarations.
             connection = connection_to(self._broker, self._name)
             declaration = declaration_of(queue)
             try:
@@ -181,7 +180,7 @@ class CeleryControl:
         try:
             serialize = serializer_for(self._broker, self._serialize)
         except NotSupported as exc:
-            # Its workers are as silent as those of a broker that is away, and the reason is shown.
+            # The workers are unreachable, as in an outage, and the reason is shown.
             raise BrokerUnavailable(exc.detail) from exc
 
         def connect() -> None:

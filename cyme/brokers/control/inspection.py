@@ -1,7 +1,7 @@
 """Asks workers what they do, all in one broadcast: the port ``Inspections`` over kombu.
 
 Each inspection has a connection of its own. The polls of the same broker may wait for a worker that
-is silent, and whoever asks why something is stuck is not to wait for them.
+is silent, and a diagnosis must not wait for them.
 """
 
 from __future__ import annotations
@@ -106,7 +106,7 @@ class CeleryInspections:
     ) -> Sequence[StrayQueue]:
         connection = connection_to(broker, self._name)
         found: list[StrayQueue] = []
-        # The time may run out, or this user may not look everywhere.
+        # Return a partial result after a timeout, or if the user lacks permission.
         try:
             with suppress(CymeError), answering(broker, timeout_s):
                 found.extend(strays(connection, broker, self._name, search))

@@ -1,4 +1,4 @@
-"""The line to the workers of a broker: questions go out, answers and echoes come back.
+"""The remote control connection to a broker's workers, for commands, replies and echoes.
 
 The messages are those of ``celery.app.control``: ``kombu.pidbox`` says where they go. Laws:
 
@@ -33,22 +33,22 @@ logger = logging.getLogger(__name__)
 REPLY_TTL_S = 300.0
 REPLY_QUEUE_EXPIRES_S = 10.0
 
-#: What has come already is still read when the time is over.
+#: After the timeout, replies that have already arrived are still read.
 LAST_POLL_S = 0.001
 
-#: Redis' transport looks at the clock only when a wait of its own ends, so it is given short ones.
+#: Redis' transport checks the timeout only after each of its own waits, so keep them short.
 STEP_S = 0.2
 
-#: A wait that took longer did so as this process stood still, which is nobody else's delay.
+#: A longer wait means that this process was suspended, so the excess does not count.
 STEP_S_MAX = 1.0
 
-#: So many questions are remembered, as their answers may come late.
+#: This many commands are remembered, because their replies may arrive late.
 ASKED_MAX = 32
 
 
 @dataclass(slots=True)
 class PendingCommand:
-    """A command to some workers, or to all, who do not answer then; and their answers so far.
+    """A command and its replies so far. A command to all gets none, unless ``collects_all``.
 
     Attributes:
         collects_all: Whether all workers are to answer, however many there are.
@@ -70,7 +70,7 @@ class PendingCommand:
 
 
 class Mailbox:
-    """A connection for remote control: a way to the workers, and a way back to us.
+    """A connection that sends remote control commands and receives their replies.
 
     Args:
         connection: To the broker; not open yet.
@@ -131,14 +131,14 @@ class Mailbox:
         leave(self.connection, timeout_s, self._replies.delete if self._replies.is_bound else None)
 
     def ask(self, commands: Sequence[PendingCommand], timeout_s: float, wait_s: float) -> None:
-        """Put questions, and collect answers until all have come or the time is over.
+        """Send commands, and collect replies until all have arrived or the time is up.
 
         Args:
             timeout_s: How long the answers may take, in seconds in which this process runs.
             wait_s: How long the echo may take, not less.
 
         Raises:
-            TimeoutError: The broker has not even brought back our own echo.
+            TimeoutError: The broker did not return the echo.
         """
         echo = PendingCommand("echo", {}, frozenset({"echo"}))
         asked = {uuid4().hex: pending for pending in (*commands, echo)}
@@ -155,7 +155,7 @@ class Mailbox:
             try:
                 self.connection.drain_events(timeout=max(min(left_s, STEP_S), LAST_POLL_S))
             except TimeoutError:
-                # The wait may have ended late, with the answer there all the same.
+                # The wait may have ended late, with the reply already there.
                 if left_s <= 0:
                     break
             waited_s += min(time.monotonic() - began, STEP_S_MAX)

@@ -26,7 +26,7 @@ _PORTS: Final = {
 
 
 def backend_fault(url: str, timeout_s: float) -> str:
-    """Return why a backend cannot be used; empty if it can, or if its URL names no one server."""
+    """Return why a backend cannot be used; empty if it can, or if it is not a single server."""
     try:
         parts = urlsplit(url.removeprefix("db+").removeprefix("cache+"))
         scheme = parts.scheme.partition("+")[0]

@@ -22,7 +22,8 @@ from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to,
 from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.records import Broker
 
-#: So many databases of Redis are searched, so many keys of its own, and so many lists are read.
+#: Limits on the Redis databases searched, the keys scanned in the broker's own database, and the
+#: lists read.
 _DATABASES_MAX: Final = 16
 _SCANS_MAX: Final = 10
 _KEYS_AT_ONCE: Final = 1_000
@@ -144,7 +145,7 @@ def _in_databases(
 
 
 def _is_listened(client: Any, database: int) -> bool:
-    """Tell whether a worker may listen in a database; a killed one leaves its binding behind."""
+    """Return whether a worker may listen in a database; a killed one leaves its binding behind."""
     try:
         subscribers = client.client_list(_type="pubsub")
     except redis.ResponseError:  # this user may not ask
@@ -173,7 +174,7 @@ def _task_in(message: bytes | None) -> str:
 
 
 def _lists(client: Any) -> list[str]:
-    """Return the keys of lists, as far as they are found soon."""
+    """Return the keys of lists that a bounded scan finds."""
     cursor, found = 0, list[bytes]()
     for _ in range(_SCANS_MAX):
         cursor, keys = client.scan(cursor, count=_KEYS_AT_ONCE, _type="list")
@@ -184,5 +185,5 @@ def _lists(client: Any) -> list[str]:
 
 
 def _is_prefixed(key: str, queue: str) -> bool:
-    """Tell whether a key is a queue's name, alone or behind a text that ends as prefixes do."""
+    """Return whether a key is a queue's name, alone or after a prefix and a separator."""
     return key.endswith(queue) and not key.removesuffix(queue)[-1:].isalnum()

@@ -15,13 +15,13 @@ from kombu import Connection
 
 from cyme.models.inspection import DeliveredTask
 
-#: Tasks that are looked at, those that were delivered first, and how large their messages may be.
+#: The limits on the number of tasks that are read, oldest first, and on the size of each message.
 _TASKS_MAX: Final = 100
 _BYTES_MAX: Final = 64 * 1024
 
 
 def unacknowledged(connection: Connection) -> tuple[DeliveredTask, ...]:
-    """Return tasks that workers have taken and not acknowledged, if Redis tells of them."""
+    """Return tasks that workers have taken and not acknowledged, if the broker is Redis."""
     if connection.transport.driver_type != "redis":
         return ()
     try:
