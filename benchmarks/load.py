@@ -1,10 +1,10 @@
-"""HTTP clients in a process of their own, as cheap as can be: the server is what is measured.
+"""HTTP clients in a separate process, kept cheap so that the server is the bottleneck.
 
-``python -m benchmarks.load URL METHOD CONNECTIONS RATE`` says ``ready`` once it is connected, makes
-requests until its input is closed, and then tells how long each took in milliseconds. With a rate
-that counts from when a request was due, so that a server that stalls is charged for all that it
-kept waiting (Tene, "How NOT to measure latency", 2013). With ``FOLLOW`` for a method it follows
-events, and tells how late each came to each client.
+``python -m benchmarks.load URL METHOD CONNECTIONS RATE`` prints ``ready`` once it is connected,
+makes requests until its input is closed, and then prints each latency in milliseconds. With a rate,
+latency counts from when the request was due, so a stalled server is charged for all the requests
+that it delayed (Tene, "How NOT to measure latency", 2013). With the method ``FOLLOW``, it follows
+events and prints the delay of each event at each client.
 """
 
 from __future__ import annotations
@@ -24,9 +24,9 @@ from gevent.fileobject import FileObject
 
 from benchmarks.run import BenchmarkFailed, Run
 
-#: What is under way when the input closes has so long to come, in seconds.
+#: Requests in flight when the input closes have this long to finish, in seconds.
 REST_S = 30.0
-#: So many things are changed in turn.
+#: ``{slot}`` in a URL cycles through this many values.
 SLOTS = 256
 
 
@@ -53,7 +53,7 @@ def loading(
 def flood(
     run: Run, seconds: float, url: str, method: str = "GET", connections: int = 1
 ) -> list[float]:
-    """Make requests for so long, and return their latencies in ms."""
+    """Make requests for some seconds, and return their latencies in ms."""
     with loading(run, url, method, connections=connections) as latencies_ms:
         time.sleep(seconds)
     return latencies_ms
@@ -62,7 +62,7 @@ def flood(
 def _ask(
     connection: socket.socket, requests: Iterator[bytes], rate: float, over: Event, ms: list[float]
 ) -> None:
-    """Make one request after the other until it is over."""
+    """Make requests one after the other until ``over`` is set."""
     due_at = time.monotonic()
     while not over.is_set():
         if rate:

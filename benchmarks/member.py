@@ -1,10 +1,10 @@
 # ruff: noqa: E402 - patching comes before all other imports
 """Some members of a cluster in one process: the real node, driver and sockets, nothing else.
 
-They have no HTTP server, no workers and no disk, so that a machine bears far more of them than
-branches, and what is measured is what the cluster costs. Arguments are the cluster's secret name,
-which of their lives this is, how many instances each has, and their names. Every line of the input
-is answered with what each holds every member to be.
+They have no HTTP server, no workers and no disk, so one machine can run far more of them than
+branches, and only the cluster's cost is measured. The arguments are the cluster's name (also its
+secret), the boot number, the number of instances for each member, and the members' names. For each
+input line, the process prints each member's view of every member's state.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ RUNNING = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=
 
 
 def started(cluster: str, boot: int, instances: int, name: str) -> Driver:
-    """Start a branch as the cluster knows it."""
+    """Start the cluster component of a branch."""
     here, nonce = BranchId(name), f"{name}.{boot}"
     links = ZmqLinks("127.0.0.1", 0, secret=cluster.encode(), cluster=cluster)
     links.open()

@@ -1,4 +1,4 @@
-"""Reports: what was measured, and with what, as tables and as one JSON file."""
+"""Reports of measurements and their environment, as tables and as one JSON file."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ QUANTILES = {"min": 0.0, "median": 0.5, "p99": 0.99, "max": 1.0}
 
 
 class Report(msgspec.Struct):
-    """The answers of one run, and all that is needed to read them later."""
+    """The results of one run, and the conditions needed to interpret them."""
 
     made_with: dict[str, str]
     answers: dict[str, dict[str, list[float]]] = {}
@@ -29,7 +29,7 @@ class Report(msgspec.Struct):
 
 
 def made_with(broker: str, *, quick: bool) -> dict[str, str]:
-    """Return what figures depend on: the rounds, the code, and the machine as it is now."""
+    """Return the conditions of a run: the rounds, the code, and the machine's current state."""
     git = ["git", "-C", str(ROOT), "describe", "--always", "--dirty", "--exclude=*"]
     commit = subprocess.run(git, check=False, capture_output=True, text=True)
     processors = re.findall("model name.*: (.*)", Path("/proc/cpuinfo").read_text())
@@ -56,12 +56,12 @@ def quantile(samples: Sequence[float], q: float) -> float:
 
 
 def number(value: float) -> str:
-    """Return a number with the three digits that count."""
+    """Format a number with three significant digits."""
     return f"{float(f'{value:.3g}'):,g}"
 
 
 def holds(bar: str, samples: Sequence[float]) -> bool:
-    """Tell whether samples keep to a bar, such as ``p99 <= 50``."""
+    """Return whether samples meet a bar, such as ``p99 <= 50``."""
     which, relation, limit = bar.split()
     value = quantile(samples, QUANTILES[which])
     return value >= float(limit) if relation == ">=" else value <= float(limit)
@@ -78,7 +78,7 @@ def table(title: str, figures: Mapping[str, list[float]], bars: Mapping[str, str
 
 
 def comparison(before: Report, after: Report) -> Table:
-    """Set the medians of two reports side by side, below what these were made with."""
+    """Compare the medians of two reports, below the differences in their conditions."""
     shown = Table("question", "figure", "before", "after", "after / before", "")
     for name, was_made in before.made_with.items():
         if was_made != (is_made := after.made_with.get(name, "")):
@@ -88,7 +88,7 @@ def comparison(before: Report, after: Report) -> Table:
         for name in (name for name in figures if name in others):
             low, was, high = (quantile(figures[name], q) for q in (0.25, 0.5, 0.75))
             new_low, now, new_high = (quantile(others[name], q) for q in (0.25, 0.5, 0.75))
-            # Where the middle halves lie apart it is more than noise; of rates more is better.
+            # Disjoint interquartile ranges are more than noise. For rates, higher is better.
             has_changed = new_low > high or new_high < low
             better_or_worse = "better" if (now > was) == name.endswith("/s") else "worse"
             verdict = better_or_worse if has_changed else "same"

@@ -1,4 +1,4 @@
-"""One question in one run: what it starts, what it measures in turns, and what it found."""
+"""One run of one benchmark question: its processes, measurements and results."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ T = TypeVar("T")
 
 ROOT = Path(__file__).resolve().parent.parent
 APP = CLUSTER = "bench"
-#: Names the directory of their question to all processes, workers included.
+#: The variable that gives the question's directory to all processes, including workers.
 MARK = "BENCHMARK"
 
 TIMEOUT_S = 300.0
@@ -47,7 +47,7 @@ class Run:
     directory: Path  # is empty, and removed afterwards
     quick: bool = False  # whether to take short rounds
     broker: str = ""  # its URL; the branches bring their own if it is empty
-    #: What was measured, by names that end with the unit.
+    #: The samples of each figure, whose name ends with the unit.
     figures: dict[str, list[float]] = field(default_factory=dict)
     _started: list[psutil.Popen] = field(default_factory=list)
 
@@ -59,7 +59,7 @@ class Run:
         self.figures.setdefault(figure, []).extend(samples)
 
     def in_turns(self, rounds: int, *measures: tuple[str, Callable[[], float]]) -> None:
-        """Measure two figures in turns, A B, B A, ..., so that what disturbs one disturbs both.
+        """Measure two figures alternately (A B, B A, ...), so that noise affects both.
 
         The first round warms up and does not count.
         """
@@ -78,14 +78,15 @@ class Run:
         self.add(f"{ours} beside {peer}", *(one / other for one, other in pairs))
 
     def idle_percents(self, *processes: psutil.Process) -> list[float]:
-        """Return the share of one processor that they take together while nothing is asked."""
+        """Return the processes' total idle CPU use in each round, in percent of one processor."""
         rounds, seconds = self.either((3, 30.0), (1, 10.0))
         return [100.0 * sum(used_s(seconds, processes)) / seconds for _ in range(rounds)]
 
     def wait_until(self, condition: Callable[[], Any], what: str, period_s: float = 0.05) -> float:
-        """Wait until a condition holds, which a refusal denies; return how long it took.
+        """Wait until a condition is true, and return how long that took.
 
-        Raises ``BenchmarkFailed`` if it does not in time, or a process that was started has failed.
+        A ``ClientError`` counts as false. Raises ``BenchmarkFailed`` after a timeout, or if a
+        started process has failed.
         """
         began = time.monotonic()
         while (waited_s := time.monotonic() - began) < TIMEOUT_S:
@@ -98,7 +99,7 @@ class Run:
         raise BenchmarkFailed(f"Waited {waited_s:.0f} s in vain for {what}.")
 
     def start(self, *arguments: str | Path) -> psutil.Popen:
-        """Start a Python program that one can talk to, and that ends with the question."""
+        """Start a Python program with pipes for input and output; ``end`` kills it."""
         environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has its bytecode
         if self.broker:
@@ -155,7 +156,7 @@ class Run:
         return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *place, "--cluster", CLUSTER)
 
     def end(self) -> None:
-        """End all that was started, and what that has started: workers and a broker."""
+        """Kill all started processes and their descendants, including workers and the broker."""
         while found := [
             process
             for process in psutil.process_iter(["environ"])
