@@ -56,7 +56,7 @@ YIELD_S = 0.0005
 #: Workers whose processes are remembered.
 PIDS_MAX = 100_000
 
-#: Branches that only records name, or named; more are forgotten.
+#: At most this many unknown branches are remembered from records. Then the list starts anew.
 NAMED_MAX = 2_000
 
 POLL_TIMEOUT_S = 2.0

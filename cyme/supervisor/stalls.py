@@ -145,8 +145,10 @@ class StallMonitor(PeriodicTask):
             queue = self._records.queue(worker.app, name) or Queue(
                 app=AppName(worker.app), name=QueueName(name), stamp=EPOCH_STAMP
             )
-            control.cancel_consumer(worker.node, name, timeout_s=ASK_S)
-            control.add_consumer(worker.node, queue, timeout_s=ASK_S)
+            try:
+                control.cancel_consumer(worker.node, name, timeout_s=ASK_S)
+            finally:  # a worker that answers late still cancels
+                control.add_consumer(worker.node, queue, timeout_s=ASK_S)
 
     def _tell(self, worker: ManagedInstance, waiting: Iterable[str], what: str) -> None:
         queues = ", ".join(sorted(waiting))

@@ -3,8 +3,9 @@
 import pytest
 
 from cyme.brokers.interfaces import QueueStatus
-from cyme.errors import BrokerUnavailable
+from cyme.errors import BrokerUnavailable, DeadlineExceeded
 from cyme.supervisor.stalls import StallMonitor
+from cyme.testing.brokers import FakeControl
 from tests.supervisor.world import running
 
 
@@ -129,3 +130,20 @@ def test_the_connection_to_a_broker_without_workers_is_closed(world, watch, dept
     world.pass_time(10)
     watch.observe()
     assert depths.closed == 1
+
+
+def test_a_consumer_is_added_again_though_the_answer_to_its_cancelling_is_late(
+    world, watch, depths, monkeypatch
+):
+    cancel = FakeControl.cancel_consumer
+
+    def cancel_late(*arguments, **named):
+        cancel(*arguments, **named)
+        raise DeadlineExceeded("The worker did not answer.")
+
+    monkeypatch.setattr(FakeControl, "cancel_consumer", cancel_late)
+    depths.depths["dq.w1"] = 3
+    for _ in range(3):
+        watch.observe()
+    assert [call[0] for call in told(world)] == list(RENEWED)
+    assert "dq.w1" in world.workers.of("w1").queues
