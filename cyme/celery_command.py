@@ -15,6 +15,7 @@ This module imports the standard library and Celery alone, and runs on Python 3.
 
 from __future__ import annotations
 
+import gc
 import importlib.metadata
 import os
 import sys
@@ -68,10 +69,14 @@ def load_command() -> Any:
     vars(importlib.metadata)["entry_points"] = lambda **wanted: (
         () if wanted.get("group") == "celery.commands" else entry_points(**wanted)
     )
+    # Imports make little garbage, and the modules stay. So the collector never visits them.
+    gc.disable()
     try:
         from celery.bin.celery import celery
         from celery.bin.celery import main as run
     finally:
+        gc.freeze()
+        gc.enable()
         importlib.metadata.entry_points = entry_points
         del sys.modules["click_repl"]
     _ignore_variables(celery, [name for flag, (name, _) in OVERRIDES.items() if flag in os.environ])

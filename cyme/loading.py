@@ -21,7 +21,11 @@ from typing import Any, NamedTuple
 _GLOBAL_OPTIONS = ("--config=", "--loader=")
 
 #: A worker imports these late in its start.
-_WORKER_MODULES = ("celery.app.builtins", "celery.events.dispatcher", "celery.worker.strategy")
+_WORKER_MODULES = (
+    *("billiard.popen_fork", "billiard.sharedctypes", "billiard.synchronize"),
+    *("celery.app.builtins", "celery.events.dispatcher", "celery.worker.strategy"),
+    *("dbm.dumb", "encodings.idna"),
+)
 
 
 class Loaded(NamedTuple):

@@ -195,6 +195,9 @@ class ActionRunner:
             self._accept(managed, Decision(memory))
             if why_cold:
                 self._instances.tell("instance.cold-start", f"{COLD_START}: {why_cold}", managed)
+            elif managed.launch is not None and managed.launch.preload:
+                managed.forked = process
+                self._instances.touch_pending()
 
     def _preload(self, managed: ManagedInstance, stack: ExitStack) -> str:
         """Prepare a warm start, if that is wanted; return why the worker has to start cold."""

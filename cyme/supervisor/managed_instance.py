@@ -122,6 +122,7 @@ class ManagedInstance:
     obstacle: str = ""  # what this machine lacks for a restart that is due, in words
     probed_at: float = -inf  # when that was last checked for this restart
     is_probing: bool = False
+    forked: Process | None = None  # its latest worker that was forked
     restart_asked_at: float = -inf  # when a restart was last requested
     waits_for_broker: bool = False  # whether a restart is due, and its broker has yet to answer
     #: Whether a worker of it may still run on a branch that owned it before.
@@ -319,6 +320,11 @@ class ManagedInstance:
         """Why its worker was not forked in spite of ``preload``; empty if that does not apply."""
         is_wanted = self.is_alive and self.launch is not None and self.launch.preload
         return self.process_status.why_cold if is_wanted and self.process_status else ""
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether its present worker was forked from a loaded application."""
+        return self.forked is not None and self.forked == self.memory.process
 
     def status(self) -> InstanceStatus:
         """Return the status that callers see."""

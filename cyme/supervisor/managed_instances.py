@@ -124,11 +124,15 @@ class ManagedInstances:
         self.touch(name)  # something may follow from its new state
         if after.state is InstanceState.STARTING:
             self.starting.add(name)
-        elif name in self.starting:  # which makes room for those that wait
+        elif name in self.starting:
             self.starting.remove(name)
-            instances = self.by_name.values()
-            self.touch(*(i.name for i in instances if i.memory.state is InstanceState.PENDING))
+            self.touch_pending()
         self.announce()
+
+    def touch_pending(self) -> None:
+        """Reconcile the instances that may be waiting for other starts."""
+        instances = self.by_name.values()
+        self.touch(*(i.name for i in instances if i.memory.state is InstanceState.PENDING))
 
     def tell(self, kind: str, reason: str, managed: ManagedInstance, **facts: str) -> None:
         self.journal.record(kind, reason, app=managed.app, instance=managed.name, **facts)

@@ -62,6 +62,9 @@ YIELD_S = 0.0005
 LOADING_S = 5.0
 LOADING_MAX = 50
 
+#: A forked worker counts as this share of a start, because it imports nothing.
+FORKED_SHARE = 0.25
+
 #: Changes within one state (reason, processes) are reported at most once in this many seconds.
 SAME_STATE_PERIOD_S = 1.0
 
@@ -238,7 +241,8 @@ class Supervisor:
         others = [each for each in starting if not each.loads_long]
         # Instances that were just running have their own start slots. So a killed worker restarts
         # at once, even if others take minutes to start or keep failing.
-        beside = [each.memory.ran_before for each in others].count(before.ran_before)
+        peers = (each for each in others if each.memory.ran_before == before.ran_before)
+        beside = sum(FORKED_SHARE if each.is_forked else 1 for each in peers)
         observed = replace(
             managed.observed(instances.workers, view, now),
             may_start=beside < self._parallel_starts and len(starting) - len(others) < LOADING_MAX,

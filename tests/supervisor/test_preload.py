@@ -1,5 +1,7 @@
 """The supervisor asks for warm starts, and reports the cold ones."""
 
+import pytest
+
 from tests.supervisor.world import running
 
 
@@ -37,3 +39,12 @@ def test_a_quick_fork_does_not_shorten_the_time_for_the_next_load(world):
         world.pass_time(10)
     first, second = (timeout_s for _, _, timeout_s in world.workers.preloads)
     assert first == second >= 50
+
+
+@pytest.mark.parametrize(("hazard", "at_once"), [("", 8), ("an import starts a thread", 2)])
+def test_four_forked_workers_start_in_place_of_one_cold_worker(world, hazard, at_once):
+    world.workers.boot_s, world.workers.hazard = 20.0, hazard
+    for number in range(12):
+        world.put(f"w{number}", preload=True)
+    world.pass_time(10)
+    assert len(world.workers.launches) == at_once
