@@ -248,7 +248,9 @@ def test_only_so_many_workers_finish_tasks_beside_each_other():
         walk.start(replace(PROCESS, pid=7 + number))
         walk.desired = replace(DESIRED, restarts_asked=1 + number)
         walk.see(sees())
-    assert walk.see(sees(LET_GO)) == ()
+    for _ in range(2):
+        assert walk.see(sees(LET_GO)) == ()
+        assert walk.reason.count("3 earlier workers are still running") == 1
     walk.desired = UNWANTED
     walk.see(sees(KILLED))
     assert walk.reason == f"it is not enabled; {LEAVING_MAX} earlier workers finish tasks"

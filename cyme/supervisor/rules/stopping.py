@@ -35,6 +35,10 @@ from cyme.supervisor.rules.state import (
 #: At most this many earlier workers of an instance run at a time, because each uses as much memory
 #: as the current one.
 LEAVING_MAX = 3
+_NO_ROOM = (
+    f"{LEAVING_MAX} earlier workers are still running, so the next worker starts only when this "
+    "one or one of them has ended"
+)
 
 #: A worker without tasks that does not end is stuck after ``unresponsive_after_s`` times this.
 STUCK_FACTOR = 5.0
@@ -78,9 +82,14 @@ def stopping(case: Situation, memory: Memory) -> Decision:
         return Decision(
             memory.turned(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
         )
-    if _is_out_of_the_way(case, memory, memory.stop):
+    could_leave = _is_out_of_the_way(case, memory.stop)
+    if could_leave and len(memory.leaving) < LEAVING_MAX:
         return _leave(case, memory, memory.stop)
     stop, why = _next(case, memory.stop, case.observed.process_status)
+    if not why and could_leave and not memory.reason.endswith(_NO_ROOM):
+        reason = f"{memory.reason}; {_NO_ROOM}"
+        event = PendingEvent("instance.stopping", reason)
+        return Decision(replace(memory, stop=stop, reason=reason), events=(event,))
     if not why:
         return Decision(replace(memory, stop=stop))
     firmer = replace(memory, reason=why, cause=memory.why_start, stop=stop)
@@ -174,7 +183,7 @@ def _is_stuck(case: Situation, stop: Stop, process_status: ProcessStatus | None)
     return process_status.cpu_s - stop.cpu_s < IDLE_SHARE * waited_s
 
 
-def _is_out_of_the_way(case: Situation, memory: Memory, stop: Stop) -> bool:
+def _is_out_of_the_way(case: Situation, stop: Stop) -> bool:
     """Return whether a successor may start while a worker finishes its tasks."""
     return (
         case.desired.runs
@@ -183,7 +192,6 @@ def _is_out_of_the_way(case: Situation, memory: Memory, stop: Stop) -> bool:
         and stop.signal == "TERM"
         and case.observed.process_status is not None
         and case.observed.process_status.has_let_go
-        and len(memory.leaving) < LEAVING_MAX
     )
 
 
