@@ -177,6 +177,20 @@ def test_failed_tasks_that_match_run_again_once(town):
         town["b1"].operator.task_retries.retry("gone")
 
 
+def test_a_retry_of_a_group_applies_the_other_filters_to_the_history(remembering):
+    town = remembering
+    leader = next(house for house in town if BROKER.url in house.listeners.listening)
+    town.cut |= set(town.houses) - {leader.records.branch_id}  # as in a cluster of one
+    for uuid, name in (("a", "shop.add"), ("b", "shop.charge")):
+        failed = TaskEvent(TaskEventKind.FAILED, uuid, "w1@b2", WALL_S, name=name, group="g")
+        leader.listeners.tell(BROKER, failed)
+    history = leader.service.telemetry.history
+    eventually(lambda: history.is_well and not list(history.unwritten()))
+    kept = keep(town, "a", "b")
+    retry_all(leader, group="g", names=("shop.add",))
+    assert kept.resent == ["a"]
+
+
 def test_one_failed_task_runs_again(town):
     tell(town, ("a", TaskEventKind.FAILED), ("b", TaskEventKind.STARTED))
     kept = keep(town, "x", "a", "b", "old")

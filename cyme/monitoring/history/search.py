@@ -39,6 +39,9 @@ _FROM: Final = "FROM tasks CROSS JOIN labels ON labels.id = tasks.labels"
 #: The fields of a filter that are columns of ``labels``. The column names lack the plural ``s``.
 _LABELS: Final = ("names", "queues", "workers", "instances", "apps", "states", "releases")
 
+#: The fields of a filter that select related tasks, and their conditions. Each has an index.
+_RELATED: Final = {"root": "(root = :root OR uuid = :root)", "group": "in_group = :group"}
+
 _LIKE: Final = "LIKE :text ESCAPE '\\'"
 _LABELS_FIT: Final = f"(name {_LIKE} OR queue {_LIKE} OR worker {_LIKE} OR labels.release {_LIKE})"
 _TEXTS_FIT: Final = f"(SELECT id FROM texts WHERE text {_LIKE})"
@@ -136,20 +139,20 @@ class _Search:
         self._values |= labels
         has_labels = [f"{column} IN (SELECT value FROM json_each(:{column}))" for column in labels]
         self._has_labels = " AND ".join(has_labels) or "true"
+        related = [each for field, each in _RELATED.items() if getattr(wanted, field) is not None]
+        self._is_related = bool(related)
+        #: All conditions but the text and the time.
+        self._chosen = " AND ".join([*related, *has_labels]) or "true"
 
     def positions(self) -> list[int]:
-        if self._wanted.root is not None:
-            return self._newest("(root = :root OR uuid = :root)", self._from, self._until)
-        if self._wanted.group is not None:
-            return self._newest("in_group = :group", self._from, self._until)
-        if self._has_labels == "true" and not self._wanted.text:
-            return self._newest("true", self._from, self._until)
+        fits = f"{self._chosen} AND {_FITS if self._wanted.text else 'true'}"
+        if self._is_related or (self._chosen == "true" and not self._wanted.text):
+            return self._newest(fits, self._from, self._until)
         row = self._db.execute(
             "SELECT position FROM tasks WHERE position < ? ORDER BY position DESC LIMIT 1 OFFSET ?",
             (self._until, NEWEST_READ if self._wanted.text else NEWEST_ROWS),
         ).fetchone()
         first = self._from if row is None else max(self._from, row[0])
-        fits = f"{self._has_labels} AND {_FITS if self._wanted.text else 'true'}"
         found = self._newest(fits, first, self._until)
         if len(found) < self._limit and first > self._from:
             found += self._by_indexes(first, self._limit - len(found))
@@ -163,7 +166,7 @@ class _Search:
         self._db.create_function("note", 1, positions.add)
         with suppress(sqlite3.OperationalError):
             self._db.execute(
-                f"SELECT note(position) {_FROM} WHERE {_ARGUMENTS_FIT} AND {self._has_labels}"
+                f"SELECT note(position) {_FROM} WHERE {_ARGUMENTS_FIT} AND {self._chosen}"
                 " AND position >= :first AND position < :until ORDER BY position DESC LIMIT :limit",
                 {**self._values, "first": first, "until": self._until, "limit": self._limit},
             ).fetchall()
@@ -173,7 +176,7 @@ class _Search:
         fits = _FITS if self._wanted.text else "true"
         if self._wanted.text and self._wanted.in_arguments:
             fits = f"({fits} OR {_ARGUMENTS_FIT})"
-        where = f"{self._has_labels} AND {fits} AND position >= :first AND position < :until"
+        where = f"{self._chosen} AND {fits} AND position >= :first AND position < :until"
         values = {**self._values, "first": self._from, "until": self._until, "limit": self._limit}
         query = f"SELECT count(*) FROM (SELECT 1 {_FROM} WHERE {where} LIMIT :limit)"
         (found,) = self._db.execute(query, values).fetchone()

@@ -53,6 +53,8 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
             release=chance.choice([None, "1.4", "abc7"]),
             exception=chance.choice([None, "KeyError('abc')", "OSError(1)", "mail_box"]),
             url=chance.choice([None, "http://host/abc"]),
+            group=chance.choice([None, "g1", "g2"]),
+            root=chance.choice([None, task(0).uuid]),
         )
         for number in range(200)
     ]
@@ -67,6 +69,8 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
         "apps": [("shop",), ("other",)],
         "releases": [("1.4",), ("abc7", "none")],
         "text": ["ABC", "mail", "%", "mail_box", "Keyerror", tasks[0].uuid, "nowhere"],
+        "group": ["g1"],
+        "root": [task(0).uuid],
         "since": [NOW + 50],
         "until": [NOW + 150.5],
         "cursor": [position_of(tasks[1].at, tasks[1].uuid)],
@@ -76,10 +80,12 @@ def test_any_filter_finds_what_the_same_filter_finds_in_memory(tmp_path, monkeyp
         wanted = {name: chance.choice(values[name]) for name in names}
         limit = chance.choice([1, 5, 1000])
         matches = matcher(TaskFilter(**wanted), lambda node: PLACES.get(node, NOWHERE))
-        expected = sorted(filter(matches, tasks), key=lambda each: -each.at)[:limit]
+        expected = sorted(filter(matches, tasks), key=lambda each: -each.at)
         assert [each.uuid for each in found(tmp_path, limit, **wanted)] == [
-            each.uuid for each in expected
+            each.uuid for each in expected[:limit]
         ], wanted
+        counted = search.count(tmp_path / "tasks.sqlite", TaskFilter(**wanted), (), 5.0)
+        assert counted.count == len(expected), wanted
 
 
 def test_a_workflow_is_found_by_its_root(tmp_path):
@@ -123,6 +129,7 @@ def test_a_task_is_found_by_an_argument_only_on_request(tmp_path):
     assert numbers("4711", in_arguments=True, names=("shop.add",), until=NOW + 702) == [11]
     assert numbers("J\N{LATIN CAPITAL LETTER O WITH DIAERESIS}RG", in_arguments=True) == [700]
     assert numbers("47%", in_arguments=True) == []
+    assert numbers("4711", in_arguments=True, root=task(11).uuid) == [11]
 
 
 def test_a_search_of_arguments_that_runs_out_of_time_keeps_its_finds(tmp_path, monkeypatch):
