@@ -21,7 +21,7 @@ class ConsumersResource(Resource):
     @operation("Show a queue that an instance consumes from", f"GET {_ALL}/{{queue}}")
     def show_consumer(self, req: ApiRequest, app: str, name: str, queue: str) -> QueueReply:
         self._check_consumed(app, name, queue)
-        return queue_reply(QueueReply, self._service.find.queue(app, queue))
+        return queue_reply(QueueReply, self._service.queues.get(app, queue))
 
     @operation(
         "Make an instance consume from a queue", f"PUT {_ALL}[/!]/{{queue}}", statuses=(200, 201)

@@ -78,6 +78,7 @@ class QueuedUrlsResource(Resource):
         )
         options = _send_options(given)
         # Check the queue before reading the body, which may be large.
+        self._service.applications.learn_queue(app, queue)
         self._service.find.destination(app, queue)
         more = {"timeout_s": given.get("X-Cyme-Timeout"), "retries": given.get("X-Cyme-Retries")}
         request = WebhookRequest(

@@ -116,7 +116,7 @@ class QueuesResource(Resource):
 
     @operation("Show a queue", "GET /{app}/queues/{name}", statuses=(200, 304))
     def show_queue(self, req: ApiRequest, app: str, name: str) -> QueueReply:
-        queue = self._service.find.queue(app, name)
+        queue = self._service.queues.get(app, name)
         send_tag(req, req.resp, tag_of(queue))
         return queue_reply(QueueReply, queue)
 
@@ -229,7 +229,7 @@ class QueuesResource(Resource):
 
     def _delete(self, req: ApiRequest, app: str, name: str) -> Ok:
         delete = partial(self._service.queues.delete, app, name, force=req.given["force"])
-        find = partial(self._service.find.queue, app, name)
+        find = partial(self._service.queues.get, app, name)
         self._write(req, delete, app, "queues", name, find=find)
         return Ok()
 

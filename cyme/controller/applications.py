@@ -18,15 +18,27 @@ from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_o
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.controller.use_cases import UseCases, remote
-from cyme.errors import CymeError, DeadlineExceeded, NotSupported, WorkerStartFailed
+from cyme.errors import (
+    CymeError,
+    DeadlineExceeded,
+    NotFound,
+    NotSupported,
+    Remedy,
+    WorkerStartFailed,
+)
+from cyme.greenlets.gather import for_all
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure
+from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 
 #: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0
+
+#: The search for a queue waits this long for an application to load, in seconds.
+QUEUE_S = 5.0
 
 T = TypeVar("T")
 
@@ -106,6 +118,19 @@ class Applications(UseCases):
             for instance in instances:
                 self._ask_others(app, instance, [instance])
 
+    def learn_unknown(self) -> None:
+        """Ask other branches for the applications of which this branch knows nothing yet."""
+        unknown = [app for app in self._records.apps() if self._is_unknown(app)]
+        for_all(
+            unknown,
+            lambda app: self._ask_others(app, None, self._records.instances_of(app.name)),
+            at_once_max=len(unknown) or 1,
+            timeout_s=ASK_S,
+        )
+
+    def _is_unknown(self, app: App) -> bool:
+        return app.spec.celery_app is not None and self._records.said(app.spec) is None
+
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
 
@@ -174,6 +199,30 @@ class Applications(UseCases):
         record = self._records.app(app)
         if record is not None and any(self._records.queue(app, name) is None for name in queues):
             self.insist_on(record, timeout_s)
+
+    def learn_queue(self, app: str, name: str) -> None:
+        """Learn an app's application before a queue is looked up, as it may declare the queue.
+
+        Unlike ``insist_on``, this waits only briefly, and not for code that has failed to load.
+
+        Raises:
+            NotFound: The queue has no record, and the application remains unknown.
+        """
+        record, learning = self._find.app(app), self._parts.learning
+        is_cymes = name.startswith(DIRECT_QUEUE_PREFIX) or self._records.queue(app, name)
+        if learning is None or is_cymes or self._find.own_queue(record, name) is not None:
+            return
+        # Code that has failed is loaded in the background, so that a later request sees a repair.
+        has_failed = learning.has_failed(learning.source(record.spec))
+        with suppress(WorkerStartFailed, DeadlineExceeded):
+            self.insist_on(record, 0.0 if has_failed else QUEUE_S)
+        if self._is_unknown(record):
+            end = self._find.slip_of_queue(record, name) or "."
+            end += (
+                f" The application {record.spec.celery_app!r} has not loaded, so the queues that "
+                "it declares are unknown."
+            )
+            raise NotFound.of("queue", name, Remedy("declare-queue", app, name), end)
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
         """Ask the owners of the instances; return whether one of them knew the application."""

@@ -69,6 +69,7 @@ class Diagnoses(UseCases):
                 "Only a running branch can find out why tasks are stuck. Start the branch and ask "
                 "again."
             )
+        self._controller.applications.learn_unknown()  # they declare queues, and name brokers
         if not self._controller.limits.limited_apps():
             return self._of_subject(subject, app)
         is_id = bool(_TASK_ID.fullmatch(subject))

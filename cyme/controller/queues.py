@@ -29,6 +29,14 @@ class Queues(UseCases):
         apps = self._records.apps() if app is None else [self._find.app(app)]
         return [queue for each in apps for queue in self._records.queues_of(each.name)]
 
+    def get(self, app: str, name: str) -> Queue:
+        """Return the declaration of a queue: Cyme's, or else that of the app's application.
+
+        This may ask other branches or load the application, so the caller must hold no lock.
+        """
+        self._controller.applications.learn_queue(app, name)
+        return self._find.queue(app, name)
+
     def told(self, app: str, name: str) -> Queue:
         """Return Cyme's own declaration of a queue, ignoring the app's application."""
         queue = self._records.queue(self._find.app(app).name, name)
@@ -92,6 +100,8 @@ class Queues(UseCases):
         kind = "queue.paused" if is_paused else "queue.resumed"
         require(caller, Role.OPERATOR, "pause and resume queues")
         deadline = self._deadlines.after(timeout_s)
+        if is_paused:
+            self._controller.applications.learn_queue(app, name)
         with self._writes.holding_app(app, deadline, alone=True):
             before = self._find.app(app)
             if is_paused:
@@ -121,7 +131,7 @@ class Queues(UseCases):
         """
         require(caller, Role.OPERATOR, "delete queues")
         deadline = self._deadlines.after(timeout_s)
-        check_match("queue", self._find.queue(app, name), if_match)
+        check_match("queue", self.get(app, name), if_match)
         if self._records.queue(app, name) is None:
             raise Conflict(
                 f"The application of {app!r} declares the queue {name!r}, not Cyme. Remove it "

@@ -1,12 +1,16 @@
 """Any branch sends to the broker that an application names, also where its code is not."""
 
 import pytest
+from gevent.event import AsyncResult
 
+from cyme.api.app import create_app
 from cyme.application.known import HEARD_S
+from cyme.controller import applications
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, Declaration
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.tasks import SendOptions, WebhookRequest
+from tests.api.branch import TOKENS, client_of
 from tests.controller.town import Town, put
 
 SHOP = Application(
@@ -79,3 +83,68 @@ def test_another_branch_learns_the_last_good_code_and_an_earlier_release_learns_
     assert send(two).url == SHOP.broker_url
     assert two.known.spec_in_use(None, two.service.find.app("shop")).celery_app == "shop"
     assert one.service.applications.application_here("shop") is None
+
+
+def api_of(house):
+    return client_of(create_app(house.service, authenticate=TOKENS.get, open_access=True))
+
+
+@pytest.fixture
+def napping(town):
+    """The first branch has loaded an application that declares the queue ``naps``."""
+    naps = Declaration(name="naps", exchange="x", exchange_type="direct", routing_key="naps")
+    town["b1"].code.there["shop"] = Application(queues=(naps,))
+    town["b1"].known.load_for(town["b1"].service.find.app("shop").spec)
+    town["b1"].admin.consumers.add("shop", "w1", "naps")
+    town.gossip()
+    return town
+
+
+@pytest.mark.parametrize(
+    ("method", "path", "status"),
+    [
+        ("GET", "/shop/queues/naps", 200),
+        ("POST", "/shop/queues/naps/pause", 200),
+        ("POST", "/shop/queues/naps/resume", 200),
+        ("DELETE", "/shop/queues/naps", 409),
+        ("GET", "/shop/instances/w1/queues/naps", 200),
+        ("GET", "/shop/queue/naps/http://127.0.0.1/", 202),
+        ("GET", "/shop/queues/nap", 404),
+    ],
+)
+def test_a_queue_of_an_application_is_found_before_the_periodic_learning(
+    napping, method, path, status
+):
+    reply = api_of(napping["b2"]).simulate_request(method, path)
+    assert reply.status_code == status, reply.text
+    assert status != 404 or "did you mean" in reply.text
+
+
+def test_a_condition_applies_to_a_queue_of_an_application_that_is_not_learnt_yet(napping):
+    reply = api_of(napping["b2"]).delete("/shop/queues/naps", headers={"If-Match": "*"})
+    assert reply.status_code == 409
+
+
+def test_a_typo_does_not_wait_for_an_application_that_does_not_load(town, monkeypatch):
+    house, client = town["b2"], api_of(town["b2"])
+    with monkeypatch.context() as patch:
+        patch.setattr(applications, "QUEUE_S", 0.01)
+        house.code.hangs = AsyncResult()
+        slow = client.get("/shop/queues/naps")
+    house.code.hangs.set()
+    failed = client.get("/shop/queues/naps")
+    monkeypatch.setattr(applications, "QUEUE_S", 3600.0)
+    house.code.hangs = AsyncResult()
+    again = client.get("/shop/queues/naps")
+    for reply in (slow, failed, again):
+        assert reply.status_code == 404
+        assert "has not loaded" in reply.text
+    assert client.get("/shop/queues/q").status_code == 200
+    house.code.hangs.set()
+
+
+def test_unknown_applications_are_fetched_but_not_loaded_for_a_diagnosis(napping):
+    house = napping["b2"]
+    house.service.applications.learn_unknown()
+    assert house.service.find.queue("shop", "naps").name == "naps"
+    assert not house.code.loaded
