@@ -41,6 +41,11 @@ TOLD_MAX: Final = 500
 
 CALL_TIMEOUT_S: Final = 2.0
 
+#: The name of a branch in the node name of a task's sender. The second is no valid name of an
+#: instance, and is used if an instance has the first.
+_SENDER: Final = "cyme"
+_OTHER_SENDER: Final = "cyme:branch"
+
 
 def _position(task: SeenTask | TaskSighting) -> int:
     return position_of(task.at, task.uuid)
@@ -52,9 +57,11 @@ class SentTasks(PeriodicTask):
     It sends no event through the broker, because that would cost a second message for each task.
     """
 
-    def __init__(self, collecting: Collecting, members: Members, branch_id: str) -> None:
+    def __init__(
+        self, enter: Callable[[SentTask, str], None], members: Members, branch_id: str
+    ) -> None:
         super().__init__(self._tell_all, period_s=None, what="reporting sent tasks")
-        self._collecting = collecting
+        self._enter = enter
         self._members = members
         self._branch_id = branch_id
         self._waiting: deque[tuple[BranchId, SentTask]] = deque(maxlen=WAITING_MAX)
@@ -62,7 +69,7 @@ class SentTasks(PeriodicTask):
     def note(self, sent: SentTask, leader: BranchId | None) -> None:
         """Queue a task for reporting, or record it at once if this branch leads. Never waits."""
         if leader == self._branch_id:
-            self._collecting.enter(sent.broker, sent.as_event(f"cyme@{self._branch_id}"))
+            self._enter(sent, self._branch_id)
         elif leader is not None and self.is_running:
             self._waiting.append((leader, sent))
             self.wake()
@@ -119,7 +126,7 @@ class TaskMonitor:
             shows_arguments=self._shows_arguments,
             secrets_of=self._secrets_of,
         )
-        self._sent = SentTasks(self.collecting, members, branch_id)
+        self._sent = SentTasks(self.enter_sent, members, branch_id)
         self.lost_tasks = LostTasks(
             collecting=self.collecting,
             records=records,
@@ -189,7 +196,8 @@ class TaskMonitor:
             self._sent.note(sent, leader)
 
     def enter_sent(self, sent: SentTask, by: str) -> None:
-        self.collecting.enter(sent.broker, sent.as_event(f"cyme@{by}"))
+        name = _SENDER if self._records.instance_or_tombstone(_SENDER) is None else _OTHER_SENDER
+        self.collecting.enter(sent.broker, sent.as_event(f"{name}@{by}"))
 
     def search(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> list[TaskSighting]:
         """Return the matching tasks that this branch knows, the newest first."""
@@ -252,9 +260,7 @@ class TaskMonitor:
     def place_of(self, node: str) -> WorkerPlace:
         """Return the instance, app and branch of a worker, by its node name."""
         name, _, branch = node.partition("@")
-        if name == "cyme":  # a branch as the sender of a task
-            return WorkerPlace(branch=branch)
         instance = self._records.instance_or_tombstone(name)
         if instance is None:
-            return NOWHERE
+            return WorkerPlace(branch=branch) if name in {_SENDER, _OTHER_SENDER} else NOWHERE
         return WorkerPlace(instance=instance.name, app=instance.app, branch=branch)

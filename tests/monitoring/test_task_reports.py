@@ -5,7 +5,7 @@ from cyme.models.records import Broker
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import SendOptions, WebhookRequest
 from cyme.monitoring import tasks
-from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.task_filter import TaskFilter, WorkerPlace
 from tests.controller.house import BROKER
 from tests.controller.town import Town
 from tests.monitoring.telling import collector, judged, leave, told
@@ -108,6 +108,23 @@ def test_a_queued_url_is_seen_before_a_worker_takes_it(town):
     assert {each.worker for each in ledger.counts()} == {"cyme@b1", "cyme@b2", "cyme@b3"}
     place = listening.service.telemetry.place_of("cyme@b2")
     assert (place.branch, place.instance) == ("b2", None)
+
+
+def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
+    town["b1"].admin.instances.put("shop", "cyme", {}, branch=town.owner("w1"))
+    town["b1"].admin.apps.put("shop", {"env": (("API_TOKEN", "hushhush"),)})
+    town.gossip()
+    listening, _ = collector(town)
+    listening.listeners.tell(BROKER, told("failed", node="cyme@b1", exception="E('hushhush')"))
+    failed = listening.service.task_reports.find("u1")
+    assert (failed.app, failed.instance) == ("shop", "cyme")
+    assert "hushhush" not in failed.exception
+    sent = listening.service.task_reports.find(send(listening))
+    assert (sent.app, sent.instance) == ("shop", None)
+    telemetry = listening.service.telemetry
+    (ledger,) = telemetry.collecting.ledgers().values()
+    (sender,) = {each.worker for each in ledger.counts()} - {"cyme@b1"}
+    assert telemetry.place_of(sender) == WorkerPlace(branch=listening.records.branch_id)
 
 
 def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(town, monkeypatch):
