@@ -177,7 +177,7 @@ def test_no_branch_or_no_records_are_told_and_nothing_is_made(directory, tmp_pat
         open_directory(tmp_path / "nowhere")
     assert not (tmp_path / "nowhere").exists()
     (directory / DATABASE_FILE).unlink()
-    with pytest.raises(DatabaseUnusable, match="CYME_DATABASE"):
+    with pytest.raises(DatabaseUnusable, match="CYME_DB"):
         open_directory(directory)
     assert not (directory / DATABASE_FILE).exists()
     BranchDirectory(directory).open()

@@ -112,7 +112,7 @@ def _transport(path: Path, settings: Settings, broker: str | None, opened: ExitS
         if not (path / DATABASE_FILE).is_file():
             raise DatabaseUnusable(
                 f"There is no database in {path}. If the branch keeps its records elsewhere, name "
-                "that database with CYME_DATABASE."
+                "that database with CYME_DB."
             )
         url = database_url(path)
     database = Database(url, branch_id=branch, backup_dir=path / BACKUPS_DIR)
