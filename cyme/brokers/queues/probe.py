@@ -33,9 +33,12 @@ class KombuProbe:
         self._calls = BrokerCalls(broker, self.close)
         self._connection: Connection | None = None
         self._channel: Any = None
+        self._large: dict[str, float] = {}  # see ``statuses``
 
     def poll(self, queues: Sequence[str], *, timeout_s: float) -> Mapping[str, QueueStatus]:
-        return self._calls.make(lambda until: statuses(*self._open(), queues, until), timeout_s)
+        return self._calls.make(
+            lambda until: statuses(*self._open(), queues, until, self._large), timeout_s
+        )
 
     def purge(self, queue: str, *, count_max: int, timeout_s: float) -> int:
         def purge(deadline: float) -> int:

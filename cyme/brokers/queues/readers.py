@@ -7,7 +7,7 @@ and Celery reacts to that. Only Redis can show waiting messages without taking t
 from __future__ import annotations
 
 import json
-import math
+import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -28,6 +28,11 @@ from cyme.worker_protocol.redis import evaluate
 #: Larger messages are not parsed, so their headers and the time of sending stay unknown.
 MESSAGE_BYTES_MAX = 256 * 1024
 
+#: Redis can only send a message whole, and a script that measures it first blocks the server for
+#: longer. So after a larger message, the oldest message of its list is not fetched for this many
+#: seconds.
+LARGE_PAUSE_S = 60.0
+
 #: The number of Redis queues to query in one pipeline.
 AT_ONCE = 100
 
@@ -42,19 +47,25 @@ return found
 
 
 def statuses(
-    channel: Any, kind: str, queues: Sequence[str], deadline: float
+    channel: Any,
+    kind: str,
+    queues: Sequence[str],
+    deadline: float,
+    large: dict[str, float] | None = None,
 ) -> Mapping[str, QueueStatus]:
     """Return the status of each queue that could be read before the deadline.
 
     Args:
         kind: The transport's driver type, such as ``amqp`` or ``redis``.
         deadline: Monotonic seconds.
+        large: When the oldest message of each Redis list was too large. The call updates it, and
+            the caller keeps it for the next call.
     """
     match kind:
         case "amqp":
             found = _by_amqp(channel, queues)
         case "redis":
-            found = _by_redis(channel, queues)
+            found = _by_redis(channel, queues, {} if large is None else large)
         case _:
             found = _by_size(channel, queues)
     seen: dict[str, QueueStatus] = {}
@@ -79,26 +90,39 @@ def _by_amqp(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueSt
             yield queue, QueueStatus(depth=told.message_count, consumers=told.consumer_count)
 
 
-def _by_redis(channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
+def _by_redis(
+    channel: Any, queues: Sequence[str], large: dict[str, float]
+) -> Iterator[tuple[str, QueueStatus]]:
+    now = time.monotonic()
+    for key in [key for key, at in large.items() if now - at >= LARGE_PAUSE_S]:
+        del large[key]
     # Not kombu's own client: it adds the `global_keyprefix` to the keys of some commands only.
     client = redis.Redis(connection_pool=channel.pool)
     for start in range(0, len(queues), AT_ONCE):
-        yield from _lists(client, channel, queues[start : start + AT_ONCE])
+        yield from _lists(client, channel, queues[start : start + AT_ONCE], large)
 
 
-def _lists(client: Any, channel: Any, queues: Sequence[str]) -> Iterator[tuple[str, QueueStatus]]:
+def _lists(
+    client: Any, channel: Any, queues: Sequence[str], large: dict[str, float]
+) -> Iterator[tuple[str, QueueStatus]]:
     """Read the lists of queues. Each priority has a list, whose last message is the oldest."""
     keys = [
         f"{channel.global_keyprefix}{channel._q_for_pri(queue, step)}"  # noqa: SLF001 - as kombu's own _size
         for queue in queues
         for step in channel.priority_steps
     ]
+    fetched = [key for key in keys if key not in large]
     with client.pipeline(transaction=False) as asking:
         for key in keys:
             asking.llen(key)
+        for key in fetched:
             asking.lindex(key, -1)
-        told = iter(asking.execute(raise_on_error=False))
-    lists = zip(told, told, strict=True)
+        told = asking.execute(raise_on_error=False)
+    messages = dict(zip(fetched, told[len(keys) :], strict=True))
+    for key, message in messages.items():
+        if isinstance(message, str | bytes) and len(message) > MESSAGE_BYTES_MAX:
+            large[key] = time.monotonic()
+    lists = zip(told[: len(keys)], map(messages.get, keys), strict=True)
     for queue in queues:
         its_lists = list(islice(lists, len(channel.priority_steps)))
         lengths = [length for length, _ in its_lists]
@@ -118,14 +142,14 @@ def _lists(client: Any, channel: Any, queues: Sequence[str]) -> Iterator[tuple[s
 def sent_at(headers: Mapping[str, Any]) -> float | None:
     """Return when a message was sent, in seconds since 1970 UTC; None without a valid header."""
     told: Any = headers.get(SENT_AT_HEADER)
-    is_moment = type(told) in (float, int) and math.isfinite(told) and told > 0
+    is_moment = type(told) in (float, int) and 0 < told <= sys.float_info.max
     return float(told) if is_moment else None
 
 
 def headers_and_properties(message: object) -> tuple[Mapping[str, Any], Mapping[str, Any]]:
     """Parse a message from a Redis list. Both parts are empty if it is invalid or too large."""
     if isinstance(message, str | bytes) and len(message) <= MESSAGE_BYTES_MAX:
-        with suppress(ValueError):
+        with suppress(ValueError, RecursionError):
             match json.loads(message):
                 case {"headers": dict(headers), "properties": dict(properties)}:
                     return headers, properties

@@ -10,6 +10,7 @@ import redis
 from celery import Celery
 
 from cyme.brokers.interfaces import QueueStatus
+from cyme.brokers.queues import readers
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.queues.readers import MESSAGE_BYTES_MAX, headers_and_properties, sent_at
 from cyme.errors import BrokerUnavailable, Conflict, NotSupported
@@ -149,6 +150,33 @@ def test_where_one_priority_does_not_tell_the_oldest_is_not_known(redis_url, pro
     assert probe.poll([name], timeout_s=T)[name].oldest_at == 1000.0
     fill(redis_url, name, 1, priority=9)
     assert probe.poll([name], timeout_s=T)[name].oldest_at is None
+
+
+@pytest.mark.redis
+@pytest.mark.parametrize(
+    "message",
+    ["[" * 200_000, json.dumps({"headers": {"cyme_sent_at": 10**400}, "properties": {}})],
+    ids=["nested", "huge-moment"],
+)
+def test_a_message_that_cannot_be_read_is_counted(redis_url, probe_of, message):
+    name, probe = unique("odd"), probe_of(redis_url)
+    with redis.Redis.from_url(redis_url) as client:
+        client.lpush(name, message)
+    assert probe.poll([name], timeout_s=T)[name] == QueueStatus(depth=1)
+    assert len(probe.waiting(name, count=5, timeout_s=T)) == 1
+
+
+@pytest.mark.redis
+def test_a_large_oldest_message_is_not_fetched_at_every_poll(redis_url, probe_of, monkeypatch):
+    name, probe = unique("large"), probe_of(redis_url)
+    fill(redis_url, name, 1, headers={"large": "x" * MESSAGE_BYTES_MAX})
+    fill(redis_url, name, 1, headers={"cyme_sent_at": 1000.0})
+    assert probe.poll([name], timeout_s=T)[name] == QueueStatus(depth=2)
+    with redis.Redis.from_url(redis_url) as client:
+        client.rpop(name)
+    assert probe.poll([name], timeout_s=T)[name] == QueueStatus(depth=1)
+    monkeypatch.setattr(readers, "LARGE_PAUSE_S", 0.0)
+    assert probe.poll([name], timeout_s=T)[name] == QueueStatus(depth=1, oldest_at=1000.0)
 
 
 def test_only_a_moment_that_stands_in_the_headers_is_told():
