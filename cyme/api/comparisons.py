@@ -66,8 +66,8 @@ class ComparisonsResource(Resource):
     def _differing(self, compared: Compared) -> Sequence[str]:
         find = self._service.find
         try:
-            is_app = compared.kind == "app"
-            record = find.app(compared.name) if is_app else find.instance(compared.name)
+            name, is_app = compared.name, compared.kind == "app"
+            record = find.app(name) if is_app else find.instance(name, compared.app)
             changes = worker_changes(_PARAMETERS.accept(compared.parameters.items()), record.spec)
             return _names(record.spec, changes)
         except (InvalidRequest, NotFound):

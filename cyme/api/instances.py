@@ -212,8 +212,11 @@ class InstancesResource(Resource):
         With ``stop_timeout``, this also applies to a deleted instance whose worker still finishes
         tasks.
         """
-        if "stop_timeout" in req.given and name not in self._service.instances.names():
-            self._limit_stop(req, name, app, default_s=0.0)
+        if (
+            req.given.get("stop_timeout") is not None
+            and name not in self._service.instances.names()
+        ):
+            self._limit_stop(req, name, app)
             return Ok()
         tasks = self._service.workers.running_tasks(name, app)
         until = moment_ahead(req.given.get("until"), self._service.parts.clock.wall())
@@ -242,11 +245,8 @@ class InstancesResource(Resource):
         moved = self._write(req, move, app, "instances", name, timeout_s=MOVE_TIMEOUT_S)
         return self._tagged(req, moved.record)
 
-    def _limit_stop(
-        self, req: ApiRequest, name: str, app: str | None, default_s: float | None = None
-    ) -> None:
+    def _limit_stop(self, req: ApiRequest, name: str, app: str | None) -> None:
         within_s = req.given.get("stop_timeout")
-        within_s = default_s if within_s is None else within_s
         if within_s is not None:
             self._service.workers.limit_stop(name, app, within_s=within_s, **req.call)
 

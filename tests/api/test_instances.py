@@ -98,6 +98,15 @@ def test_if_match_compares_epoch_and_version(client):
     assert client.delete("/instances/i1/", headers={"If-Match": tag}).status_code == 412
 
 
+def test_an_instance_is_compared_only_under_its_own_app(client):
+    client.put(ONE)
+    client.put("/bar/")
+    for app, differing in (("foo", [["pool"]]), ("bar", []), ("none", [])):
+        record = {"kind": "instance", "app": app, "name": "i1", "parameters": {"pool": "solo"}}
+        reply = client.post("/cluster/comparison/", json={"records": [record]})
+        assert [each["parameters"] for each in reply.json] == differing
+
+
 def test_a_pin_is_set_and_removed(branch):
     put = branch.client.put
     assert put(ONE).json["pinned"] is False
@@ -173,6 +182,7 @@ def test_tells_what_a_worker_finishes_and_takes_a_limit_for_it(branch):
     assert not find.effective(find.instance("i1")).is_enabled
     assert client.delete(ONE).json == told
     # Its worker may still finish its tasks, and can be told to drop them.
+    assert client.post("/instances/i1/stop/", json={"stop_timeout": None}).status_code == 404
     assert client.post("/instances/i1/stop/?stop_timeout=0").json == {"ok": "ok"}
     assert branch.supervisor.limited == [("i1", 9), ("i1", 0)]
     for path in ("/instances/i1/stop/", "/instances/i2/stop/?stop_timeout=0"):
