@@ -14,6 +14,7 @@ import tomllib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import field
 from pathlib import Path
+from urllib.parse import urlsplit
 
 from cyme.decoding import decoded
 from cyme.errors import SettingsError
@@ -209,7 +210,8 @@ def _readable_by_others(path: Path) -> bool:
 def describe(loaded: Loaded) -> Mapping[str, str]:
     """Return the settings that were set, by key, in a form that is safe to log.
 
-    A list of secret URLs shows only its length, because their paths can be secret too.
+    The path of an HTTP URL can be secret too, so such a URL shows only its server, and a list of
+    secret URLs shows only its length.
     """
     shown = {}
     for row in TABLE:
@@ -217,6 +219,11 @@ def describe(loaded: Loaded) -> Mapping[str, str]:
             value = getattr(loaded.settings, row.field)
             if not row.kind.is_secret:
                 shown[row.key] = str(value)
+            elif row.is_list:
+                shown[row.key] = f"{len(value)} of them"
+            elif row.kind is kinds.target:
+                parts = urlsplit(value)
+                shown[row.key] = f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}"
             else:
-                shown[row.key] = f"{len(value)} of them" if row.is_list else masked(value)
+                shown[row.key] = masked(value)
     return shown

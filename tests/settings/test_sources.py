@@ -215,11 +215,12 @@ def test_no_secret_is_shown():
     url = "amqp://user:hushhush@host//"
     hooks = ("https://hooks.example/services/hushhush", "http://me:hushhush@a/")
     flags = {"broker": url, "result-backend": "redis://:hushhush@h", "db": "mysql://u:hushhush@h/x"}
-    loaded = load_from(flags | {"alert-url": hooks})
+    loaded = load_from(flags | {"alert-url": hooks, "traces-url": "http://me:pw@t:4318/hushhush"})
     assert "hushhush" not in repr(loaded)
     shown = describe(loaded)
     assert "hushhush" not in str(shown)
     assert (shown["broker"], shown["alert-url"]) == ("amqp://user:********@host//", "2 of them")
+    assert shown["traces-url"] == "http://t:4318"
     assert any("CYME_ALERT_URL" in warning for warning in loaded.warnings)
 
 
