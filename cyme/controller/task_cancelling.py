@@ -264,7 +264,14 @@ class TaskCancelling(UseCases):
     # --- catching up on missed cancels -----------------------------------------------------------
 
     def learn(self) -> None:
-        """Fetch missed cancels from a random branch, and revoke them on this branch's brokers."""
+        """Fetch missed cancels from a random branch, and revoke them on this branch's brokers.
+
+        Expired cancels are dropped first, so that the digests of the branches agree.
+        """
+        try:
+            self._controller.cancelled.expire()
+        except CymeError as exc:
+            logger.debug("cannot drop the expired cancels: %s", exc.detail)
         others = self._owners.others()
         if not others:
             return

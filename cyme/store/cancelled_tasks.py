@@ -3,7 +3,8 @@
 ``cyme.tasks.cancelled_tasks`` defines the format of the file. Laws:
 
 * An id is in the file before it is visible in memory.
-* At most ``COUNT_MAX`` ids are kept, and none older than ``KEPT_S``. The oldest are dropped first.
+* At most ``COUNT_MAX`` ids are kept. The oldest are dropped first.
+* After ``add`` or ``expire``, no id in memory or in the file is older than ``KEPT_S``.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ class CancelledTasks:
         self._clock = clock
         self._moments: Mapping[str, float] = {}
         self._digest = 0
+        self._file_has_more = False  # whether ``load`` left out ids that are still in the file
         self._writing = BoundedSemaphore(1)
 
     def __contains__(self, task_id: object) -> bool:
@@ -58,9 +60,16 @@ class CancelledTasks:
         told = (line.partition(" ") for line in lines)
         moments = {each: float(at) for at, _, each in told if each and _NUMBER.fullmatch(at)}
         self._know(self._kept(moments))
+        self._file_has_more = len(moments) > len(self._moments)
+
+    def expire(self) -> None:
+        """Drop the ids that are older than ``KEPT_S``. Raises like ``add``."""
+        oldest = self._clock.wall() - KEPT_S
+        if self._file_has_more or min(self._moments.values(), default=oldest) < oldest:
+            self.add({})
 
     def add(self, moments: Mapping[str, float], *, renews: bool = False) -> list[str]:
-        """Add the cancellation times of tasks; return the ids that were new.
+        """Add the cancellation times of tasks; return the ids that were new and are kept.
 
         With ``renews``, a known id gets the new time, so that it expires later.
 
@@ -69,7 +78,7 @@ class CancelledTasks:
         with self._writing:
             new = {each: at for each, at in moments.items() if each not in self._moments}
             known = self._kept({**self._moments, **(moments if renews else new)})
-            if (new or renews) and self._path is not None:
+            if (known != self._moments or self._file_has_more) and self._path is not None:
                 path = self._path
                 try:
                     in_thread(lambda: replace_file(path, _lines(known)))
@@ -78,7 +87,8 @@ class CancelledTasks:
                         f"The list of cancelled tasks cannot be written to {path}: {exc}."
                     ) from exc
             self._know(known)
-        return list(new)
+            self._file_has_more = False
+        return [each for each in new if each in known]
 
     @property
     def count(self) -> int:

@@ -20,6 +20,7 @@ from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.history.writer import HistoryWriter
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
+from cyme.store.cancelled_tasks import KEPT_S
 from cyme.testing import WALL_S
 from cyme.testing.tasks import FakeFailedTasks
 from tests.controller.house import BROKER
@@ -435,6 +436,16 @@ def test_a_branch_that_was_away_learns_what_was_cancelled(town):
     before = len(away.controls.calls)
     away.service.task_cancelling.learn()
     assert len(away.controls.calls) == before
+
+
+def test_a_cancel_expires_without_a_further_cancel(town):
+    cancel(town["b1"], "a")
+    town["b1"].clock.advance(KEPT_S + 1)
+    before = len(town["b1"].controls.calls)
+    for _ in range(2):
+        town["b1"].service.task_cancelling.learn()
+        assert "a" not in town["b1"].cancelled
+    assert len(town["b1"].controls.calls) == before
 
 
 # --- limited -------------------------------------------------------------------------------------

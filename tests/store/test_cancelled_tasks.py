@@ -50,6 +50,20 @@ def test_the_oldest_make_room(file, monkeypatch):
     assert same.digest == tasks.digest
 
 
+@pytest.mark.parametrize("is_restarted", [False, True])
+def test_expired_ids_leave_the_file(file, is_restarted):
+    clock = FakeClock()
+    tasks = opened(file, clock)
+    tasks.add({"old": WALL_S, "new": WALL_S + 9})
+    clock.advance(cancelled_tasks.KEPT_S + 1)
+    tasks = opened(file, clock) if is_restarted else tasks
+    tasks.expire()
+    assert file.read_text() == f"{WALL_S + 9:.3f} new\n"
+    written = file.stat().st_ino
+    assert tasks.add({"old": WALL_S}) == [], "another branch still has it"
+    assert file.stat().st_ino == written
+
+
 def test_a_file_that_cannot_be_looked_at_is_told_and_passed_over(tmp_path, caplog):
     opened(tmp_path / "none")
     assert caplog.messages == []
