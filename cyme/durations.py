@@ -28,7 +28,10 @@ def seconds_in(text: str) -> float | None:
 def duration_text(seconds: float) -> str:
     """Format a duration so that ``seconds_in`` reads back the same value."""
     if seconds != int(seconds):
-        return f"{seconds}s"
+        digits, _, exponent = str(seconds).partition("e-")  # Python writes 0.00001 as 1e-05
+        if exponent:
+            digits = "0." + "0" * (int(exponent) - 1) + digits.replace(".", "")
+        return f"{digits}s"
     parts, rest = [], int(seconds)
     for unit in ("d", "h", "m", "s"):
         count, rest = divmod(rest, _UNITS_S[unit])

@@ -111,6 +111,7 @@ def test_what_beat_sent_is_taken_over(branch, client):
         ("0.5s", 0.5, "0.5s"),
         ("1.5h", 5400, "1h30m"),
         ("0", 0, "0s"),
+        ("0.00001", 1e-05, "0.00001s"),
     ],
 )
 def test_durations_are_read_and_written(text, seconds, again):
