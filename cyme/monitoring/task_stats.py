@@ -312,7 +312,10 @@ class TaskLedger:
         )
 
     def is_busy(self, now: float) -> bool:
-        """Return whether a task is running, or one ended or was retried in the last minute."""
+        """Return whether a task is running, or one succeeded or failed in the last minute.
+
+        A retry with an exception counts as a failure after ``outcomes.RETRIES_MIN`` retries.
+        """
         running = (each.active and each.online for each in self._workers.values())
         retried = (now - each.failed_at < _RETRIED_S for each in self.outcomes.by_name.values())
         return any(running) or self._series.totals(now).rate > 0 or any(retried)

@@ -120,6 +120,7 @@ DELAYS: Final = {
     AlertKind.QUEUE_UNCONSUMED: (60.0, 30.0),
     AlertKind.SCHEDULE_LATE: (0.0, 10.0),
     AlertKind.SCHEDULE_FAILING: (0.0, 10.0),
+    AlertKind.SCHEDULE_NOT_SENT: (0.0, 10.0),
     AlertKind.BEAT_DOUBLED: (0.0, 10.0),
     AlertKind.MEMORY_GROWING: (0.0, 60.0),
     AlertKind.CLOCK_DIFFERS: (30.0, 30.0),
@@ -128,14 +129,14 @@ DELAYS: Final = {
     AlertKind.APP_NOT_LOADING: (0.0, 10.0),
     AlertKind.RELEASE_FAILED: (0.0, 10.0),
     AlertKind.ALERT_UNDELIVERED: (10.0, 0.0),
-    # These come from a diagnosis every 30 s, so a delay over 30 s takes two diagnoses that agree.
+    # These come from a diagnosis, which runs every 30 s while there is work or a finding. So a
+    # delay over 30 s takes two diagnoses that agree.
     AlertKind.QUEUE_STUCK: (35.0, 35.0),
     AlertKind.RESULT_BACKEND_LOST: (35.0, 10.0),
     AlertKind.UNMANAGED_WORKER: (0.0, 35.0),
     AlertKind.SCHEDULE_DOUBLED: (0.0, 35.0),
     AlertKind.TASKS_NOT_RUN: (0.0, 10.0),
     AlertKind.TASKS_FAILING: (0.0, 35.0),
-    AlertKind.SCHEDULE_NOT_SENT: (0.0, 10.0),
 }
 
 

@@ -99,7 +99,6 @@ class SimulatedMachine:
         clock_s: The offset of its monotonic clock; ``skew_s`` is that of its wall clock.
         capable: Whether it has what workers need.
         protocol: The protocol versions that its program supports.
-        twin: Whether another machine has a branch with the same id.
         retired: Why its branch must not be started again; None if it may be.
     """
 
@@ -114,7 +113,6 @@ class SimulatedMachine:
     drained: bool = False
     instances_max: int = 1000
     protocol: tuple[int, int] = (1, 1)
-    twin: bool = False
     retired: str | None = None
     life: Life | None = None
 

@@ -289,8 +289,7 @@ class World:
         origin = self.machines[name]
         twin_name = f"{name}-{'again' if empty else 'copy'}{self.next_number()}"
         disk = Disk() if empty else origin.disk.copied()
-        twin = self.add_machine(twin_name, origin.branch, disk)
-        origin.twin = twin.twin = True
+        self.add_machine(twin_name, origin.branch, disk)
         self.start(twin_name)
         return twin_name
 
