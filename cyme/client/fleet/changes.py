@@ -85,6 +85,9 @@ class Change:
     name: str  # the name of the object; for an app, the same as ``app``
     fields: tuple[FieldChange, ...] = ()
     parameters: Mapping[str, Any] = field(default_factory=dict, repr=False)
+    #: The parameters that the plan found, for a deletion, a move or a scaling policy. With None,
+    #: such a change is made whatever they are now.
+    found: Mapping[str, Any] | None = field(default=None, repr=False, compare=False, kw_only=True)
 
     @property
     def title(self) -> str:

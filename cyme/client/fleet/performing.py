@@ -2,7 +2,11 @@
 
 Laws:
 
-* A change is written only if its object is still as the plan found it (``If-Match``).
+* A change is refused if somebody has changed its subject since the plan was made. An update
+  compares the parameters that it writes, and a move compares the pin. A deletion and a change of a
+  scaling policy compare all parameters. An app is not deleted if it has gained an object.
+* ``If-Match`` covers the time between that comparison and the write. It does not cover a move to
+  another branch, or the objects within an app.
 * A failed change stops the changes that depend on it: everything in an app that was not created,
   and any instance or schedule whose queue was not declared. Nothing is deleted after a failure.
 * If the cluster becomes unreachable or refuses the token, all remaining changes are skipped.
@@ -30,11 +34,12 @@ from cyme.client.errors import (
 )
 from cyme.client.fleet import scaling
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Plan
-from cyme.client.fleet.model import FleetFault, Parameters, value_of
+from cyme.client.fleet.model import SECTIONS, FleetApp, FleetFault, Parameters, value_of
 from cyme.client.fleet.observing import (
     app_parameters,
     instance_parameters,
     limit_parameters,
+    observe,
     queue_parameters,
     schedule_parameters,
 )
@@ -156,18 +161,28 @@ def _perform(client: Client, change: Change) -> None:
             check_unchanged(change, model.info)
             model.write(change.parameters, if_match=model.etag)
         case Action.MOVE:
-            instance = client.apps.of(change.app).instances.get(change.name)
-            branch = str(change.parameters["branch"])
-            if instance.branch == branch:
-                instance.write({"branch": branch}, if_match=instance.etag)
-            else:
-                instance.move(branch)
+            _move(client, change)
         case Action.DELETE:
             with suppress(NotFound):  # it is already deleted
                 model = section.get(change.name)
+                _check_as_found(change, model.info)
+                if change.kind == Kind.APP and change.found is not None:
+                    _check_empty(client, change.app)
                 model.delete(if_match=model.etag)
         case Action.TAKE_OVER:
             _take_over(client, change.app)
+
+
+def _move(client: Client, change: Change) -> None:
+    """Pin an instance to a branch, and move it there first if it is elsewhere."""
+    instance = client.apps.of(change.app).instances.get(change.name)
+    branch = str(change.parameters["branch"])
+    if instance.branch != branch:
+        _check_as_found(change, instance.info, only="branch")
+        instance.move(branch)
+        if instance.pinned:  # a move keeps a pin, but it sets none
+            return
+    instance.write({"branch": branch}, if_match=instance.etag)
 
 
 def _take_over(client: Client, app: str) -> None:
@@ -201,10 +216,40 @@ def check_unchanged(change: Change, shown: Info) -> None:
     now = _PARAMETERS[change.kind](shown)
     for each in change.fields:
         if not _is_as_planned(each, now):
-            raise PreconditionFailed(
-                f"{each.name} of the {change.kind} {change.name!r} has changed since the plan was "
-                "made. Make a new one."
-            )
+            raise _changed(change, each.name)
+
+
+def _check_as_found(change: Change, shown: Info, *, only: str | None = None) -> None:
+    """Raise ``PreconditionFailed`` unless all parameters, or one, are as the plan found them."""
+    if change.found is None:
+        return
+    now = _PARAMETERS[change.kind](shown)
+    for name in [only] if only else sorted({*now, *change.found}):
+        if not is_same(name, now.get(name), change.found.get(name)):
+            raise _changed(change, name)
+
+
+def _check_empty(client: Client, name: str) -> None:
+    """Raise ``PreconditionFailed`` if deleting an app would also delete an object of a fleet.
+
+    A plan deletes the objects of an app before the app, so any that is left is newer than the plan.
+    """
+    app = observe(client).apps.get(name, FleetApp())
+    left = [f"{kinds[:-1]} {each}" for kinds in SECTIONS for each in getattr(app, kinds) or ()]
+    if app.scaling:
+        left.append("scaling policy")
+    if left:
+        raise PreconditionFailed(
+            f"The app {name!r} has gained objects since the plan was made: {', '.join(left)}. "
+            "Make a new plan."
+        )
+
+
+def _changed(change: Change, parameter: str) -> PreconditionFailed:
+    return PreconditionFailed(
+        f"{parameter} of the {change.kind} {change.name!r} has changed since the plan was made. "
+        "Make a new one."
+    )
 
 
 def _is_as_planned(field: FieldChange, now: Parameters) -> bool:

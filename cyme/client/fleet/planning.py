@@ -67,7 +67,7 @@ def plan(current: Fleet, wanted: Fleet, prune: Prune = Prune.NOTHING) -> Plan:
         change for key in _ordered(then) for change in _changes(*key, now.get(key), then[key])
     ]
     deletions = [
-        Change(Action.DELETE, kind, app, name)
+        Change(Action.DELETE, kind, app, name, found=now[kind, app, name])
         for kind, app, name in _ordered(now.keys() - then.keys(), first=-1)
         if _is_pruned(kind, wanted.apps.get(app), prune)
     ]
@@ -179,7 +179,8 @@ def _changes(
     if "branch" in differing:
         branch = wanted["branch"]
         moved = FieldChange("branch", now.get("branch"), branch)
-        yield Change(Action.MOVE, kind, app, name, (moved,), {"branch": branch})
+        found = None if "pinned" in changed else now  # the update checks the pin, and changes it
+        yield Change(Action.MOVE, kind, app, name, (moved,), {"branch": branch}, found=found)
 
 
 def _value(key: str, wanted: Any) -> Any:

@@ -10,8 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 
+from cyme.client.calls import object_of
 from cyme.client.client import Client
-from cyme.client.errors import NotFound, NotSupported
+from cyme.client.errors import NotFound, NotSupported, PreconditionFailed
 from cyme.client.fleet.changes import Action, Change, FieldChange, Kind, Prune
 from cyme.client.fleet.model import (
     SCALING_DEFAULTS,
@@ -21,6 +22,8 @@ from cyme.client.fleet.model import (
     Parameters,
 )
 from cyme.client.instances import Instance
+from cyme.client.messages import path_of
+from cyme.client.models import conditions
 
 
 def policies(client: Client) -> Mapping[str, Parameters]:
@@ -28,8 +31,7 @@ def policies(client: Client) -> Mapping[str, Parameters]:
     found = []
     with suppress(NotFound, NotSupported):  # an older branch has none
         found = client.calls.value("GET", "/cluster/scaling/")
-    standing = {each["app"]: each["standing"] if each["until"] else each for each in found}
-    return {app: _stated(its) for app, its in standing.items() if its is not None}
+    return {each["app"]: standing for each in found if (standing := _standing(each))}
 
 
 def is_in_fleet(instance: Instance, wanted: Fleet | None) -> bool:
@@ -57,7 +59,7 @@ def changes(current: Fleet, wanted: Fleet) -> Iterator[Change]:
             )
             parameters = {key: new.get(key) for key in SCALING_PARAMETERS}
             action = Action.UPDATE if old else Action.CREATE
-            yield Change(action, Kind.SCALING, name, name, fields, parameters)
+            yield Change(action, Kind.SCALING, name, name, fields, parameters, found=old)
 
 
 def deletions(current: Fleet, wanted: Fleet, prune: Prune) -> Iterator[Change]:
@@ -65,16 +67,35 @@ def deletions(current: Fleet, wanted: Fleet, prune: Prune) -> Iterator[Change]:
     for name, app in sorted(current.apps.items()):
         is_gone = prune == Prune.ALL if name not in wanted.apps else wanted.apps[name].scaling == {}
         if app.scaling and is_gone and prune != Prune.NOTHING:
-            yield Change(Action.DELETE, Kind.SCALING, name, name)
+            yield Change(Action.DELETE, Kind.SCALING, name, name, found=_stated(app.scaling))
 
 
 def perform(client: Client, change: Change) -> None:
-    scaling = client.apps.of(change.app).scaling
-    if change.action != Action.DELETE:
-        scaling.set(**change.parameters)
-        return
-    with suppress(NotFound):  # somebody else has deleted it
-        scaling.delete()
+    """Write or delete a policy, unless it has changed since the plan was made."""
+    path = path_of(change.app, "scaling")
+    now: Parameters = {}
+    headers = conditions(must_be_new=True)
+    try:
+        reply = client.calls.ask("GET", path)
+    except NotFound:
+        if change.action == Action.DELETE:
+            return  # somebody else has deleted it
+    else:
+        now, headers = _standing(object_of(reply)), conditions(reply.headers.get("etag"))
+    if change.found is not None and now != change.found:
+        raise PreconditionFailed(
+            f"The scaling policy of the app {change.app!r} has changed since the plan was made. "
+            "Make a new one."
+        )
+    if change.action == Action.DELETE:
+        client.calls.ask("DELETE", path, headers=headers)
+    else:
+        client.calls.ask("PUT", path, members=change.parameters, headers=headers)
+
+
+def _standing(shown: Parameters) -> Parameters:
+    """Return the standing policy from a representation; empty if it has none."""
+    return _stated((shown["standing"] or {}) if shown["until"] else shown)
 
 
 def _stated(policy: Parameters) -> Parameters:

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from cyme.client import Client, ConnectionFailed, NotFound
+from cyme.client import Client, ConnectionFailed, Instance, NotFound, PreconditionFailed
 from cyme.client.fleet import (
     Action,
     Fleet,
@@ -250,3 +250,83 @@ def test_a_pin_needs_no_move_where_the_instance_is_there_already(client, way):
     (failure,) = apply(client, steps(client, elsewhere)).failed
     assert way.asked[-1] == "POST /a/instances/w/move/"
     assert isinstance(failure.error, NotFound)
+
+
+@pytest.mark.parametrize(
+    ("path", "members", "refused"),
+    [
+        ("/shop/", {"max_concurrency": 5}, "app shop"),
+        ("/shop/queues/mails/", {"routing_key": "m"}, "queue shop/mails"),
+        ("/shop/instances/w1/", {"pool": "threads"}, "instance shop/w1"),
+        ("/shop/schedules/often/", {"every": 5}, "schedule shop/often"),
+        ("/shop/limits/t/", {"at_once": 2}, "limit shop/t"),
+        ("/shop/scaling/", {"max": 9}, "scaling shop"),
+        ("/shop/queues/new/", {}, "app shop"),
+        ("/shop/limits/new/", {"at_once": 2}, "app shop"),
+    ],
+)
+def test_deletes_nothing_that_was_changed_after_the_plan(client, wanted, path, members, refused):
+    apply(client, steps(client, wanted))
+    client["shop"].limits.add("t", at_once=1)
+    client["shop"].scaling.set(max=3)
+    planned = steps(client, Fleet(), Prune.ALL)
+    client.calls.ask("PUT", path, members=members)
+    (failure,) = apply(client, planned).failed
+    assert failure.change.title == f"delete {refused}"
+    assert isinstance(failure.error, PreconditionFailed)
+    client.calls.ask("GET", path)
+    assert apply(client, steps(client, Fleet(), Prune.ALL)).is_complete
+
+
+def test_the_changes_of_a_plan_do_not_stop_its_own_deletions(client):
+    client.add("a", env={"A": "1"}).instances.add("w", env={"B": "1"}, max_concurrency=2)
+    wanted = parse('[apps.a]\nenv = { A = "2", C = "3" }\nmax_concurrency = 7', environ={})
+    outcome = apply(client, steps(client, wanted, Prune.WITHIN))
+    assert [each.title for each in outcome.done] == ["update app a", "delete instance a/w"]
+
+
+def test_overwrites_no_scaling_policy_that_was_changed_after_the_plan(client, way):
+    scaling = client.add("a").scaling
+    wanted = parse("[apps.a.scaling]\nmax = 4", environ={})
+    for most in (2, 3):  # the plan creates the policy, then it updates it
+        planned = steps(client, wanted)
+        scaling.set(max=most)
+        assert not apply(client, planned).done
+
+    def meddle(request):
+        if request.method == "PUT":
+            way.meddle = lambda _request: None
+            scaling.set(max=5)
+
+    way.meddle = meddle
+    assert not apply(client, steps(client, wanted)).done
+    assert apply(client, steps(client, wanted)).is_complete
+
+
+def test_temporary_bounds_do_not_stop_a_plan(client):
+    client.add("a").scaling.set(max=9, until="1h")
+    wanted = parse("[apps.a.scaling]\nmax = 4", environ={})
+    assert apply(client, steps(client, wanted)).is_complete
+
+
+def test_moves_no_instance_that_was_pinned_after_the_plan(client):
+    instance = client.add("a").instances.add("w")
+    planned = steps(client, parse('[apps.a.instances.w]\nbranch = "b9"', environ={}))
+    instance.update(pinned=True)
+    (failure,) = apply(client, planned).failed
+    assert "branch of the instance 'w' has changed" in failure.error.detail
+
+
+def test_a_move_pins_the_instance(client, monkeypatch):
+    def move(instance, _branch):
+        """Leave it unpinned, as a real move does. This cluster has no second branch."""
+        instance.refresh()
+        monkeypatch.undo()
+
+    client.add("a").instances.add("w")
+    wanted = parse('[apps.a.instances.w]\nbranch = "branch1"', environ={})
+    planned = steps(client, wanted)
+    monkeypatch.setattr(Instance, "branch", "elsewhere")
+    monkeypatch.setattr(Instance, "move", move)
+    assert apply(client, planned).is_complete
+    assert not steps(client, wanted)
