@@ -38,7 +38,8 @@ _ROOM_OF_EVENTS = {"KIND": len("instance.disabled"), "SUBJECT": 16}
 #: Fields that change at every poll, and so do not count as a change.
 _RESTLESS = frozenset(
     {"as_of", "heard_s", "load", "hub_lag_s", "memory_bytes", "oldest_s", "in_rate", "out_rate"}
-    | {"seen_at", "uptime_s"}
+    | {"age_s", "seen_at", "uptime_s"}
+    | {"since"}  # it is computed from an age, so its last digits vary
 )
 
 #: Rows by their identifying fields.
@@ -135,7 +136,9 @@ def differences(kind: ResourceKind, seen: _Rows, now: _Rows) -> Iterator[Row]:
 
 
 def _what_matters(row: Row | None) -> str:
-    return json.dumps({name: row[name] for name in row if name not in _RESTLESS} if row else None)
+    # The text ``trouble`` has the age of a queue's figures. ``error`` and ``alerts`` have the rest.
+    ignored = _RESTLESS | {"trouble"} if row and "age_s" in row else _RESTLESS
+    return json.dumps({name: row[name] for name in row if name not in ignored} if row else None)
 
 
 def printer(session: Session, kind: ResourceKind) -> Callable[[Sequence[Row]], None]:

@@ -10,7 +10,7 @@ from itertools import count
 
 import pytest
 
-from cyme.cli import reading, watching
+from cyme.cli import kinds, reading, watching
 from cyme.cli.commands import logs as logs_command
 from cyme.cli.commands.logs import Source
 from cyme.cli.exits import Exit
@@ -213,8 +213,7 @@ def test_follows_what_happens(words, cli, branch, interrupted_after):
     interrupted_after(4)
     soon(lambda: branch.client.simulate_put("/blog/"), 0.3)
     ran = cli(*words, "-o", "json", code=Exit.INTERRUPTED)
-    kinds = [json.loads(line)["kind"] for line in ran.lines]
-    assert kinds[-1] == "app.created"
+    assert [json.loads(line)["kind"] for line in ran.lines][-1] == "app.created"
     assert "Traceback" not in ran.err
 
 
@@ -269,8 +268,9 @@ def test_depths_are_watched_and_a_branch_that_is_away_is_asked_again(
         if number in {1, 2}:
             raise ConnectionFailed("Nobody answers.")
         told = QueueVitals(
-            app="shop", name="orders", broker="amqp://h//", depth=number // 4, oldest_s=number
-        )
+            app="shop", name="orders", broker="amqp://h//", depth=number // 4, oldest_s=number,
+            age_s=number * 3.0,
+        )  # fmt: skip
         branch.watching.told = (told,)
         branch.clock.advance(60.0)
         return rows_of(*words)
@@ -280,3 +280,11 @@ def test_depths_are_watched_and_a_branch_that_is_away_is_asked_again(
     ran = cli("get queues -w -o json", code=Exit.INTERRUPTED)
     assert [json.loads(line)["depth"] for line in ran.lines] == [0, 1]
     assert ran.err == "Nobody answers. Trying again.\n"
+
+
+def test_a_moment_that_is_rounded_differently_is_no_change():
+    seen, now = (
+        watching.by_name(kinds.BRANCHES, [{"id": "b1", "since": f"2026-01-01T00:00:00.{digits}Z"}])
+        for digits in ("870926", "870927")
+    )
+    assert not list(watching.differences(kinds.BRANCHES, seen, now))
