@@ -84,4 +84,4 @@ def _take(
             )
         return anew(name, row)
 
-    waiting.wait_for(session, turn, goal, "running again")
+    waiting.wait_for(session, turn, goal, "running again", before=before.values())

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from cyme.cli.exits import CommandFailed, Exit
@@ -133,21 +133,35 @@ def in_state(state: str) -> Goal:
 # --- instances ------------------------------------------------------------------------------------
 
 
-def wait_for(session: Session, names: Sequence[str], goal: Goal, what: str) -> None:
-    """Wait until all instances have reached a goal. ``what`` names the goal in messages."""
+def wait_for(
+    session: Session, names: Sequence[str], goal: Goal, what: str, *, before: Iterable[Row] = ()
+) -> None:
+    """Wait until all instances have reached a goal. ``what`` names the goal in messages.
+
+    ``before`` has the instances as they were before the command acted. Such a state is not
+    reported, because it would read as the result.
+    """
     timeout_s = session.given.wait_timeout_s
     left = list(names)
     first: dict[str, Row] = {}
     last: dict[str, Row] = {}
+    stale = {str(row["name"]): _worker_state(row) for row in before}
+    reported: dict[str, tuple[str, str]] = {}
+
+    def report(name: str) -> None:
+        if reported.get(name) != (state := _state(last[name])):
+            session.say(f"{name}: {': '.join(filter(None, state))}")
+            reported[name] = state
 
     def poll(is_last: bool) -> bool:
         for name, row in _rows(session, left.copy()):
             now = row or {}
-            if name not in last or _state(now) != _state(last[name]):
-                session.say(f"{name}: {': '.join(filter(None, _state(now)))}")
             first.setdefault(name, now)
             last[name] = now
+            if name in reported or _worker_state(now) != stale.get(name):
+                report(name)
             if goal(name, row):
+                report(name)
                 left.remove(name)
         if is_last and left:
             name, *others = left
@@ -162,6 +176,10 @@ def wait_for(session: Session, names: Sequence[str], goal: Goal, what: str) -> N
 
 def _state(row: Row) -> tuple[str, str]:
     return str(row.get("state", "gone")), str(row.get("reason", ""))
+
+
+def _worker_state(row: Row) -> tuple[object, ...]:
+    return (*_state(row), *list(row.get("pids") or ())[:1])
 
 
 def _why_not(name: str, first: Row, last: Row) -> str:

@@ -298,3 +298,11 @@ def test_one_that_had_failed_before_its_turn_has_its_time(cli, branch, on_restar
 )
 def test_a_pending_change_is_read_from_the_reason_only_if_the_branch_sends_no_data(row, runs):
     assert is_running("w1", {"state": "running", **row}) is runs
+
+
+@pytest.mark.parametrize("words", ["w1 --wait", "w1 w2"])
+def test_a_restart_does_not_report_the_old_worker_as_running(cli, branch, words):
+    cli("create instance w2 -a shop")
+    branch.supervisor.runs("w1", 1)
+    ran = cli(f"restart {words} --wait-timeout 0", code=Exit.TIMED_OUT)
+    assert "w1: running" not in ran.err

@@ -279,3 +279,12 @@ def test_a_token_for_all_branches_is_shown_where_one_of_them_cannot_be_told(
         assert [each.name for each in branch.kept_tokens.list()][-1] == "prometheus"
         ran = cli("token revoke prometheus --all-branches --yes", code=Exit.PARTLY)
         assert "Done: 1 of 2. Not done: 1." in ran.err
+
+
+@pytest.mark.parametrize("command", ["restart-all", "restart --all --at-a-time all"])
+def test_a_restart_of_all_leaves_stopped_instances_alone(cli, branch, command):
+    cli("create app shop")
+    cli("create instance w1 w2 -a shop")
+    cli("stop w1")
+    assert "Left stopped: w1." in cli(f"{command} --yes").err
+    assert branch.supervisor.restarted == ["w2"]

@@ -121,10 +121,7 @@ def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 @YES
 def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     if not are_named:
-        stopped = [row for row in rows if row.get("state") == "stopped"]
-        rows = [row for row in rows if row.get("state") != "stopped"]
-        if stopped:
-            session.say(f"Left stopped: {', '.join(str(row['name']) for row in stopped)}.")
+        rows = _without_stopped(session, rows)
     each_turn = min(session.given.at_a_time or 1, len(rows))
     in_turn = 0 < each_turn < len(rows)
     how = f", {each_turn} at a time" if in_turn else ""
@@ -141,6 +138,18 @@ def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     return code
 
 
+def _without_stopped(session: Session, rows: Sequence[Row]) -> list[Row]:
+    """Return the instances that can restart, and name the others."""
+    stopped = [
+        str(row["name"])
+        for row in rows
+        if row.get("state") == "stopped" or not row.get("is_enabled", True)
+    ]
+    if stopped:
+        session.say(f"Left stopped: {', '.join(stopped)}.")
+    return [row for row in rows if row["name"] not in stopped]
+
+
 def _run(
     session: Session,
     rows: Sequence[Row],
@@ -153,7 +162,7 @@ def _run(
         return 0
     code = actions.each_of(session, rows, partial(action, session))
     if session.given.wait and not code:
-        waiting.wait_for(session, [str(row["name"]) for row in rows], goal, what)
+        waiting.wait_for(session, [str(row["name"]) for row in rows], goal, what, before=rows)
     return code
 
 
@@ -170,11 +179,13 @@ def _of_branch(
     def act(session: Session, branch: str | None) -> int:
         branch = branch or here(session)
         rows = rows_of(session, kinds.INSTANCES, Wanted(branch=branch))
-        if verb:
-            question = f"{verb} {_count(rows)} of the branch {branch}"
-            session.confirm(question, len(rows))
         if not rows:
             session.say(f"The branch {branch} has no instances.")
+        if action is actions.restart:
+            rows = _without_stopped(session, rows)
+        if verb:
+            at_once = " at once" if len(rows) > 1 else ""
+            session.confirm(f"{verb} {_count(rows)} of the branch {branch}{at_once}", len(rows))
         return actions.each_of(session, rows, partial(action, session))
 
     return act
@@ -182,7 +193,11 @@ def _of_branch(
 
 start_all = _of_branch("start-all", "Start all instances of a branch.", actions.start, "")
 restart_all = _of_branch(
-    "restart-all", "Restart the workers of all instances of a branch.", actions.restart, "Restart"
+    "restart-all",
+    "Restart the workers of all instances of a branch at once, without waiting for them. Stopped "
+    "instances stay stopped. 'cyme restart --branch BRANCH' restarts them one after the other.",
+    actions.restart,
+    "Restart",
 )
 shutdown_all = _of_branch(
     "shutdown-all",
