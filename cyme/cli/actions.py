@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from cyme.cli import application, kinds
 from cyme.cli.exits import CommandFailed, Exit, exit_of, told
 from cyme.cli.kinds import ResourceKind
-from cyme.cli.reading import instance, row_of
+from cyme.cli.reading import instance, limited, limits_of, row_of
 from cyme.client.calls import value_of
 from cyme.client.durations import duration_text
 from cyme.client.errors import ClientError, ConnectionFailed, NotFound, PreconditionFailed
@@ -102,6 +102,7 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
     """Delete an app or an object of an app."""
     stop_timeout_s = session.given.stop_timeout_s
     app, answer = name, None
+    left = left_at_broker(session, name) if kind is kinds.APPS else ""
     try:
         if kind is not kinds.APPS:
             app = app_of(session, name) if kind is kinds.INSTANCES else session.need_app()
@@ -114,6 +115,22 @@ def delete(session: Session, kind: ResourceKind, name: str, *, force: bool = Fal
     if stop_timeout_s is not None:
         session.post("instances", name, "stop", stop_timeout=stop_timeout_s)
     _done(session, f"The {_called(kind, app, name)} is deleted.", _finishing(answer, "delete"))
+    if left:
+        session.warn(f"{left} Such tasks run when an app of that name has their limit again.")
+
+
+def left_at_broker(session: Session, app: str) -> str:
+    """Describe the tasks that wait for an app's limits, before its deletion; empty if none do."""
+    try:
+        count = limited(limits_of(session, app))
+    except ClientError:
+        return ""  # the deletion reports an error of the branch
+    if count is None:
+        return f"Tasks of the app {app} may wait for a limit, and would stay at the broker."
+    if count == 1:
+        return f"1 task of the app {app} waits for a limit, and stays at the broker."
+    many = f"{count} tasks of the app {app} wait for a limit, and stay at the broker."
+    return many if count else ""
 
 
 def set_consumer(session: Session, name: str, queue: str, *, consumes: bool) -> Row:

@@ -210,6 +210,7 @@ QUEUES = ResourceKind("queues", "queue", ("q",), "name", (
     number("reserved"),
     number("consumers"),
     number("oldest_s", "OLDEST", figures.age),
+    number("limited"),
     number("age_s", "READ", figures.age, wide=True),
     number("in_rate", "IN/S", figures.rate, wide=True),
     number("out_rate", "OUT/S", figures.rate, wide=True),

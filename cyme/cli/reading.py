@@ -14,7 +14,7 @@ from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
 from cyme.client.calls import value_of
-from cyme.client.errors import ClientError, NotFound
+from cyme.client.errors import ClientError, NotFound, NotSupported
 from cyme.client.messages import path_of
 
 if TYPE_CHECKING:
@@ -136,11 +136,31 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
     told = sorted(queues_in(found), key=lambda each: each.get("waiting") or 0)
     known = {(each.get("app"), each.get("name")): each for each in told}
     rows = [{**known.pop((row["app"], row["name"]), _UNWATCHED), **row} for row in rows]
-    if wanted.names:
-        return rows
-    # Applications also consume from queues that are not declared in Cyme.
-    theirs = [row for (of, _), row in known.items() if of and session.app in {None, of}]
-    return sorted([*rows, *theirs], key=lambda row: (str(row["app"]), str(row["name"])))
+    if not wanted.names:
+        # Applications also consume from queues that are not declared in Cyme.
+        theirs = [row for (of, _), row in known.items() if of and session.app in {None, of}]
+        rows = sorted([*rows, *theirs], key=lambda row: (str(row["app"]), str(row["name"])))
+    limits = limits_of(session, session.app) if rows else []
+    return [{**row, "limited": limited(limits, row["app"], row["name"])} for row in rows]
+
+
+def limits_of(session: Session, app: str | None = None) -> list[Row]:
+    """Return the limits of an app, or of all apps, with their figures."""
+    try:
+        found: list[Row] = (
+            session.get(app, "limits", details=True) if app else session.get("cluster", "limits")
+        )
+    except (NotFound, NotSupported):  # an earlier Cyme has no limits
+        return []
+    return found
+
+
+def limited(limits: Sequence[Row], app: str | None = None, queue: str | None = None) -> int | None:
+    """Return how many tasks wait for limits, of one app or queue if given; None if not known."""
+    lines = [each["waiting_by_queue"] for each in limits if app in {None, each["app"]}]
+    if None in lines:
+        return None
+    return sum(count for each in lines for name, count in each.items() if queue in {None, name})
 
 
 def _queue_vitals(session: Session, app: str, name: str, vitals: Mapping[str, Any]) -> Row:

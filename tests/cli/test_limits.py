@@ -1,5 +1,6 @@
 """Limits through the command, the API and fleet files. No broker gives figures here."""
 
+import io
 import json
 
 import pytest
@@ -83,3 +84,36 @@ def test_a_queue_is_not_empty_while_its_tasks_wait_for_a_limit(cli, branch):
     branch.service.limits.usage = lambda *_, **__: [usage]
     assert "still has 7 messages" in cli(wait, code=Exit.TIMED_OUT).err
     cli("wait queue mails -a shop")
+
+
+@pytest.fixture
+def seven_wait(cli, branch):
+    cli("create queue orders mails -a shop")
+    cli("limit shop.call -a shop --at-once 2")
+    usage = LimitUsage(task="shop.call", waiting={"orders": 7})
+    branch.service.limits.usage = lambda *_, **__: [usage]
+
+
+@pytest.mark.usefixtures("seven_wait")
+def test_status_and_queues_count_the_tasks_that_wait_for_a_limit(cli):
+    assert "7 waiting for a limit" in cli("status", code=None).out
+    rows = json.loads(cli("get queues -o json").out)["items"]
+    assert {row["name"]: row["limited"] for row in rows} == {"mails": 0, "orders": 7}
+
+
+@pytest.mark.usefixtures("seven_wait")
+def test_deleting_an_app_names_the_tasks_that_stay_at_the_broker(cli, tmp_path, monkeypatch):
+    left = "7 tasks of the app shop wait for a limit, and stay at the broker."
+    (tmp_path / "fleet.toml").write_text("[apps]\n")
+    assert left in cli("apply -f fleet.toml --prune all --dry-run").err
+    monkeypatch.setattr("cyme.cli.environment.may_ask", lambda: True)
+    monkeypatch.setattr("sys.stdin", io.StringIO("n\n"))
+    assert f"{left}\nDelete the app shop?" in cli("delete app shop", code=Exit.REFUSED).err
+    assert left in cli("delete app shop --yes").err
+
+
+def test_an_app_is_deleted_even_if_its_broker_gives_no_figures(cli):
+    cli("limit shop.call -a shop --at-once 2")
+    assert "may wait for a limit" in cli("delete app shop").err
+    cli("create app shop")
+    assert cli("delete app shop").err == "The app shop is deleted.\n"

@@ -135,7 +135,8 @@ def test_a_queue_on_two_brokers_is_told_as_the_fuller(cli, branch):
         QueueVitals(app="shop", name="orders", broker="amqp://h//", depth=7, consumers=2),
         QueueVitals(app="shop", name="orders", broker="redis://h/0", depth=0, consumers=1),
     )
-    assert cli("get queues").lines[1].split() == ["orders", "shop", "7", "7", "-", "2", "-", "-"]
+    cells = cli("get queues").lines[1].split()
+    assert cells == ["orders", "shop", "7", "7", "-", "2", "-", "0", "-"]
     assert {"topic", "orders.#"} <= set(cli("get queues -o wide").lines[1].split())
 
 
@@ -163,6 +164,7 @@ def test_a_queue_beyond_the_watched_ones_is_asked_for_by_itself(cli, branch):
         "-",
         "-",
         "-",
+        "0",
         "-",
     ]
     branch.watching.failure = Unavailable("it is away")

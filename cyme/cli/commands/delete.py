@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from cyme.cli import actions, earlier_workers, kinds, waiting
+from cyme.cli import actions, earlier_workers, environment, kinds, waiting
 from cyme.cli.commands.place import show_moves
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
@@ -79,8 +79,7 @@ def delete(
         if not names:
             session.say(f"There are no {kind.plural} to delete.")
             return 0
-    what = f"the {kind.singular} {names[0]}" if len(names) == 1 else f"{len(names)} {kind.plural}"
-    session.confirm(f"Delete {what}", len(names))
+    _confirm(session, kind, names)
 
     def action(name: str) -> None:
         if kind is kinds.BRANCHES:
@@ -92,6 +91,14 @@ def delete(
     if session.given.wait and kind is kinds.INSTANCES and not code:
         waiting.wait_for(session, names, waiting.is_gone, "gone")
     return code
+
+
+def _confirm(session: Session, kind: kinds.ResourceKind, names: Sequence[str]) -> None:
+    if kind is kinds.APPS and not session.given.yes and environment.may_ask():
+        for left in filter(None, (actions.left_at_broker(session, name) for name in names)):
+            session.warn(left)
+    what = f"the {kind.singular} {names[0]}" if len(names) == 1 else f"{len(names)} {kind.plural}"
+    session.confirm(f"Delete {what}", len(names))
 
 
 def _chosen(

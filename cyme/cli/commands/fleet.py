@@ -8,7 +8,7 @@ from pathlib import Path
 
 import click
 
-from cyme.cli import environment, waiting
+from cyme.cli import actions, environment, waiting
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
@@ -241,6 +241,10 @@ def _show(session: Session, plan: Plan) -> None:
     data = {"items": changes, "restarts": list(plan.restarts)}
     names = (f"{change.kind}/{change.name}" for change in plan.changes)
     print_told(session, data, _lines(session, plan), names=names)
+    for change in plan.changes:
+        is_app_deleted = change.kind is Kind.APP and change.action is Action.DELETE
+        if is_app_deleted and (left := actions.left_at_broker(session, change.app)):
+            session.warn(left)
 
 
 def _lines(session: Session, plan: Plan) -> Iterator[str]:

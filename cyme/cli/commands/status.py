@@ -14,7 +14,7 @@ from cyme.cli.commands.why import finding_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_told, table
-from cyme.cli.reading import Wanted, rows_of, vitals
+from cyme.cli.reading import Wanted, limited, limits_of, rows_of, vitals
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
@@ -70,6 +70,9 @@ def _cluster(session: Session) -> dict[str, Any]:
         told = vitals(session)
         alerts = [each for each in told.get("alerts", []) if each.get("holds", True)]
         unheard = told.get("missing", [])
+    for_limits = None
+    with suppress(ClientError):
+        for_limits = limited(limits_of(session))
     findings: Sequence[Row] = diagnosis.get("findings", [])
     lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES]
     here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})
@@ -91,6 +94,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         "branches": dict(Counter(str(row.get("state")) for row in branches)),
         "instances": dict(Counter(_state(row, is_well=row not in bad) for row in instances)),
         **{name: diagnosis.get(name) for name in ("waiting", "depth", "reserved")},
+        "limited": for_limits,
         "findings": list(findings),
         "unknown": [] if diagnosis.get("is_whole", True) else list(diagnosis["unknown"]),
         "not_well": {"instances": bad, "branches": lost},
@@ -126,9 +130,7 @@ def _state(row: Row, *, is_well: bool) -> str:
 def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
     yield f"branches   {_counted(session, found['branches'])}"
     yield f"instances  {_counted(session, found['instances'])}"
-    if found["waiting"]:
-        where = f"{found['depth']} in queues, {found['reserved']} reserved by workers"
-        yield f"tasks      {found['waiting']} waiting ({where})"
+    yield from _waiting_lines(found)
     if found["ok"]:
         yield session.painted("All is well.", Paint.GOOD)
         return
@@ -156,6 +158,14 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
             yield from table(session, columns, rows)
     if not_well["instances"]:
         session.say("'cyme describe instance NAME' shows what happened, and what to do.")
+
+
+def _waiting_lines(found: Mapping[str, Any]) -> Iterator[str]:
+    if found["waiting"]:
+        where = f"{found['depth']} in queues, {found['reserved']} reserved by workers"
+        yield f"tasks      {found['waiting']} waiting ({where})"
+    if found["limited"]:
+        yield f"limits     {found['limited']} waiting for a limit (see 'cyme get limits')"
 
 
 def _counted(session: Session, states: Mapping[str, int]) -> str:
