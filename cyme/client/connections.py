@@ -21,7 +21,7 @@ import time
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cached_property, partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, IncompleteRead
 from pathlib import Path
 from select import select
@@ -73,6 +73,7 @@ class Connections:
         self._tokens = dict(tokens)
         self._ca = ca
         self._good = 0
+        self._closings = 0  # how often ``close`` was called
         self._lock = threading.Lock()
         self._idle: defaultdict[BranchAddress, list[_BranchConnection]] = defaultdict(list)
 
@@ -82,7 +83,7 @@ class Connections:
         return self._addresses[self._good].url
 
     def send(self, request: Request, deadline: Deadline) -> Reply:
-        return self._from_any(request, deadline, self._whole)
+        return self._from_any(request, deadline, partial(self._whole, self._closings))
 
     def open(self, request: Request, deadline: Deadline) -> Streamed:
         return self._from_any(request, deadline, Streamed)
@@ -90,6 +91,7 @@ class Connections:
     def close(self) -> None:
         """Close the idle connections. Those in use are closed when their requests end."""
         with self._lock:
+            self._closings += 1
             idle = [each for kept in self._idle.values() for each in kept]
             self._idle.clear()
         for connection in idle:
@@ -143,7 +145,7 @@ class Connections:
         connection.begin(request, deadline, self._tls if address.is_secure else None)
         return connection, connection.ask(request, deadline, token)
 
-    def _whole(self, connection: _BranchConnection, response: HTTPResponse) -> Reply:
+    def _whole(self, closings: int, connection: _BranchConnection, response: HTTPResponse) -> Reply:
         try:
             body = _read_all(connection, response)
         except BaseException:
@@ -152,7 +154,7 @@ class Connections:
         finally:
             response.close()
         if not response.will_close:
-            self._keep(connection)
+            self._keep(connection, closings)
         return Reply(response.status, _fields(response), body, connection.address.url)
 
     def _kept(self, address: BranchAddress) -> _BranchConnection | None:
@@ -165,12 +167,15 @@ class Connections:
                 return connection
             connection.close()
 
-    def _keep(self, connection: _BranchConnection) -> None:
+    def _keep(self, connection: _BranchConnection, closings: int) -> None:
+        """Pool a connection, unless ``close`` was called since its request began."""
         connection.idle_since = time.monotonic()
         with self._lock:
             kept = self._idle[connection.address]
-            kept.append(connection)
-            surplus = kept.pop(0) if len(kept) > IDLE_MAX else None
+            surplus: _BranchConnection | None = connection
+            if closings == self._closings:
+                kept.append(connection)
+                surplus = kept.pop(0) if len(kept) > IDLE_MAX else None
         if surplus is not None:
             surplus.close()
 

@@ -32,7 +32,7 @@ __all__ = [
     "ClientError", "InvalidRequest", "NotAuthenticated", "Forbidden", "NotFound", "Conflict",
     "PreconditionFailed", "TooLarge", "Misdirected", "NotSupported", "ServerFailed",
     "BrokerRefused", "Unavailable", "Timeout", "TaskPending", "ConnectionFailed", "BadReply",
-    "Fault", "Remedy", "error_of",
+    "ReleaseFailed", "Fault", "Remedy", "error_of", "remedies_in",
 ]  # fmt: skip
 
 _DETAIL_CHARS_MAX = 2000

@@ -16,6 +16,7 @@ from cyme.client import (
     NotAuthenticated,
     Timeout,
     connections,
+    errors,
 )
 from cyme.client.addresses import address_of
 from cyme.client.tasks import queue_url
@@ -246,3 +247,19 @@ def test_refuses_what_is_no_url_of_a_branch_and_tells_no_password(url):
     assert "s3cret" not in str(caught.value)
     with pytest.raises(ValueError, match="token"):
         Client(token="a\r\nX-Evil: 1")
+
+
+def test_a_connection_in_use_is_not_pooled_after_close():
+    def closes_the_client(taken, asked):
+        client.close()
+        return says([])(taken, asked)
+
+    with serving(closes_the_client, says([])) as server, Client(server.url) as client:
+        for _ in range(3):
+            client.all()
+        assert [each.connection for each in server.asked] == [0, 1, 1]
+
+
+def test_the_module_of_errors_exports_every_error():
+    classes = {name for name, each in vars(errors).items() if isinstance(each, type)}
+    assert classes - {"Any", "Mapping"} <= set(errors.__all__)
