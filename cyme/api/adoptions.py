@@ -36,10 +36,12 @@ class AdoptionReply(msgspec.Struct, frozen=True, kw_only=True):
 
     ``line`` keeps the old ``manager`` from starting the worker again; Cyme does not run it.
     ``parameters`` and the names of ``variables`` describe the twin, for administrators only.
+    ``boot_id`` is the kernel's boot id of the worker's machine, which ``pid`` belongs to.
     """
 
     node: str
     pid: int
+    boot_id: str
     branch: str
     app: str
     is_new_app: bool
@@ -109,6 +111,7 @@ def _shown(req: ApiRequest, adoption: Adoption) -> AdoptionReply:
         AdoptionReply,
         adoption,
         pid=adoption.process.pid,
+        boot_id=adoption.process.boot_id,
         manager=manager.name,
         line=manager.line,
         advice=manager.advice,

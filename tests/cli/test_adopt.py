@@ -1,10 +1,15 @@
 """``cyme adopt`` against a branch whose adoptions are a double."""
 
+import pytest
+
+from cyme.cli import environment
 from cyme.models.adoptions import Adoption, AdoptionState
 from cyme.models.workers import Process
 
 
-def test_the_command_adopts_the_very_process_that_it_has_shown(cli, url, branch, monkeypatch):
+@pytest.fixture
+def asked(url, branch, monkeypatch):
+    """The requests for adoptions, each of which finds a worker on the machine ``boot``."""
     asked = []
 
     def adopt(*, node, pid, branch, dry_run, **_):
@@ -23,5 +28,18 @@ def test_the_command_adopts_the_very_process_that_it_has_shown(cli, url, branch,
 
     monkeypatch.setattr(branch.service.adoptions, "adopt", adopt)
     monkeypatch.setenv("CYME_TOKEN", "cyme_a_admin")
+    return asked
+
+
+def test_the_command_adopts_the_very_process_that_it_has_shown(cli, asked):
     cli("adopt w")
     assert asked == [("w", None, None, True), (None, 4711, "web1", False)]
+
+
+@pytest.mark.usefixtures("asked")
+@pytest.mark.parametrize("words", ["4711", "4711 --yes", "w --yes", "4711 --dry-run"])
+def test_a_worker_of_another_machine_is_named_as_such_first(cli, monkeypatch, words):
+    before, *_ = cli(f"adopt {words}").err.partition(" as shop/w")
+    assert "w@web1 (pid 4711) runs on another machine: that of the branch web1." in before
+    monkeypatch.setattr(environment, "boot_id", lambda: "boot")
+    assert "machine" not in cli(f"adopt {words}").err

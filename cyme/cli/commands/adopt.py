@@ -9,6 +9,7 @@ from typing import Any
 
 import click
 
+from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind, column, number
@@ -40,7 +41,8 @@ WORKER is a node name or a pid. Cyme starts a twin with the same application, in
 directory, environment, pool and queues. When the twin answers, the old worker finishes its tasks
 and ends. The command prints the line that keeps systemd, supervisord or Docker from starting the
 old worker again; run that line yourself. Without WORKER, the command lists the workers on the
-machines of all branches.""",
+machines of all branches. WORKER may be on any of these machines; the command warns you if that is
+not the machine on which you run it. --branch limits the search to one machine.""",
     """
     cyme adopt                                  list the workers that Cyme does not manage
     cyme adopt celery@web1 --dry-run            show the twin, and change nothing
@@ -81,17 +83,32 @@ def adopt(
         {**shared, **({"pid": int(each)} if each.isdecimal() else {"node": each})}
         for each in dict.fromkeys(workers)
     ]
-    if dry_run or not session.given.yes:
+    # A pid or a short name may match a worker on another machine than the user means.
+    is_vague = branch is None and any("@" not in each for each in workers)
+    if dry_run or is_vague or not session.given.yes:
         plans = [_post(session, {**each, "dry_run": True}) for each in requests]
         if dry_run:
             _print(session, plans, [line for each in plans for line in _described(each)])
+            _warn_of_other_machines(session, plans)
             return Exit.OK
-        for line in (line for each in plans for line in _described(each)):
-            session.say(line)
+        if not session.given.yes:
+            for line in (line for each in plans for line in _described(each)):
+                session.say(line)
+        _warn_of_other_machines(session, plans)
         session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
         # Use pids: a node name may now belong to another process than the confirmed one.
         requests = [{**shared, "pid": each["pid"], "branch": each["branch"]} for each in plans]
     return _adopt_all(session, requests)
+
+
+def _warn_of_other_machines(session: Session, plans: Sequence[Row]) -> None:
+    here = environment.boot_id()
+    for plan in plans:
+        worker, branch = f"{plan['node']} (pid {plan['pid']})", plan["branch"]
+        if "boot_id" not in plan:  # an earlier Cyme does not report it
+            session.warn(f"{worker} runs on the machine of the branch {branch}.")
+        elif plan["boot_id"] != here:
+            session.warn(f"{worker} runs on another machine: that of the branch {branch}.")
 
 
 def _adopt_all(session: Session, requests: Sequence[Row]) -> int:
