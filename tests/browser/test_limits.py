@@ -2,7 +2,7 @@
 
 from playwright.sync_api import expect
 
-from tests.browser.actions import WORKER_MS, dialog, log_in, press
+from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press
 from tests.browser.chromium import violations
 
 
@@ -31,6 +31,10 @@ def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page
         workshop.post(f"/bound/queue/hooks/{target.url}")
     expect(limits).to_contain_text("0 in use, 2 waiting", timeout=WORKER_MS)
     assert violations(page, axe) == []
+
+    page.evaluate(GO, "/admin/")
+    expect(page.locator(".tile", has_text="Tasks waiting")).to_contain_text("2 of them for a limit")
+    page.evaluate(GO, "/admin/apps/bound")
 
     press(limits, "Delete the limit of cyme.tasks.webhook")
     press(dialog(page, "Delete the limit of cyme.tasks.webhook?"), "Delete")

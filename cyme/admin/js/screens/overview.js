@@ -153,7 +153,30 @@ function silent({ live }) {
 
 // --- figures ------------------------------------------------------------------------------------
 
-function tiles({ live, href }) {
+/** Counts the tasks that wait for a limit. They are in no queue, so the vitals leave them out. */
+function limitedTasks({ api, live, signal }, changed) {
+  let askedFor = null;
+  let isAsking = false;
+  const limited = {
+    waiting: 0,
+    update: async () => {
+      if (isAsking || document.hidden || askedFor === live.vitals.get()) return;
+      askedFor = live.vitals.get();
+      isAsking = true;
+      // The verdict reports a branch or a broker that does not answer.
+      const limits = await api.get("/cluster/limits/", { signal }).catch(() => []);
+      isAsking = false;
+      limited.waiting = limits.reduce((sum, each) => sum + (each.waiting ?? 0), 0);
+      changed();
+    },
+  };
+  return limited;
+}
+
+function tiles(context) {
+  const { live, href } = context;
+  const draw = () => made.forEach((each) => each.update());
+  const limited = limitedTasks(context, draw);
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
   const queued = () =>
@@ -190,8 +213,9 @@ function tiles({ live, href }) {
     tile(
       "Tasks waiting",
       href("queues"),
-      () => count(queued().reduce((sum, each) => sum + each, 0)),
-      () => `in ${plural(queued().length, "queue")}`,
+      () => count(queued().reduce((sum, each) => sum + each, limited.waiting)),
+      () =>
+        limited.waiting ? `${count(limited.waiting)} of them for a limit` : `in ${plural(queued().length, "queue")}`,
     ),
     tile(
       "Worker memory",
@@ -206,7 +230,10 @@ function tiles({ live, href }) {
       { class: "tiles", aria: { label: "Figures" } },
       made.map((each) => each.node),
     ),
-    update: () => made.forEach((each) => each.update()),
+    update: () => {
+      draw();
+      void limited.update();
+    },
   };
 }
 
