@@ -306,7 +306,7 @@ class Logs {
                 {},
                 `${plural(surplus, "instance is", "instances are")} left out. The command follows all of them:`,
               ),
-              code(`cyme -a ${this.#app()} logs -f`, { copy: true }),
+              code(this.#command(), { copy: true }),
             ],
           })
         : null,
@@ -324,8 +324,14 @@ class Logs {
     );
   }
 
-  #app() {
-    return this.context.live.instances.get(this.names[0])?.app ?? "shop";
+  /** Returns the command that follows the same logs. Unknown names come from the address, and stay out of a shell. */
+  #command() {
+    const { instances } = this.context.live;
+    const rows = this.names.map((name) => instances.get(name)).filter(Boolean);
+    const app = rows[0]?.app;
+    const isWholeApp = rows.every((row) => row.app === app) && rows.length === instances.ofApp(app).length;
+    const chosen = app && isWholeApp ? ["-a", app] : rows.map((row) => row.name);
+    return ["cyme logs -f", ...chosen].join(" ");
   }
 
   #toggle() {
