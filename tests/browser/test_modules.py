@@ -3,6 +3,7 @@
 import pytest
 
 from cyme.models.sizes import bytes_in, size_text
+from cyme.models.worker_options import OPTIONS, OptionKind, read_arguments, without_beat
 from tests.browser.conftest import opening
 
 PLAIN = {
@@ -150,6 +151,31 @@ def test_a_change_of_an_app_passes_over_what_instances_say_themselves(page):
     given["changes"] = {"is_enabled": False}
     found = ask(page, "worker-diff", fate, given)
     assert {name: each for name, each in found.items() if each} == {"stopping": ["follows", "says"]}
+
+
+def test_an_instance_starts_or_stops_only_if_is_enabled_changes_for_it(page):
+    fate = """m.consequences(
+        m.differences("app", given.app, given.changes), [given.row], { ofApp: true })"""
+
+    def fates(was, **changes):
+        row = {**PLAIN, "is_enabled": was is not False}
+        given = {"app": {"is_enabled": was}, "changes": changes, "row": row}
+        return [name for name, each in ask(page, "worker-diff", fate, given).items() if each]
+
+    assert fates(False, is_enabled=None) == ["starting"]
+    assert fates(True, is_enabled=False) == ["stopping"]
+    assert fates(True, is_enabled=None) == []
+    assert fates(None, is_enabled=True, pool="gevent") == ["restarting"]
+
+
+def test_the_page_removes_a_beat_as_the_branch_does(page):
+    flags = [each for each in OPTIONS if each.kind is OptionKind.FLAG and each.role]
+    texts = [f"{name}B" for each in flags for name in each.names if len(name) == 2]
+    texts += ["", "-E", "-B", "-E --beat -l info", "-BE", "-BlDEBUG", "-lDEBUG", "-sB", "-B -B"]
+    texts += ["'-B'", '"--beat" -E', r"-\B", r"-E\B", "-'EB'", "-Bs'a B'", "--tag 'a -B b' -B"]
+    found = ask(page, "scaling", "given.map(m.withoutBeat)", texts)
+    for text, others in zip(texts, found, strict=True):
+        assert read_arguments(others) == read_arguments(without_beat(text)), text
 
 
 def test_lines_are_cut_levelled_and_merged(page):

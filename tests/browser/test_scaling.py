@@ -59,3 +59,23 @@ def test_plus_and_minus_last_for_an_hour(workshop, open_page):
     told(page, "regular stops for an hour")
     stopped = workshop.instance("hourly", "regular")
     assert left_s(stopped, "stopped_until") == pytest.approx(3600, abs=60)
+
+
+@pytest.mark.parametrize(
+    ("app", "of_app", "own", "copied"),
+    [
+        ("beat-own", None, "-EB", "-E"),
+        ("beat-app", "-E -B", None, "-E"),
+        ("beat-bare", "-B", None, "--no-color"),
+        ("beat-both", "-B", "--beat", "--no-color"),
+    ],
+)
+def test_a_copy_runs_no_second_beat(workshop, open_page, app, of_app, own, copied):
+    workshop.put(f"/{app}/", is_enabled=False, arguments=of_app)
+    workshop.put(f"/{app}/instances/{app}/", arguments=own)
+    copy = """async (name) => {
+        const [{ api }, { live }, m] = await Promise.all(["api", "live", "scaling"].map(fromPage));
+        await live.ready;
+        return m.copyInstance({ api, live }, live.instances.get(name));
+    }"""
+    assert open_page(workshop, "/admin/about").evaluate(copy, app)["arguments"] == copied

@@ -4,6 +4,7 @@
    await addWorker(context, queue, until)      -> the new instance; with until ("1h") it is temporary
    await removeWorker(context, queue, until)   -> true if one was deleted, or stopped until then; it asks first
    await copyInstance(context, model)          -> the new instance
+   withoutBeat(text)                           worker options without -B, as the branch reads them
    scalingBadge(row)                           what the scaler does with an instance, or null
    workerStepper(context, queue)               − and + with the number between them; .refresh()
    workerStepper(context, queue, { isTimed: true })      the same with the choice "for an hour" */
@@ -15,8 +16,13 @@ import { roleRefusal } from "./instance-actions.js";
 import { badge, iconButton } from "./parts.js";
 import { toast } from "./toast.js";
 
-/** Two beats would send each periodic task twice. */
-const BEAT = /(^|\s)(-B|--beat)(?=\s|$)/g;
+/** A word of a command line, with its quotes. */
+const WORD = /(?:[^ "'\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+/g;
+/** The short options without a value, which one word may join: -EB. */
+const FLAGS = /^-[BCEq]+/;
+
+/** An empty text would inherit the options of the app. This option changes nothing in a log file. */
+const NO_OPTIONS = "--no-color";
 
 const HOUR = "1h";
 
@@ -60,10 +66,27 @@ export async function addWorker(context, queue, until = "") {
 
 export function copyInstance(context, model, until = "") {
   const { is_enabled: _, ...settings } = Object.fromEntries(model.own.map((name) => [name, model[name]]));
-  if (settings.arguments) settings.arguments = settings.arguments.replace(BEAT, "").trim() || null;
+  // Two beats would send each periodic task twice. The copy would also inherit a beat from its app.
+  const ofApp = context.live.apps.get(model.app)?.arguments ?? "";
+  const options = settings.arguments ?? ofApp;
+  const others = withoutBeat(options);
+  if (others !== options) settings.arguments = others || (withoutBeat(ofApp) === ofApp ? null : NO_OPTIONS);
   if (model.queues.length) settings.queues = model.queues;
   if (until) settings.until = until;
   return create(context, model.app, settings);
+}
+
+export function withoutBeat(text) {
+  const words = text.match(WORD) ?? [];
+  const others = words.map((word) => {
+    const bare = word.replace(/\\(.)|'([^']*)'|"((?:[^"\\]|\\.)*)"/g, "$1$2$3");
+    if (bare === "--beat") return "";
+    const [flags = ""] = FLAGS.exec(bare) ?? [];
+    // The first letters B of the word are those flags, however it is quoted.
+    const rest = [...flags.matchAll(/B/g)].reduce((left) => left.replace(/\\?B/, ""), word);
+    return /^-B+$/.test(bare) ? "" : rest;
+  });
+  return others.every((word, at) => word === words[at]) ? text : others.filter(Boolean).join(" ");
 }
 
 async function create({ api, live }, app, settings) {

@@ -15,7 +15,8 @@ const EFFECTS = {
  *
  * Args: noun `app` or `instance`; before the representation; changes by name; app the app of an
  *   instance, null if it is not known.
- * Returns: `[{ field, from, to, effect, told }]`, from and to as people read them.
+ * Returns: `[{ field, from, to, value, effect, told }]`, from and to as people read them; value is
+ *   the one that applies afterwards, null for the default.
  */
 export function differences(noun, before, changes, app = null) {
   const pool = "pool" in changes ? (changes.pool ?? app?.pool) : before.pool;
@@ -23,9 +24,10 @@ export function differences(noun, before, changes, app = null) {
     .filter((field) => field.name in changes && isDifferent(field, before, changes[field.name]))
     .map((field) => {
       const after = changes[field.name];
-      const effect = effectOf(field, pool, before, after, app);
+      const value = after ?? (before.own === undefined ? null : (app?.[field.name] ?? null));
+      const effect = effectOf(field, pool, before, value);
       const [from, to] = shownPair(field, before, after, app);
-      return { field, from, to, effect, told: EFFECTS[effect] };
+      return { field, from, to, value, effect, told: EFFECTS[effect] };
     });
 }
 
@@ -48,9 +50,8 @@ function isSame(field, was, after) {
   return textOf(field, was) === (typeof after === "string" ? after : textOf(field, after));
 }
 
-function effectOf(field, pool, before, after, app) {
-  const then = after ?? (before.own === undefined ? null : (app?.[field.name] ?? null));
-  if (before.own !== undefined && then !== null && isSame(field, before[field.name], then)) return "none";
+function effectOf(field, pool, before, value) {
+  if (before.own !== undefined && value !== null && isSame(field, before[field.name], value)) return "none";
   if (field.effect !== "pool") return field.effect;
   return canGrow(pool) ? "live" : "restart";
 }
@@ -104,14 +105,17 @@ export function consequences(diffs, instances, { ofApp }) {
   const telling = diffs.filter((diff) => diff.effect !== "none");
   for (const instance of instances) {
     const touching = ofApp ? telling.filter((diff) => !isOwn(diff.field, instance)) : telling;
-    if (touching.length) found[fate(touching, instance)].push(instance.name);
+    found[fate(touching, instance)]?.push(instance.name);
   }
   return found;
 }
 
+/** Returns the list that an instance belongs in, or null if nothing changes for it. */
 function fate(diffs, instance) {
   const enabling = diffs.find((diff) => diff.field.name === "is_enabled");
-  if (enabling) return enabling.to.startsWith("no") && !enabling.to.startsWith("not") ? "stopping" : "starting";
+  const isEnabled = enabling ? (enabling.value ?? true) : instance.is_enabled;
+  if (isEnabled !== instance.is_enabled) return isEnabled ? "starting" : "stopping";
+  if (diffs.every((diff) => diff === enabling)) return null;
   if (!instance.is_enabled) return "waiting";
   // An instance may have another pool than its app. A change of the pool itself restarts it anyway.
   const restarts = ({ field, effect }) => (field.effect === "pool" ? !canGrow(instance.pool) : effect === "restart");
