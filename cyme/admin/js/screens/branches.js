@@ -345,6 +345,8 @@ function labelsOf(branch) {
 
 // --- actions --------------------------------------------------------------------------------------
 
+const MOVE_ORDER = "Each new worker starts before the old one stops, unless the restart order is stop-first.";
+
 async function drain(branch, api, live) {
   const path = api.path("branches", branch.id, "drain");
   const planned = await api.put(path, { query: { dry_run: "true" } });
@@ -360,8 +362,7 @@ async function drain(branch, api, live) {
         ? h(
             "p",
             {},
-            `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"} to other branches, without a gap: ` +
-              "the new worker starts before the old one stops.",
+            `${plural(moving, "instance")} ${moving === 1 ? "moves" : "move"} to other branches. ${MOVE_ORDER}`,
           )
         : null,
       staying
@@ -422,10 +423,7 @@ async function rebalance(api) {
   }
   openDialog({
     title: "Rebalance the cluster",
-    body: [
-      h("p", { class: "lead" }, "These instances would move. Each new worker starts before the old one stops."),
-      moveTable(moves),
-    ],
+    body: [h("p", { class: "lead" }, `These instances would move. ${MOVE_ORDER}`), moveTable(moves)],
     size: "large",
     actions: [
       { label: "Cancel" },
@@ -439,6 +437,7 @@ async function rebalance(api) {
 }
 
 function moveTable(moves) {
+  const hasReasons = moves.some((move) => move.reason);
   return h(
     "div",
     { class: "scroll-box", tabindex: "0", role: "region", aria: { label: "Moves" } },
@@ -451,7 +450,7 @@ function moveTable(moves) {
         h(
           "tr",
           {},
-          ["Instance", "From", "To", "Reason"].map((each) => h("th", { scope: "col" }, each)),
+          ["Instance", "From", "To", ...(hasReasons ? ["Reason"] : [])].map((each) => h("th", { scope: "col" }, each)),
         ),
       ),
       h(
@@ -464,7 +463,7 @@ function moveTable(moves) {
             h("th", { scope: "row" }, move.instance),
             h("td", {}, move.source),
             h("td", {}, move.target ?? "stays"),
-            h("td", {}, move.reason),
+            hasReasons && h("td", {}, move.reason),
           ),
         ),
       ),
