@@ -39,6 +39,7 @@ def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path
         "href", re.compile("^/admin/tasks/slow/."), timeout=WORKER_MS
     )
     expect(page.locator("#main")).to_contain_text("with 1 earlier worker", timeout=WORKER_MS)
+    expect(page.locator(".process-list")).to_contain_text(f"{old} earlier", timeout=WORKER_MS)
     workshop.running("slow", "slow1")
     assert not violations(page, axe)
 

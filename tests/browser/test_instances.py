@@ -161,7 +161,7 @@ def test_a_change_is_shown_before_it_is_made_and_never_over_another(workshop, op
 
     workshop.put("/edit/instances/editor/", arguments="--time-limit=30")
     press(review, "Apply")
-    conflict = dialog(page, "Another user has changed it")
+    conflict = dialog(page, "Conflicting changes")
     expect(conflict.get_by_role("row", name="Pool")).to_contain_text("gevent")
     expect(conflict.get_by_role("row", name="Worker options")).to_contain_text("--time-limit=30")
     assert workshop.instance("edit", "editor")["pool"] == "prefork"

@@ -10,6 +10,7 @@ import { field, openDialog } from "./dialog.js";
 import { fill, h } from "./dom.js";
 import { code, facts, failed, notice } from "./parts.js";
 import { waiting } from "./waiting.js";
+import { fieldsOf } from "./worker-fields.js";
 
 /** The branch loads the application before it answers. */
 const TIMEOUT_MS = 120_000;
@@ -21,8 +22,9 @@ export async function adopt({ api, live }, { node, pid }) {
     name: "app",
     label: "App",
     type: "select",
-    options: [["", "The app with the same code, or a new one"], ...appNames(live)],
+    options: [["", "Choose by its code"], ...appNames(live)],
     value: "",
+    hint: "By default, the twin joins the app with the same code, or a new app.",
   });
   const place = h("div", { role: "status" });
   const ask = (more) =>
@@ -47,6 +49,8 @@ export async function adopt({ api, live }, { node, pid }) {
   }).done;
 }
 
+const labelOf = (name) => fieldsOf("instance").find((each) => each.name === name)?.label ?? name;
+
 function twinView({ instance, app, is_new_app, branch, parameters, variables, notes, manager }) {
   const afterwards = manager && `${manager} runs this worker. Stop it there when the old worker has ended.`;
   return h(
@@ -57,8 +61,8 @@ function twinView({ instance, app, is_new_app, branch, parameters, variables, no
       ["Instance", instance],
       ["App", is_new_app ? `${app} (new)` : app],
       ["Branch", branch],
-      ...Object.entries(parameters),
-      ["env", variables.join(", ") || "none"],
+      ...Object.entries(parameters).map(([name, value]) => [labelOf(name), value]),
+      [labelOf("env"), variables.join(", ") || "none"],
     ]),
   );
 }

@@ -105,7 +105,7 @@ function set(node, name, value) {
     for (const [each, told] of Object.entries(value)) node.style.setProperty(each, String(told));
   } else if (name.startsWith("on")) node.addEventListener(name.slice(2), value);
   else if (name === "value" || name === "checked" || name === "indeterminate") node[name] = value;
-  else node.setAttribute(name === "class" ? "class" : name, value === true ? "" : String(value));
+  else node.setAttribute(name, value === true ? "" : String(value));
 }
 
 function nodes(children) {

@@ -4,7 +4,7 @@
 
 import { appNames } from "./app-names.js";
 import { h, icon, refill } from "./dom.js";
-import { code, link, panel } from "./parts.js";
+import { badge, code, link, panel } from "./parts.js";
 
 export function firstSteps({ live, href, session }, place) {
   const list = h("ol", { class: "steps" });
@@ -55,7 +55,7 @@ function stepRow(step, index, isNext, session) {
     h(
       "div",
       { class: "step-text" },
-      h("h3", {}, step.title, step.isDone && h("span", { class: "quiet" }, " done")),
+      h("h3", {}, step.title, step.isDone && [" ", badge("done", "ok")]),
       h("p", { class: "quiet" }, step.words),
       !step.isDone && code(step.command, { copy: true }),
     ),

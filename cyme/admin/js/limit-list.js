@@ -48,15 +48,22 @@ export function limitList(context, app) {
     h(
       "li",
       {},
-      h("strong", {}, breakable(limit.name)),
-      limit.is_deleted && badge("deleted"),
-      h("span", { class: "row-note" }, [limitText(limit), limit.warning].filter(Boolean).join(". ")),
-      h("span", { class: "row-end", "data-usage": "" }),
-      !limit.is_deleted &&
-        !roleRefusal(context.session) && [
-          iconButton(`Edit the limit of ${limit.name}`, "edit", () => edit(limit)),
-          iconButton(`Delete the limit of ${limit.name}`, "trash", () => remove(limit)),
-        ],
+      h(
+        "div",
+        { class: "limit-text" },
+        h("span", {}, h("strong", {}, breakable(limit.name)), " ", limit.is_deleted && badge("deleted")),
+        h("span", { class: "row-note" }, [limitText(limit), limit.warning].filter(Boolean).join(". ")),
+      ),
+      h(
+        "span",
+        { class: "row-end limit-usage" },
+        h("span", { "data-usage": "" }),
+        !limit.is_deleted &&
+          !roleRefusal(context.session) && [
+            iconButton(`Edit the limit of ${limit.name}`, "edit", () => edit(limit)),
+            iconButton(`Delete the limit of ${limit.name}`, "trash", () => remove(limit)),
+          ],
+      ),
     );
   const edit = async (limit) => {
     if (await limitDialog(context, app, limit)) await load();

@@ -353,9 +353,16 @@ export function code(text, { copy: canCopy = false } = {}) {
   return h(
     "div",
     { class: isLong ? "code long" : "code" },
-    h("pre", { tabindex: "0" }, h("code", {}, text)),
+    h("pre", { tabindex: "0" }, h("code", {}, isLong ? text : withWholeOptions(String(text)))),
     canCopy && copyButton(text),
   );
+}
+
+/** A browser would break the line between the dashes and the name of an option. */
+function withWholeOptions(command) {
+  return command
+    .split(/(?<= )(--?[a-z-]+)/)
+    .map((part, at) => (at % 2 ? h("span", { class: "unbroken" }, part) : part));
 }
 
 export function breakable(text) {

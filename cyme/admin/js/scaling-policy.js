@@ -76,7 +76,8 @@ const none = () => h("p", { class: "quiet-note" }, "Cyme can add and remove work
 
 function boundsText({ min, max, wait_under, max_concurrency }) {
   const slots = max_concurrency ? ` of up to ${plural(max_concurrency, "slot")}` : "";
-  return `${min} to ${plural(max, "worker")}${slots}, for a wait under ${duration(wait_under)}`;
+  const from = min === max ? "" : `${min} to `;
+  return `${from}${plural(max, "worker")}${slots}, for a wait under ${duration(wait_under)}`;
 }
 
 function boundsOf(policy, more = []) {
@@ -95,7 +96,10 @@ function shown(policy, wanted) {
     ),
     boundsOf(
       policy,
-      wanted.groups.map((group) => [group.queues.join(", "), loadText(group)]),
+      wanted.groups.map((group) => [
+        `${group.queues.length === 1 ? "Queue" : "Queues"} ${group.queues.join(", ")}`,
+        loadText(group),
+      ]),
     ),
   ];
 }

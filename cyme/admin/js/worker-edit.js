@@ -85,7 +85,7 @@ async function settle(edit, changes, mine) {
   );
   Object.assign(edit, { before: toldOf(now.data), tag: now.tag });
   return openDialog({
-    title: "Another user has changed it",
+    title: "Conflicting changes",
     size: "large",
     body: [
       h("p", {}, `Another user changed ${edit.name} while you edited it. Your changes are not saved yet.`),

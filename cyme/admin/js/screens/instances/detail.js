@@ -249,15 +249,16 @@ class InstanceScreen {
     const total = vitals?.proportional_bytes
       ? `The worker uses ${bytes(vitals.proportional_bytes)} with shared pages counted once (PSS). `
       : "";
-    refill(this.panels.processes, [row.pids, row.branch, Boolean(vitals), total, [...sizes]], () =>
+    const earlier = this.earlier.pidsOn(row.branch);
+    const roleOf = (pid, index) =>
+      earlier.includes(pid) ? " earlier worker" : index === 0 ? " main process" : " other process";
+    refill(this.panels.processes, [row.pids, earlier, row.branch, Boolean(vitals), total, [...sizes]], () =>
       row.pids.length
         ? [
             h(
               "ul",
               { class: "process-list" },
-              row.pids.map((pid, index) =>
-                h("li", {}, h("code", {}, pid), index === 0 ? " main process" : " other process", sizes.get(pid)),
-              ),
+              row.pids.map((pid, index) => h("li", {}, h("code", {}, pid), roleOf(pid, index), sizes.get(pid))),
             ),
             h(
               "p",

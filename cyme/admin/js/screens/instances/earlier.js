@@ -1,6 +1,6 @@
 /* The earlier workers that still finish their tasks, of one instance or of all; hidden while there are none.
 
-   const { node, close } = earlierWorkers(context, instance) */
+   const { node, pidsOn, close } = earlierWorkers(context, instance) */
 
 import { confirm } from "../../dialog.js";
 import { h, keepFocus, refill } from "../../dom.js";
@@ -19,6 +19,7 @@ const NEWS = new Set(["instance.finishing", "instance.moved-away", "instance.sto
 export function earlierWorkers(context, instance = undefined) {
   const { api, live } = context;
   const node = h("div", { class: "earlier-workers", hidden: true });
+  let known = [];
   let timer = 0;
   let isClosed = false;
   const lookIn = (ms) => {
@@ -31,6 +32,7 @@ export function earlierWorkers(context, instance = undefined) {
     const workers = document.hidden ? null : await api.get(path, { query: { instance } }).catch(() => null);
     if (isClosed) return;
     if (workers) {
+      known = workers;
       node.hidden = !workers.length;
       // Memory is compared as it is shown, so that a few bytes more do not rebuild the buttons.
       const shown = workers.map((each) => ({ ...each, memory_bytes: bytes(each.memory_bytes) }));
@@ -45,6 +47,7 @@ export function earlierWorkers(context, instance = undefined) {
   void look();
   return {
     node,
+    pidsOn: (branch) => known.filter((each) => each.branch === branch).map((each) => each.pid),
     close() {
       isClosed = true;
       clearTimeout(timer);
