@@ -6,6 +6,7 @@ from playwright.sync_api import expect
 
 from tests.browser.actions import WORKER_MS, dialog, press, told
 from tests.browser.chromium import violations
+from tests.browser.conftest import wait_live
 from tests.system.branches import lives
 from tests.waiting import eventually
 
@@ -20,6 +21,12 @@ def hang():
     pathlib.Path("begun").touch()
     time.sleep(3600)
 """
+
+FINISHING = """async () => {
+    const { events } = (await fromPage("live")).live;
+    const event = { id: "again", kind: "instance.finishing", instance: "slow1" };
+    events.add([{ ...events.all()[0], ...event }]);
+}"""
 
 
 def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path):
@@ -42,6 +49,17 @@ def test_an_earlier_worker_is_shown_and_ended(workshop, open_page, axe, tmp_path
     expect(page.locator(".process-list")).to_contain_text(f"{old} earlier", timeout=WORKER_MS)
     workshop.running("slow", "slow1")
     assert not violations(page, axe)
+
+    # A reply from before the restart arrives after the restart's event.
+    held = []
+    page.route("**/earlier-workers/*", lambda route: held.append(route), times=1)  # noqa: PLW0108
+    page.reload()
+    wait_live(page)
+    page.evaluate(FINISHING)
+    expect(panel).to_be_visible()
+    held[0].fulfill(json=[])
+    expect(panel).to_be_hidden()
+    expect(panel).to_be_visible()
 
     press(panel, "End now")
     press(dialog(page, f"End process {old}?"), "End it")

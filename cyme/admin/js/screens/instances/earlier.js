@@ -20,6 +20,7 @@ export function earlierWorkers(context, instance = undefined) {
   const { api, live } = context;
   const node = h("div", { class: "earlier-workers", hidden: true });
   let known = [];
+  let newsAt = 0;
   let timer = 0;
   let isClosed = false;
   const lookIn = (ms) => {
@@ -38,11 +39,15 @@ export function earlierWorkers(context, instance = undefined) {
       const shown = workers.map((each) => ({ ...each, memory_bytes: bytes(each.memory_bytes) }));
       keepFocus(node, () => refill(node, shown, () => view(context, workers, () => lookIn(0))));
     }
-    lookIn(workers?.length === 0 ? QUIET_POLL_MS : POLL_MS);
+    // An empty reply may be older than the last event.
+    const isQuiet = workers?.length === 0 && Date.now() - newsAt > QUIET_POLL_MS;
+    lookIn(isQuiet ? QUIET_POLL_MS : POLL_MS);
   };
   const unsubscribe = live.events.subscribe((fresh) => {
     const isNews = (event) => NEWS.has(event.kind) && [undefined, event.instance].includes(instance);
-    if (node.hidden && fresh.some(isNews)) lookIn(500);
+    if (!fresh.some(isNews)) return;
+    newsAt = Date.now();
+    if (node.hidden) lookIn(500);
   });
   void look();
   return {
