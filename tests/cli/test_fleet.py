@@ -363,6 +363,17 @@ def test_deploy_and_rollback_report_each_step(cli, branch, workers):
 
 
 @pytest.mark.usefixtures("workers")
+def test_a_release_prints_no_secret_of_the_environment(cli, monkeypatch):
+    monkeypatch.setenv("CYME_TOKEN", ADMIN["Authorization"].removeprefix("Bearer "))
+    env = "env.DATABASE_URL=postgres://u:s3cret1@db/shop env.API_KEY=s3cret2 env.MODE=fast"
+    begun = cli(f"deploy shop {env}").err
+    assert "~ env.DATABASE_URL: (not set) -> postgres://u:********@db/shop" in begun
+    assert "~ env.API_KEY: (not set) -> ********" in begun
+    assert "~ env.MODE: (not set) -> fast" in begun
+    assert "s3cret" not in begun + cli("rollback shop").err
+
+
+@pytest.mark.usefixtures("workers")
 def test_whom_a_change_of_the_app_does_not_reach_is_told(cli):
     cli("set instance w1 w2 pool=threads")
     told = (
