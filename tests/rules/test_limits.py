@@ -95,6 +95,14 @@ def test_waiting_for_a_limit_is_explained_and_is_no_fault():
     assert removed.summary.endswith("1 task of call waits for a free worker; the limit is deleted.")
 
 
+def test_the_limit_is_named_beside_a_fault_of_something_else():
+    other = Diagnosis(findings=(Finding(cause=Cause.RELEASE_FAILED, reason="failed"),))
+    assert with_limits(other, facts(waiting={"q": 7})).ruled_out == (
+        "7 tasks of call wait for the limit of 2 at once, which is no fault",
+    )
+    assert with_limits(other, facts(consumed=(), waiting={"q": 7})).ruled_out == ()
+
+
 def test_waiting_without_a_worker_is_a_fault_unless_its_cause_is_known():
     unserved = facts(consumed=(), waiting={"q": 7})
     [finding] = with_limits(Diagnosis(), unserved).findings

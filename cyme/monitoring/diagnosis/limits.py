@@ -32,19 +32,30 @@ def with_limits(diagnosis: Diagnosis, limits: Sequence[LimitFacts]) -> Diagnosis
         found for each in waiting for found in _unserved(each) if found.queue not in explained
     )
     whole = together([diagnosis, Diagnosis(findings=tuple(findings))])
+    if whole.stuck:  # a reply with findings does not show the state
+        served = (each for each in waiting if each.consumed.issuperset(each.usage.waiting))
+        harmless = (f"{_waiting(each)}, which is no fault" for each in served)
+        whole = replace(whole, ruled_out=(*harmless, *whole.ruled_out))
     before = diagnosis.state if whole.stuck or not whole.is_whole else diagnosis.summary
     return replace(whole, state=" ".join([before, *map(_state, waiting)]).strip())
 
 
-def _state(facts: LimitFacts) -> str:
+def _waiting(facts: LimitFacts) -> str:
     limit, usage = facts.limit, facts.usage
     count = usage.waiting_count
     waits = f"{counted(count, 'task')} of {limit.task} {'waits' if count == 1 else 'wait'}"
     if limit.is_removed:
-        return f"{waits} for a free worker; the limit is deleted."
+        return f"{waits} for a free worker; the limit is deleted"
     values = f" with {counted(usage.values, 'value')} of {limit.per}" if limit.per else ""
+    return f"{waits}{values} for the limit of {limit}"
+
+
+def _state(facts: LimitFacts) -> str:
+    usage = facts.usage
+    if facts.limit.is_removed:
+        return f"{_waiting(facts)}."
     ready = f" {usage.ready} could start on a free worker." if usage.ready else ""
-    return f"{waits}{values} for the limit of {limit}, and {usage.in_use} run now.{ready}"
+    return f"{_waiting(facts)}, and {usage.in_use} run now.{ready}"
 
 
 def _unserved(facts: LimitFacts) -> Iterator[Finding]:
