@@ -2,6 +2,7 @@
 
 import pytest
 
+from cyme.client.fleet import parse
 from cyme.client.fleet.exporting import written
 from cyme.client.fleet.procfile import as_procfile
 
@@ -129,6 +130,13 @@ def test_the_way_out_gives_the_same_workers(imported):
     procfile = as_procfile(written(first.imported.fleet))
     assert "$x" not in procfile.text
     assert imported({"Procfile": procfile.text}, environ=procfile.variables).apps == first.apps
+
+
+def test_the_way_out_names_the_limits_that_end():
+    fleet = parse('[apps.shop.limits."shop.call"]\nat_once = 2', environ={})
+    assert as_procfile(written(fleet)).text == (
+        "# The limit on shop.call of shop does not apply to these workers.\n"
+    )
 
 
 def test_a_worker_keeps_a_beat_whose_entries_cyme_cannot_read(imported):

@@ -31,6 +31,10 @@ def as_procfile(exported: Exported) -> Exported:
             f"# Add the schedule {each} of {name} to the application's beat_schedule."
             for each in app.get("schedules", ())
         ]
+        lines += [
+            f"# The limit on {task} of {name} does not apply to these workers."
+            for task in app.get("limits", ())
+        ]
     return Exported("".join(f"{line}\n" for line in lines), exported.variables)
 
 
