@@ -7,6 +7,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.text.clean import one_line
+from cyme.cli.text.figures import counted
 from cyme.client.durations import duration_text
 from cyme.client.errors import NotFound, Unavailable
 
@@ -16,7 +17,8 @@ if TYPE_CHECKING:
 
 def policy_text(policy: Mapping[str, Any]) -> str:
     """Return a policy as in ``1 to 12 workers, for a wait under 30s``."""
-    text = f"{policy['min']} to {policy['max']} workers"
+    least, most = policy["min"], policy["max"]
+    text = counted(most, "worker") if least == most else f"{least} to {most} workers"
     if policy["max_concurrency"]:
         text += f" of up to {policy['max_concurrency']} slots"
     text += f", for a wait under {duration_text(policy['wait_under'])}"

@@ -15,6 +15,11 @@ def shop(cli, url):
     cli("create instance w1 -a shop -q orders")
 
 
+@pytest.mark.parametrize(("size", "text"), [(1, "has 1 worker,"), (2, "has 2 workers,")])
+def test_equal_bounds_are_one_number(cli, size, text):
+    assert text in cli(f"scale shop --min {size} --max {size}").err
+
+
 def test_sets_shows_and_ends_a_policy(cli, branch):
     assert "no scaling policy" in cli("scale shop").out
     said = cli("scale shop --wait-under 1m --min 0 --max 12").err
@@ -25,7 +30,7 @@ def test_sets_shows_and_ends_a_policy(cli, branch):
     assert "orders: workers 1, wanted 3, waiting 0" in cli("scale shop").out
     assert "3 to 12 workers" in cli("describe app shop").out
     assert "added by the scaler" in cli("describe instance shop-auto-1").out
-    assert "do not count here" in cli("scale shop 1").err
+    assert "does not include 2 workers that" in cli("scale shop 1").err
     cli("scale shop --off")
     assert shown(branch, "/cluster/scaling/") == []
     assert len(shown(branch, "/instances/")) == 3

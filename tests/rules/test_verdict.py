@@ -92,6 +92,12 @@ def test_an_alert_is_a_finding_while_it_holds(kind, command):
     assert not verdict(alerts=(alert(kind, holds=False),)).stuck
 
 
+def test_a_reason_that_is_a_question_gets_no_full_stop():
+    asking = replace(alert(AlertKind.RELEASE_FAILED), reason="did you mean add?")
+    (found,) = verdict(alerts=(asking,)).findings
+    assert found.reason.endswith("add?")
+
+
 @pytest.mark.parametrize(
     ("subject", "command"),
     [("nightly", "cyme describe schedule nightly -a shop"), ("shop", "cyme describe app shop")],

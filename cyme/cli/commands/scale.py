@@ -182,7 +182,8 @@ def _scale_to(
     session.get(app_name)  # raises if there is no such app
     everything = session.get("instances", details=True)
     if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
-        session.say(f"The {len(added)} workers that the scaling policy added do not count here.")
+        workers = counted(len(added), "worker")
+        session.say(f"This number does not include {workers} that the scaling policy added.")
     group = [
         row
         for row in everything

@@ -212,6 +212,7 @@ def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
 
 def _of_alert(alert: Alert, now: float) -> Finding:
     meaning, subject = _MEANINGS[alert.kind], alert.subject
+    reason = meaning.sentence.format(subject, alert.reason.rstrip("."))
     advice = meaning.advice
     remedy = Remedy(
         meaning.action or "",
@@ -234,7 +235,7 @@ def _of_alert(alert: Alert, now: float) -> Finding:
         queue=remedy.queue,
         name=remedy.name,
         instances=remedy.instances,
-        reason=meaning.sentence.format(subject, alert.reason.rstrip(".")),
+        reason=reason.removesuffix(".") if reason.endswith("?.") else reason,
         evidence=(Evidence(f"the alert {alert.kind} began {duration(now - alert.since)} ago"),),
         remedy=remedy if meaning.action else None,
         advice=advice,
