@@ -68,7 +68,9 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
     moves = session.post("branches", branch, "drain")
     session.say(f"The branch {branch} accepts no more instances, and its instances are moving.")
     code = show_moves(session, moves)
-    if session.given.wait and not code:
+    if session.given.wait and code:
+        session.say("The command does not wait, because the branch cannot become empty.")
+    elif session.given.wait:
         wait_until_empty(session, branch)
     return code
 
@@ -94,7 +96,10 @@ def rebalance(session: Session, dry_run: bool) -> int:
         return show_moves(session, planned)
     moving = [each for each in planned if each.get("target")]
     session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
-    return show_moves(session, session.post("cluster", "rebalance"))
+    moves = session.post("cluster", "rebalance")
+    if any(each.get("target") for each in moves):
+        session.say("The moves have begun. 'cyme get instances -w' shows their progress.")
+    return show_moves(session, moves)
 
 
 def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
