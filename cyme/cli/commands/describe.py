@@ -184,7 +184,7 @@ def _text(name: str, value: object) -> str:
     if name == "broker" and isinstance(value, Mapping):
         return kinds.text_of(value.get("url"))
     if name in _MOMENTS and figures.parsed(value) is not None:
-        return f"{value} ({figures.age_since(value, datetime.now(UTC))} ago)"
+        return f"{figures.clock_time(value)} ({figures.age_since(value, datetime.now(UTC))} ago)"
     if name in _MEASURES and isinstance(value, int | float):
         return _MEASURES[name](value)
     return kinds.text_of(value)
