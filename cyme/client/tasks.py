@@ -100,9 +100,19 @@ class Task:
                     query={"timeout": wait_s},
                     timeout_s=max(wait_s + _WAIT_SLACK_S, self._calls.timeout_s),
                 )
-            except TaskPending:
+            except TaskPending as exc:
                 if deadline.left_s() == 0 or math.isclose(wait_s, deadline.timeout_s or -1.0):
-                    raise
+                    # The branch's text has the time of the last request only, and advice for HTTP.
+                    raise TaskPending(
+                        f"The task is {exc.state} after {timeout_s:g} s. Call wait() again, or "
+                        "give it a longer timeout_s.",
+                        uuid=exc.uuid,
+                        state=exc.state,
+                        status=exc.status,
+                        problem=exc.problem,
+                        request=exc.request,
+                        url=exc.url,
+                    ) from None
                 continue
             return _result(object_of(reply))
 

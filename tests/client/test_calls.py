@@ -124,6 +124,17 @@ def test_waits_for_a_task_in_several_requests():
         assert server.targets() == ["GET /foo/query/u1/wait/?timeout=0.25"]
 
 
+def test_a_wait_that_ends_names_its_whole_time_and_its_own_argument():
+    detail = "The task is STARTED after 0.1 s. Repeat the request, or add ?timeout= to wait longer."
+    pending = says({"detail": detail, "uuid": "u1", "state": "STARTED"}, 504)
+    with serving(pending) as server, pytest.raises(TaskPending) as caught:
+        Client(server.url).apps.of("foo").task("u1").wait(0.25)
+    assert str(caught.value) == (
+        "The task is STARTED after 0.25 s. Call wait() again, or give it a longer timeout_s."
+    )
+    assert (caught.value.uuid, caught.value.status) == ("u1", 504)
+
+
 def test_queues_a_url_byte_for_byte_with_options_in_headers():
     queued = says({"uuid": "u1", "url": "x", "queue": "q", "method": "POST"}, 202, X_Cyme_Task="u1")
     with serving(queued) as server:
