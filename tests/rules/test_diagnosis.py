@@ -475,3 +475,8 @@ def test_a_worker_that_hangs_is_told_once_for_all_its_queues():
     hangs = replace(hangs, state=InstanceState.UNRESPONSIVE)
     (found,) = diagnose(replace(known, queues=(also, *known.queues), workers=(hangs,))).findings
     assert (found.queue, found.cause) == ("orders", Cause.TASK_HANGS)
+
+
+def test_promises_no_takeover_of_a_pinned_instance():
+    (finding,) = diagnose(facts(down(InstanceState.UNKNOWN, lost_branch="b1"))).findings
+    assert "unless they are pinned" in finding.advice

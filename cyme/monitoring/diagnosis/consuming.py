@@ -78,7 +78,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
         remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)
         advice = (
             "Start the branch again on its machine. Other branches will soon take over the workers "
-            "that ended with it."
+            "that ended with it, unless they are pinned."
         )
     told = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
     return Finding(
