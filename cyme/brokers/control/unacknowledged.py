@@ -50,7 +50,11 @@ def _read(connection: Connection) -> tuple[DeliveredTask, ...]:
 
 
 def _tasks(moments: Iterator[float], messages: list[object]) -> Iterator[DeliveredTask]:
-    for at, told in zip(moments, messages, strict=True):
-        match json.loads(told) if isinstance(told, str | bytes) else None:
+    for at, message in zip(moments, messages, strict=True):
+        try:
+            entry = json.loads(message) if isinstance(message, str | bytes) else None
+        except (ValueError, RecursionError):
+            continue
+        match entry:
             case [{"headers": {"id": str(uuid), "task": str(name)}}, _, queue]:
                 yield DeliveredTask(uuid=uuid, name=name, queue=str(queue), delivered_at=float(at))
