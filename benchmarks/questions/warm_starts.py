@@ -29,8 +29,9 @@ app.autodiscover_tasks()
 def preload(run: Run) -> None:
     """How soon do 20 workers of a Django project answer, beside one 'celery multi start'?
 
-    Prefork with one process each. Cyme's time includes loading the application, and its memory
-    (PSS) includes the fork server and the branch.
+    Prefork with one process each. Cyme loads a new application twice: first to read its settings,
+    then in the fork server. Its time includes both loads, and the time with known settings only the
+    second. Its memory (PSS) includes the fork server and the branch.
     """
     if find_spec("django") is None:
         raise BenchmarkFailed("Django is not installed: pip install -e .[benchmarks]")
@@ -48,9 +49,12 @@ def preload(run: Run) -> None:
         # A new variable makes the branch load the application again in each round.
         code: dict[str, Any] = {"celery_app": "shop", "workdir": str(project)}
         app = branch.client.add(name, run.broker, preload=True, env={"ROUND": name}, **code)
+        read_s = run.wait_until(app.application, "the branch has read the settings")
         with ThreadPoolExecutor(WORKERS) as pool:
             made = pool.map(app.instances.add, [f"{name}-{each}" for each in range(WORKERS)])
-            run.add("Cyme, s", run.wait_until(all_answer, "all answer"))
+            started_s = run.wait_until(all_answer, "all answer")
+        run.add("Cyme, s", read_s + started_s)
+        run.add("Cyme with known settings, s", started_s)
         run.add("Cyme, MiB", _mib(branch.process, *_processes_of(run)))
         run.add("the branch alone, MiB", _mib(branch.process))
         for instance in made:
@@ -72,6 +76,7 @@ def preload(run: Run) -> None:
             run.wait_until(lambda: not _processes_of(run), "all workers end", 1.0)
         sides.reverse()
     run.compare("Cyme, s", "celery multi, s")
+    run.compare("Cyme with known settings, s", "celery multi, s")
     run.compare("Cyme, MiB", "celery multi, MiB")
 
 
