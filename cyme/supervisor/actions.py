@@ -191,7 +191,7 @@ class ActionRunner:
             self._accept(managed, decide.not_started(case, managed.memory, why))
         else:
             now = self._clock.monotonic()
-            memory = decide.started(managed.memory, process, managed.desired, now)
+            memory = decide.started(managed.memory, process, managed.unscaled, now)
             self._accept(managed, Decision(memory))
             if why_cold:
                 self._instances.tell("instance.cold-start", f"{COLD_START}: {why_cold}", managed)

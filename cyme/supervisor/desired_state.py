@@ -69,18 +69,16 @@ def follow_record(
     if record.deleted:
         why_not = "it was deleted"
     pool, strategy = pool_of(spec), restart_strategy(told, application)
-    # The scaler's changes stay out of the launch, so that they never restart a worker.
-    mark = mark_of(records, record)
-    limits = spec.min_concurrency or 1, max(spec.max_concurrency or 1, mark.concurrency or 1)
+    limits = spec.min_concurrency or 1, spec.max_concurrency or 1
     digest_before = managed.desired.digest
-    managed.desired = DesiredState(
+    managed.unscaled = DesiredState(
         runs=not why_not,
         removed=record.deleted,
         is_enabled=spec.is_enabled is not False,
         why_not=why_not,
         digest=launch.digest if launch is not None else "",
         source=source if launch is None or fallback is not None else None,
-        queues={direct.name: ""} if mark.is_retiring else declared,
+        queues=declared,
         limits=limits if pool.can_autoscale else None,
         answers_when_busy=pool.answers_when_busy,
         runs_greenlets=pool.runs_greenlets,
@@ -90,6 +88,8 @@ def follow_record(
         may_overlap=strategy.order is RestartOrder.START_FIRST,
         is_exclusive=strategy.is_exclusive,
     )
+    # The scaler's changes stay out of the launch, so that they never restart a worker.
+    managed.desired = _scaled(managed.unscaled, mark_of(records, record), direct)
     is_changed = managed.desired.digest != digest_before  # a release may have mended the code
     if is_changed or (source, fallback) != (managed.source, managed.fallback):
         managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
@@ -100,6 +100,15 @@ def follow_record(
         queue.name: queue if application is None else application.declared(queue)
         for queue in (direct, *queues)
     }
+
+
+def _scaled(desired: DesiredState, mark: Mark, direct: Queue) -> DesiredState:
+    limits = desired.limits
+    return replace(
+        desired,
+        queues={direct.name: ""} if mark.is_retiring else desired.queues,
+        limits=limits and (limits[0], max(limits[1], mark.concurrency or 1)),
+    )
 
 
 def _declaration(queue: Queue) -> str:

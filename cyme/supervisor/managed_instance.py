@@ -92,6 +92,7 @@ class ManagedInstance:
 
     # The desired state.
     desired: DesiredState = NOTHING
+    unscaled: DesiredState = NOTHING  # without the scaler's changes, as a new worker starts
     broker: Broker
     source: ApplicationSource | None = None  # of its application; None for Cyme's own
     #: Its last good code, which is in use until ``source`` has loaded.
