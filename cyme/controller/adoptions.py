@@ -32,7 +32,7 @@ from cyme.models.adoptions import (
 )
 from cyme.models.command_lines import arguments_of
 from cyme.models.records import BranchId, Instance
-from cyme.models.worker_options import BEAT, read_arguments, runs_beat, without_beat
+from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
 from cyme.store.adoptions import AdoptionFile
 
@@ -280,16 +280,18 @@ class Adoptions(UseCases):
 
     def _hand_beat_over(self, adoption: Adoption, twin: Instance) -> None:
         """Give the twin ``-B`` when the old beat is gone, and remove it if that beat returns."""
-        now = twin.spec.arguments or ""
-        is_sent = runs_beat(now) or self._find.app(twin.app).follows_beat
+        app = self._find.app(twin.app)
+        now = twin.spec.arguments or app.spec.arguments or ""
+        is_sent = runs_beat(now) or app.follows_beat
+        arguments: str | None
         if adoption.state is AdoptionState.DONE and not is_sent:
             options = dict(read_arguments(f"{adoption.beat_arguments} {now}").options)
             arguments = arguments_of({**options, BEAT: None})
         elif adoption.state is AdoptionState.RETURNED and runs_beat(now):
-            arguments = without_beat(now)
+            arguments = own_without_beat(now, app.spec.arguments)
         else:
             return
-        changes = {"arguments": arguments or None}
+        changes = {"arguments": arguments}
         self._controller.instances.put(
             twin.app, twin.name, changes, caller=ADOPTING, timeout_s=WRITE_S
         )

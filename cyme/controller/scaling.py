@@ -20,7 +20,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import EPOCH_STAMP, App, Instance, Policy, Queue, QueueName, WorkerSpec
 from cyme.models.scaling import MARK, SCALING, Mark, Scaling, changed
-from cyme.models.worker_options import without_beat
+from cyme.models.worker_options import own_without_beat
 from cyme.store.scaling import mark_of, mark_record, scaling_of
 
 #: The scaler copies instances whose code only an administrator may choose.
@@ -196,9 +196,7 @@ class Scalings(UseCases):
         """Create an instance for the scaler, as a copy of another one if there is a model."""
         spec = replace(model.spec if model else WorkerSpec(), is_enabled=None)
         # Two beats would send each periodic task twice.
-        spec = replace(spec, arguments=without_beat(spec.arguments or "") or None)
-        if spec.arguments is None and (its := app.spec.arguments) and without_beat(its) != its:
-            spec = replace(spec, arguments=without_beat(its))
+        spec = replace(spec, arguments=own_without_beat(spec.arguments, app.spec.arguments))
         older: list[str] = []
         while True:  # placing raises when no branch is left
             branch = self._controller.branches.place(

@@ -24,6 +24,7 @@ from cyme.models.parameters import check_changes
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.worker_options import own_without_beat
 
 #: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
 ANSWER_S: Final = 15.0
@@ -204,7 +205,10 @@ def _parameters(
     worker: ForeignWorker, wish: Wish, app: App | None, notes: list[str]
 ) -> dict[str, Any]:
     """Return the parameters of a twin. Its app supplies those that the process does not show."""
-    given = {**worker.command.parameters, "arguments": arguments_of(worker.command.options) or None}
+    # The twin gets a beat only from the old worker, and only when that has ended.
+    of_app = app.spec.arguments if app is not None else None
+    arguments = own_without_beat(arguments_of(worker.command.options), of_app)
+    given = {**worker.command.parameters, "arguments": arguments}
     if "broker" in given:
         given["broker"] = Broker(given["broker"])
     seen = None if worker.difference else worker.env

@@ -85,6 +85,8 @@ _QUEUES = "use the parameter queues, or the consumers of the instance, instead"
 
 #: Makes a worker run Celery beat.
 BEAT = "-B"
+#: Stands for no options, because an empty text inherits. It changes nothing in a log file.
+_NO_OPTIONS = "--no-color"
 
 OPTIONS: tuple[Option, ...] = (
     _safe("--loglevel", "-l", kind=OptionKind.CHOICE, choices=_LOG_LEVELS),
@@ -163,6 +165,14 @@ def without_beat(text: str) -> str:
         return text
     others = (each for each in read_arguments(text).options if each[0] != BEAT)
     return shlex.join(word for option in others for word in option if word is not None)
+
+
+def own_without_beat(own: str | None, of_app: str | None) -> str | None:
+    """Return the options to set on an instance so that it neither has nor inherits a beat."""
+    options = own or of_app or ""
+    if not runs_beat(options):
+        return own or None
+    return without_beat(options) or (_NO_OPTIONS if runs_beat(of_app) else None)
 
 
 def split_words(parameter: str, text: str, chars_max: int, what: str) -> list[str]:

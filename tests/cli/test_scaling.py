@@ -50,3 +50,22 @@ def test_adds_and_stops_instances_for_an_hour(cli, branch):
 def test_refuses_options_that_do_not_go_together(cli, branch, words):
     assert cli(f"scale shop {words}", code=Exit.USAGE).err
     assert (shown(branch, "/instances/"), shown(branch, "/cluster/scaling/")) == (["w1"], [])
+
+
+@pytest.mark.parametrize(
+    ("of_app", "own", "copied"),
+    [("", "-EB", "-E"), ("-E -B", "", "-E"), ("-B", "", "--no-color"), ("-B", "-B", "--no-color")],
+)
+def test_a_copy_neither_has_nor_inherits_a_beat(cli, branch, of_app, own, copied):
+    cli("create", "app", "blog", f"arguments={of_app}")
+    cli("create", "instance", "b1", "-a", "blog", f"arguments={own}")
+    cli("scale blog 2")
+    assert shown(branch, "/instances/blog-1/")["arguments"] == copied
+
+
+def test_only_the_first_instance_of_an_app_inherits_its_beat(cli, branch):
+    cli("create app blog arguments=-B")
+    cli("scale blog 2")
+    cli("scale blog 1 --prefix more")
+    options = [row["arguments"] for row in shown(branch, "/blog/instances/?details=1")]
+    assert options == ["-B", "--no-color", "--no-color"]

@@ -275,3 +275,11 @@ def test_an_app_scales_but_keeps_a_worker_while_its_limits_have_no_figures(shop)
         answer(shop, "shop-auto-1")
         look(shop, 10.0)
     assert not mark(shop, "shop-auto-1").is_retiring
+
+
+@pytest.mark.parametrize(("of_app", "copied"), [("-B", "--no-color"), ("-EB", "-E")])
+def test_an_added_worker_inherits_no_beat(shop, of_app, copied):
+    shop.admin.apps.put("shop", {"arguments": of_app})
+    shop.put("w1", arguments=None)
+    flood(shop)
+    assert shop.records.instance("shop-auto-1").spec.arguments == copied

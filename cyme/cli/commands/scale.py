@@ -32,7 +32,7 @@ from cyme.cli.session import Session, present
 from cyme.cli.text.figures import counted
 from cyme.client.errors import NotFound
 from cyme.client.messages import path_of
-from cyme.models.worker_options import without_beat
+from cyme.models.worker_options import own_without_beat, runs_beat
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
@@ -179,7 +179,7 @@ def _scale_to(
     queues: str | None,
     for_s: float | None,
 ) -> int:
-    session.get(app_name)  # raises if there is no such app
+    app = session.get(app_name)
     everything = session.get("instances", details=True)
     if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
         workers = counted(len(added), "worker")
@@ -203,8 +203,8 @@ def _scale_to(
         if labels:
             members["labels"] = {**(members.get("labels") or {}), **labels}
         members |= present({"until": for_s})
-        create = partial(actions.create, session, kinds.INSTANCES, may_exist=False, app=app_name)
-        act = partial(create, members=members)
+        has_beat = any(runs_beat(row["arguments"]) for row in everything if row["app"] == app_name)
+        act = partial(_create, session, app, members, None if has_beat or not names else names[0])
         goal: waiting.Goal = waiting.is_running
         what = "running"
     elif for_s:
@@ -232,6 +232,17 @@ def _scale_to(
     return code
 
 
+def _create(
+    session: Session, app: Row, members: Mapping[str, Any], beat_heir: str | None, name: str
+) -> None:
+    """Create an instance. Only ``beat_heir`` inherits a beat: two send each periodic task twice."""
+    of_app = None if name == beat_heir else app["arguments"]
+    members = {**members, "arguments": own_without_beat(members.get("arguments"), of_app)}
+    actions.create(
+        session, kinds.INSTANCES, name, members=present(members), may_exist=False, app=app["name"]
+    )
+
+
 def _surplus(group: Sequence[Row], count: int) -> Sequence[Row]:
     """Return the instances to delete: not running first, then temporary, then the youngest."""
     ranks = {state: rank for rank, state in enumerate(_IDLE_FIRST)}
@@ -252,8 +263,6 @@ def _own(model: Row | None) -> dict[str, Any]:
         return {}
     members = {name: model[name] for name in model["own"]}
     members.pop("is_enabled", None)  # a new instance should run
-    if members.get("arguments"):  # two beats send each periodic task twice
-        members["arguments"] = without_beat(members["arguments"]) or None
     if model.get("queues"):
         members["queues"] = list(model["queues"])
     return members
