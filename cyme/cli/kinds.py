@@ -159,8 +159,17 @@ def _of_last_run(title: str, column: Column) -> Column:
 
 
 def change_text(change: Row) -> str:
-    """Return one change of a release, as ``workdir: /srv/42 -> /srv/43``."""
-    before, after = (text_of(change[side]) or "(not set)" for side in ("before", "after"))
+    """Return one change of a release, as ``workdir: /srv/42 -> /srv/43``.
+
+    Secrets are masked as in the plan of ``cyme apply``, because pipelines log this text.
+    """
+    from cyme.client.fleet.values import without_secrets  # noqa: PLC0415 - slow to import
+
+    parameter, _, key = change["parameter"].partition(".")
+    before, after = (
+        text_of(without_secrets(parameter, {key: value})[key]) if text_of(value) else "(not set)"
+        for value in (change["before"], change["after"])
+    )
     return f"{change['parameter']}: {before} -> {after}"
 
 

@@ -64,25 +64,10 @@ def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> 
     begins = "would begin" if members.get("dry_run") else "begins"
     session.say(f"Release {release['number']} of {app} {begins}{undoes}.")
     for change in release["changes"]:
-        session.say(f"~ {kinds.change_text(_without_secrets(change))}")
+        session.say(f"~ {kinds.change_text(change)}")
     if release["way_back"] and not undoes:
         session.say(release["way_back"])
     return release
-
-
-def _without_secrets(change: Row) -> Row:
-    """Mask a change as the plan of ``cyme apply`` does, because pipelines log this output."""
-    from cyme.client.fleet.values import without_secrets  # noqa: PLC0415 - slow to import
-
-    parameter, _, key = change["parameter"].partition(".")
-    return {
-        **change,
-        **{
-            side: without_secrets(parameter, {key: change[side]})[key]
-            for side in ("before", "after")
-            if change[side] is not None
-        },
-    }
 
 
 def is_taken_back(release: Row) -> bool:

@@ -370,7 +370,9 @@ def test_a_release_prints_no_secret_of_the_environment(cli, monkeypatch):
     assert "~ env.DATABASE_URL: (not set) -> postgres://u:********@db/shop" in begun
     assert "~ env.API_KEY: (not set) -> ********" in begun
     assert "~ env.MODE: (not set) -> fast" in begun
-    assert "s3cret" not in begun + cli("rollback shop").err
+    listed = cli("get releases -o wide").out
+    assert "env.MODE" in listed
+    assert "s3cret" not in begun + listed + cli("rollback shop").err
 
 
 @pytest.mark.usefixtures("workers")
