@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 from cyme.api.operations import ApiRequest, Resource, operation
@@ -17,6 +17,11 @@ class ConsumersResource(Resource):
     @operation("List the queues that an instance consumes from", f"GET {_ALL}")
     def list_consumers(self, req: ApiRequest, app: str, name: str) -> Sequence[str]:
         return self._service.consumers.of(app, name)
+
+    @operation("List the queues of all instances", "GET /cluster/consumers")
+    def list_all_consumers(self, req: ApiRequest) -> Mapping[str, Sequence[str]]:
+        """List the queues by instance. An instance that names none has those of its application."""
+        return self._service.consumers.all()
 
     @operation("Show a queue that an instance consumes from", f"GET {_ALL}/{{queue}}")
     def show_consumer(self, req: ApiRequest, app: str, name: str, queue: str) -> QueueReply:

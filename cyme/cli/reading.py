@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
@@ -57,13 +58,12 @@ class Wanted:
     with_vitals: bool = False  # queues come with depths and rates, branches with their load
 
     def fits(self, row: Row) -> bool:
-        """Return whether an app, instance or branch matches the filter, ignoring ``names``."""
+        """Return whether an app, instance or branch fits, ignoring ``names`` and ``queue``."""
         own = row.get("labels") or {}
         return (
             all(own.get(name) == value for name, value in self.labels.items())
             and (self.state is None or self.state.lower() == str(row.get("state")).lower())
             and self.branch in {None, row.get("branch")}
-            and (self.queue is None or self.queue in (row.get("queues") or ()))
         )
 
 
@@ -90,7 +90,19 @@ def instances_app(session: Session, wanted: Wanted) -> str | None:
 
 def _instances(session: Session, wanted: Wanted) -> list[Row]:
     app = instances_app(session, wanted)
-    return _things_in(session, wanted.names, *_of_app(app), "instances")
+    rows = _things_in(session, wanted.names, *_of_app(app), "instances")
+    if wanted.queue is None:
+        return rows
+    return [row for row, queues in _with_queues(session, rows) if wanted.queue in queues]
+
+
+def _with_queues(session: Session, instances: Sequence[Row]) -> list[tuple[Row, Sequence[str]]]:
+    """Pair each instance with its queues, or with those of its application if it names none."""
+    consumed: Mapping[str, Sequence[str]] = {}
+    if any(row["celery_app"] and not row["queues"] for row in instances):
+        with suppress(NotFound):  # an earlier Cyme reports only the named queues
+            consumed = session.get("cluster", "consumers")
+    return [(row, row["queues"] or consumed.get(row["name"], ())) for row in instances]
 
 
 def _branches(session: Session, wanted: Wanted) -> list[Row]:
@@ -202,11 +214,12 @@ def _limits(session: Session, wanted: Wanted) -> list[Row]:
 
 
 def _consumers(session: Session, wanted: Wanted) -> list[Row]:
+    instances = rows_of(session, kinds.INSTANCES, replace(wanted, queue=None))
     return [
         {**{key: row.get(key) for key in ("app", "branch", "state", "labels")},
          "instance": row["name"], "queue": queue}
-        for row in rows_of(session, kinds.INSTANCES, wanted)
-        for queue in row.get("queues") or ()
+        for row, queues in _with_queues(session, instances)
+        for queue in queues
         if wanted.queue in {None, queue}
     ]  # fmt: skip
 

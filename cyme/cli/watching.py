@@ -82,7 +82,7 @@ def _as_they_change(
     session: Session, kind: ResourceKind, wanted: Wanted, rows: _Rows
 ) -> Iterator[_Rows]:
     """Yield all rows whenever some may have changed. The limit applies to every poll."""
-    if kind in _STREAMED:
+    if kind in _STREAMED and wanted.queue is None:  # its rows lack the queues of applications
         try:
             yield from _streamed(session, kind, wanted, rows)
         except (NotFound, NotSupported, InvalidRequest, BadReply):

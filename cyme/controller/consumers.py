@@ -18,6 +18,14 @@ class Consumers(UseCases):
         """Return the queues that an instance consumes from, without the direct one, sorted."""
         return list(self._find.instance(instance, app).queues)
 
+    def all(self) -> dict[str, list[str]]:
+        """Return the queues of each instance, or those of its application if it names none."""
+        self._controller.applications.learn_unknown()
+        return {
+            each.name: sorted(each.queues or self._find.queues_consumed(each))
+            for each in self._records.instances()
+        }
+
     def add(
         self, app: str | None, instance: str, queue: str, *, caller: Caller, timeout_s: float
     ) -> bool:
@@ -99,6 +107,11 @@ class Consumers(UseCases):
                 )
             if queue not in record.queues:
                 hint = f"The instance {instance!r} does not consume from it."
+                if queue in self._find.queues_consumed(record):
+                    hint = (
+                        f"The instance {instance!r} names no queues, so it consumes from those of "
+                        "its application. Set its queues instead."
+                    )
                 raise NotFound.of("consumer", queue, hint)
             after = self._writes.without_queue(record, queue)
             self._writes.commit([after], deadline)

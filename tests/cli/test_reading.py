@@ -362,3 +362,17 @@ def test_a_worker_that_starts_is_well_the_first_time_and_not_for_long(
 ):
     put_in_state(branch, "w3", state, restarts=restarts, since=branch.clock.wall() - ago_s)
     cli("status", code=code)
+
+
+@pytest.mark.usefixtures("url")
+def test_a_worker_without_queues_is_found_by_those_of_its_application(cli, branch):
+    application = Application(consumed=("celery",))
+    branch.records.said = lambda told: application if told.celery_app else None
+    branch.closed.simulate_put("/news/", json={"celery_app": "news"}, headers=ADMIN)
+    cli("create instance n1 -a news")
+    assert cli("get instances --queue celery -o name").lines == ["instance/n1"]
+    assert cli("get instances -a news --queue orders -o name").lines == []
+    for options in ("-a news", "--queue celery"):
+        (line,) = cli(f"get consumers {options} --no-headers").lines
+        assert line.split()[:3] == ["n1", "celery", "news"]
+    assert "Set its queues" in cli("delete consumer n1 celery", code=Exit.NOT_FOUND).err
