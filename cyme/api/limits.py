@@ -19,9 +19,12 @@ from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, l
 
 #: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0
+#: The same for all apps together.
+USAGES_S: Final = 2 * USAGE_S
 
 _Count = Annotated[int, Meta(ge=1, le=AT_ONCE_MAX, description=f"a number from 1 to {AT_ONCE_MAX}")]
 _Rate = Annotated[str, Meta(max_length=64, description="starts in a period, like 100/m or 5/10s")]
+_Wait = Annotated[float, Meta(gt=0, le=USAGES_S, description=f"at most {USAGES_S:g} seconds")]
 _Argument = Annotated[str, Meta(max_length=TASK_CHARS_MAX, description="the name of an argument")]
 
 
@@ -38,9 +41,10 @@ class SharedLimitParameters(Struct, kw_only=True):
 
 
 class LimitListParameters(Struct, kw_only=True):
-    """Whether the brokers are asked for the figures."""
+    """Whether the brokers are asked for the figures, and how long the branch waits for them."""
 
     usage: Flag = True
+    timeout: _Wait = USAGES_S
 
 
 class LimitReply(Struct, frozen=True, kw_only=True):
@@ -83,7 +87,7 @@ class LimitsResource(Resource):
             found[app] = self._with_usage(app)
 
         if req.given["usage"]:
-            for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=2 * USAGE_S)
+            for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=req.given["timeout"])
         return [each for app in apps for each in found[app]]
 
     @operation("Show a limit", "GET /{app}/limits/{name}")

@@ -15,7 +15,7 @@ from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
 from cyme.cli.text.tables import Row
 from cyme.client.calls import value_of
-from cyme.client.errors import ClientError, NotFound, NotSupported
+from cyme.client.errors import ClientError, InvalidRequest, NotFound, NotSupported
 from cyme.client.messages import path_of
 
 if TYPE_CHECKING:
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 LATE_S = 60.0
 #: Figures of a queue that are older than this many seconds are shown with their age.
 _FRESH_S = 2.0
+#: An overview waits this many seconds for the figures of limits.
+_LIMITS_S = 1.5
 
 #: The figures of a queue that the cluster does not watch.
 _UNWATCHED: Row = {"trouble": "it is not watched; ask for it by name with 'cyme get queue'"}
@@ -152,7 +154,7 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
         # Applications also consume from queues that are not declared in Cyme.
         theirs = [row for (of, _), row in known.items() if of and session.app in {None, of}]
         rows = sorted([*rows, *theirs], key=lambda row: (str(row["app"]), str(row["name"])))
-    limits = limits_of(session, session.app) if rows else []
+    limits = limits_at_hand(session) if rows else []
     return [{**row, "limited": limited(limits, row["app"], row["name"])} for row in rows]
 
 
@@ -164,6 +166,15 @@ def limits_of(session: Session, app: str | None = None) -> list[Row]:
         )
     except (NotFound, NotSupported):  # an earlier Cyme has no limits
         return []
+    return found
+
+
+def limits_at_hand(session: Session) -> list[Row]:
+    """Return the limits of all apps, without the figures of brokers that do not answer soon."""
+    try:
+        found: list[Row] = session.get("cluster", "limits", timeout=_LIMITS_S)
+    except (InvalidRequest, NotFound, NotSupported):  # an earlier Cyme
+        return limits_of(session)
     return found
 
 

@@ -2,11 +2,14 @@
 
 import io
 import json
+import time
 
+import gevent
 import pytest
 
 from cyme.cli.exits import Exit
 from cyme.models.limits import LimitUsage
+from cyme.monitoring.vitals import QueueVitals
 
 pytestmark = pytest.mark.usefixtures("url")
 
@@ -117,3 +120,24 @@ def test_an_app_is_deleted_even_if_its_broker_gives_no_figures(cli):
     assert "may wait for a limit" in cli("delete app shop").err
     cli("create app shop")
     assert cli("delete app shop").err == "The app shop is deleted.\n"
+
+
+@pytest.mark.usefixtures("seven_wait")
+def test_top_counts_the_tasks_that_wait_for_a_limit(cli, branch):
+    branch.watching.told = (QueueVitals(app="shop", name="orders", broker="redis://b", depth=0),)
+    lines = [line.split() for line in cli("top").lines]
+    titles, row = (next(each for each in lines if each[:1] == [it]) for it in ("QUEUE", "orders"))
+    assert row[titles.index("LIMITED")] == "7"
+
+
+@pytest.mark.usefixtures("seven_wait")
+@pytest.mark.parametrize("command", ["status", "get queues", "get queues -a shop"])
+def test_an_overview_does_not_wait_long_for_the_figures_of_limits(
+    cli, branch, monkeypatch, command
+):
+    monkeypatch.setattr("cyme.cli.reading._LIMITS_S", 0.05, raising=False)
+    monkeypatch.setattr("cyme.controller.diagnoses.TIMEOUT_S", 0.05)
+    branch.service.limits.usage = lambda *_, timeout_s: gevent.sleep(timeout_s) or []
+    began = time.monotonic()
+    cli(command, code=None)
+    assert time.monotonic() - began < 4

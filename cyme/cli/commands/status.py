@@ -14,7 +14,7 @@ from cyme.cli.commands.why import finding_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
 from cyme.cli.printing import print_told, table
-from cyme.cli.reading import Wanted, limited, limits_of, rows_of, vitals
+from cyme.cli.reading import Wanted, limited, limits_at_hand, rows_of, vitals
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, state_paint
@@ -72,7 +72,7 @@ def _cluster(session: Session) -> dict[str, Any]:
         unheard = told.get("missing", [])
     for_limits = None
     with suppress(ClientError):
-        for_limits = limited(limits_of(session))
+        for_limits = limited(limits_at_hand(session))
     findings: Sequence[Row] = diagnosis.get("findings", [])
     lost = [row for row in branches if row.get("state") not in _WELL_BRANCHES]
     here: Row = next((row for row in branches if row["id"] == cluster.get("branch")), {})

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli.kinds import column, number, sorted_by, state
-from cyme.cli.reading import queues_in
+from cyme.cli.reading import limited, limits_at_hand, queues_in
 from cyme.cli.text import figures
 from cyme.cli.text.clean import cut, one_line
 from cyme.cli.text.paint import Paint, painted
@@ -53,12 +53,15 @@ def poll(session: Session) -> Snapshot:
     except NotFound:
         vitals = {}
     used, loads = vitals.get("instances", {}), vitals.get("branches", {})
+    queues = [row for row in queues_in(vitals) if not app or row.get("app") == app]
+    if queues and (limits := limits_at_hand(session)):
+        queues = [{**row, "limited": limited(limits, row["app"], row["name"])} for row in queues]
     return Snapshot(
         cluster=str(cluster.get("name")),
         branch=str(cluster.get("branch")),
         branches=[{**row, **loads.get(row["id"], {})} for row in branches],
         instances=[{**row, **used.get(row["name"], {})} for row in instances],
-        queues=[row for row in queues_in(vitals) if not app or row.get("app") == app],
+        queues=queues,
         tasks=vitals.get("tasks", {}),
         alerts=vitals.get("alerts", []),
         at=time.time(),
@@ -99,6 +102,10 @@ def _slots(row: Row) -> str:
     return "" if row.get("slots") is None else f"{'?' if busy is None else busy}/{row['slots']}"
 
 
+def _backlog(queue: Row) -> int:
+    return int(queue.get("waiting") or 0) + int(queue.get("limited") or 0)
+
+
 _BRANCHES = (
     column("id", "BRANCH", flexible=True),
     state(),
@@ -126,6 +133,7 @@ _QUEUES = (
     column("name", "QUEUE", flexible=True),
     column("app", flexible=True),
     number("waiting"),
+    number("limited"),
     number("consumers", "CONS"),
     number("oldest_s", "OLDEST", figures.age),
     number("in_rate", "IN/S", figures.rate),
@@ -141,9 +149,10 @@ def view_lines(
     page = _Page(width, colour)
     lines = page.head(shown, view)
     branches = sorted(shown.branches, key=lambda row: str(row.get("id")))
-    queues = sorted(shown.queues, key=lambda row: -(row.get("waiting") or 0))
+    queues = sorted(shown.queues, key=lambda row: -_backlog(row))
     rows_max = None if height is None else max(_SECTION_ROWS_MIN, height // _SECTION_PART)
-    of_queues = _QUEUES if any(row.get("trouble") for row in queues) else _QUEUES[:-1]
+    unused = {name for name in ("limited", "trouble") if not any(row.get(name) for row in queues)}
+    of_queues = [each for each in _QUEUES if each.title.lower() not in unused]
     upper = page.section(_BRANCHES, branches, rows_max) + page.section(of_queues, queues, rows_max)
     left = None if height is None else max(2, height - len(lines) - len(upper) - 3)
     _, member, descending = SORTS[view.sort]
