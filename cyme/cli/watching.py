@@ -28,6 +28,9 @@ POLL_S = 2.0
 #: The kinds whose rows the stream carries. Other data, such as queue depths, is polled.
 _STREAMED = frozenset({kinds.INSTANCES, kinds.APPS, kinds.BRANCHES})
 
+#: The kinds whose rows are processes, of which several can have one name.
+_PROCESSES = frozenset({kinds.EARLIER_WORKERS, kinds.ADOPTIONS})
+
 #: How many past events are shown before new ones.
 EVENTS_FIRST = 10
 
@@ -122,7 +125,9 @@ def _streamed(session: Session, kind: ResourceKind, wanted: Wanted, rows: _Rows)
 
 
 def by_name(kind: ResourceKind, rows: Iterable[Row]) -> _Rows:
-    names = (kind.key,) if kind in _STREAMED else ("app", "instance", "kind", kind.key)
+    names = [kind.key] if kind in _STREAMED else ["app", "instance", "kind", kind.key]
+    if kind in _PROCESSES:
+        names += ["branch", "pid"]
     return {tuple(row.get(name) for name in names): row for row in rows}
 
 

@@ -54,6 +54,8 @@ DEEP = {"kind": "queue-deep", "subject": "orders", "app": "shop"}
         (kinds.ALERTS, [DEEP, {**DEEP, "kind": "queue-unconsumed"}], [DEEP],
          [{**DEEP, "kind": "queue-unconsumed", "state": "gone"}]),
         (kinds.TASKS, [{"uuid": "older"}], [{"uuid": "newer"}], [{"uuid": "newer"}]),
+        (kinds.EARLIER_WORKERS, [{"instance": "w1", "pid": pid} for pid in (7, 8)],
+         [{"instance": "w1", "pid": 8}], [{"instance": "w1", "pid": 7, "state": "gone"}]),
     ],
 )  # fmt: skip
 def test_tells_what_matters_of_what_changed(kind, before, after, told):
