@@ -26,7 +26,7 @@ class KnownBranchReply(Figures, frozen=True, kw_only=True):
     url: str | None
     boot: int
     incarnation: int
-    since: datetime
+    since: datetime | None  # not known without a running branch
     heard_s: float
     accused_by: str | None
     instances: int
@@ -84,6 +84,7 @@ def branch_reply(branch: BranchInfo, instances: int, vitals: BranchVitals | None
     return reply(
         BranchReply,
         branch,
+        since=branch.since or None,
         sup_interval=branch.sup_interval_s,
         labels=dict(branch.labels),
         capacity=branch.instances_max,
@@ -150,7 +151,13 @@ class BranchesResource(Resource):
         view = self._service.branches.view()
         count = self._service.branches.count_owned
         members = [
-            reply(MemberReply, each, instances=count(each.id), epochs=view.epochs.get(each.id, 0))
+            reply(
+                MemberReply,
+                each,
+                since=each.since or None,
+                instances=count(each.id),
+                epochs=view.epochs.get(each.id, 0),
+            )
             for each in view.branches
         ]
         return reply(ClusterReply, view, branches=members)

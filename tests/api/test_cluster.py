@@ -55,7 +55,7 @@ def test_a_branch_tells_all_about_itself(branch, here):
     reply = branch.client.get("/branches/branch1/")
     assert "age" not in reply.headers
     is_known = {"id": "branch1", "state": "alive", "port": 8000, "sup_interval": 60.0, "numc": 2}
-    has_vitals = {"instances": 1, "load": 1.5, "hub_lag_s": 0.25, "since": "1970-01-01T00:00:00Z"}
+    has_vitals = {"instances": 1, "load": 1.5, "hub_lag_s": 0.25, "since": None}
     assert (is_known | has_vitals).items() <= reply.json.items()
     assert branch.client.get("/branches/none").status_code == 404
 

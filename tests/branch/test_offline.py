@@ -217,3 +217,9 @@ def test_an_answer_that_takes_too_long_is_given_up():
         Client(transport=way, timeout_s=0.1).all()
     with pytest.raises(Timeout):
         way.open(Request("GET", "/"), Deadline(0.1))
+
+
+def test_a_directory_does_not_know_since_when_its_branch_has_its_state(directory):
+    with open_directory(directory) as client:
+        assert client.branch("b1").since is None
+        assert [each.since for each in client.cluster().branches] == [None]
