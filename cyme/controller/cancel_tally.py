@@ -64,7 +64,7 @@ def _why_not_ended(
     if holdings is not None and not holdings.is_current:
         return "The worker sends TERM, but it cannot confirm that a task has ended."
     if outcome is None:
-        return f"The worker does not answer; a solo worker never does during a task. {_WAY_OUT}"
+        return f"The worker does not answer. It may be stopping, or blocked by a task. {_WAY_OUT}"
     if not outcome.ending.isdisjoint(matches):
         return f"The task kept running after it was interrupted. {_WAY_OUT}"
     return (

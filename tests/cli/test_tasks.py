@@ -64,7 +64,8 @@ def test_cancels_tasks(cli, branch, failed):
     assert "but not both" in cli("cancel c --name x", code=2).err
     assert "Leave it out" in cli("cancel c --dry-run", code=2).err
     assert json.loads(cli("cancel --all -o json").out)["count"] == 1
-    assert "Not ended: 1 task on w1@branch1" in cli("cancel --all --terminate", code=8).err
+    warning = cli("cancel --all --terminate", code=8).err
+    assert "Not ended: 1 task on w1@branch1. The worker does not answer. It may be stop" in warning
     assert "No waiting task was found" in cli("cancel unknown").err
     assert "has already ended" in cli("cancel a elsewhere --terminate", code=8).err
 

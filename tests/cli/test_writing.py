@@ -210,7 +210,7 @@ def test_moves_drains_and_spreads(cli, branch):
     cli("set instance w1 pinned=true")
     ran = cli("drain branch1", code=1)
     assert "'cyme move INSTANCE BRANCH' moves a pinned instance" in ran.err
-    assert "accepts no more instances, and its instances are moving" in ran.err
+    assert "accepts no more instances.\n" in ran.err
     assert "w1" in ran.out
     cli("undrain branch1")
 

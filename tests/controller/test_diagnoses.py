@@ -322,3 +322,11 @@ def _leads(town, name):
     service = town[name].service
     broker = service.find.broker_of(town[name].records.app("shop"))
     return service.telemetry.collecting.leader(broker) == name
+
+
+def test_an_instance_that_has_just_moved_is_not_called_unreachable(town):
+    del town["b1"].members.statuses["w1"]
+    for house in town:
+        house.watching.depths = {}
+    (found,) = town["b1"].service.diagnoses.why().findings
+    assert found.reason == "w1 has not been reported by its branch yet."

@@ -66,7 +66,9 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
         int(found["instances"]),
     )
     moves = session.post("branches", branch, "drain")
-    session.say(f"The branch {branch} accepts no more instances, and its instances are moving.")
+    moving = sum(bool(each.get("target")) for each in moves)
+    begun = f" Cyme is moving {counted(moving, 'instance')}." if moving else ""
+    session.say(f"The branch {branch} accepts no more instances.{begun}")
     code = show_moves(session, moves)
     if session.given.wait and code:
         session.say("The command does not wait, because the branch cannot become empty.")

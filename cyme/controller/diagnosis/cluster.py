@@ -57,6 +57,7 @@ class ClusterFactFinder(UseCases):
             reason=status.reason,
             state_s=max(0.0, now - status.since) if status.since else 0.0,
             lost_branch=instance.owner if self._owners.is_absent(instance.owner) else "",
+            is_reported=status.state is not InstanceState.UNKNOWN or bool(status.since),
             heard_s=fresh.age_s or 0.0,
             changed_s=max(0.0, now - instance.updated_at),
         )

@@ -73,6 +73,9 @@ def instance_down(worker: WorkerFacts) -> Finding:
     advice = ""
     if worker.state is InstanceState.DISABLED:
         advice = "Fix the cause before you start it again."
+    if not worker.is_reported:
+        how = "has not been reported by its branch yet"
+        advice = "This is normal just after an instance is created or moved. Ask again in a moment."
     if worker.lost_branch:
         how = f"is on the branch {worker.lost_branch}, which has failed"
         remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)

@@ -85,6 +85,7 @@ class WorkerFacts:
     state: InstanceState = InstanceState.RUNNING
     reason: str = ""
     state_s: float = 0.0
+    is_reported: bool = True  # whether its branch has reported a state since it got the instance
     lost_branch: str = ""
     heard_s: float = 0.0
     changed_s: float = 3600.0
