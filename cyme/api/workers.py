@@ -307,11 +307,18 @@ def _restored_text(
     parameter: str, text: str | None, known: str | None, name: str = ""
 ) -> str | None:
     """Return a text, with masked parts restored from the ``known`` text."""
-    if text is None or (text != MASK and (MASK not in text or "://" not in text)):
+    if text is None or not _has_mask(text):
         return text
     if known is not None and text in {MASK, masked(known), masked_in(known)}:
         return known
     raise _masked(parameter, name)
+
+
+def _has_mask(text: str) -> bool:
+    """Return whether a text has a mask in a place where replies have one, such as ``?key=``."""
+    if MASK not in text:
+        return False
+    return text == MASK or "://" in text or MASK in masked_in(text.replace(MASK, "x"))
 
 
 def _masked(parameter: str, name: str = "") -> InvalidRequest:

@@ -110,6 +110,18 @@ def test_masks_can_be_sent_back_without_a_token(branch, client):
     assert branch.service.find.instance("w2").spec.broker.url == SECRETS["broker"]
 
 
+def test_a_mask_outside_a_url_is_never_stored(branch, client):
+    setting = "task_default_queue=jobs?key=hush"
+    assert client.put("/shop/", json={"extra_config": setting}, headers=ADMIN).status_code == 200
+    shown = client.get("/shop/").json["extra_config"]
+    assert client.put("/shop/", json={"extra_config": shown}).status_code == 200
+    assert (
+        client.put("/shop/", json={"extra_config": f"{shown} task_acks_late=true"}).status_code
+        == 400
+    )
+    assert branch.service.find.app("shop").spec.extra_config == setting
+
+
 @pytest.mark.parametrize("other", [{"hostname": "elsewhere"}, {"port": 1}, {"userid": "me"}])
 def test_a_password_does_not_follow_its_mask_to_another_place(client, other):
     fields = client.get("/shop/").json["broker"] | {"url": None} | other
