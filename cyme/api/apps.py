@@ -9,7 +9,7 @@ from functools import partial
 import msgspec
 
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
-from cyme.api.inputs import DeletionParameters, ListParameters, WorkerParameters
+from cyme.api.inputs import DeletionParameters, WorkerListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
 from cyme.api.replies import Ok, in_turns, reply
@@ -64,7 +64,7 @@ class ApplicationReply(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class AppsResource(Resource):
-    @operation("List the apps", "GET /", takes=ListParameters)
+    @operation("List the apps", "GET /", takes=WorkerListParameters)
     def list_apps(self, req: ApiRequest) -> Sequence[str | AppReply]:
         if not req.given["details"]:
             return self._service.apps.names()
@@ -118,7 +118,7 @@ class AppsResource(Resource):
 
     def _shown(self, req: ApiRequest, app: App) -> AppReply:
         names = self._service.instances.names(app.name)
-        return app_reply(app, names, req.caller.clearance, broker=self._service.find.broker_of(app))
+        return app_reply(app, names, req.clearance, broker=self._service.find.broker_of(app))
 
     def _tagged(self, req: ApiRequest, app: App) -> AppReply:
         shown = self._shown(req, app)

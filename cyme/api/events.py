@@ -65,6 +65,8 @@ class EventParameters(msgspec.Struct, kw_only=True):
     follow: Flag = True
     tasks: Flag = False
     rows: Flag = False
+    masked: Flag = False
+    vitals: Flag = True
 
 
 class EventsResource(Resource):
@@ -119,7 +121,8 @@ class EventsResource(Resource):
                 wanted=replace(wanted, since=None),
                 tasks=req.given["tasks"],
                 rows=req.given["rows"],
-                clearance=req.caller.clearance,
+                vitals=req.given["vitals"],
+                clearance=req.clearance,
                 position=position,
                 known=known,
                 may_listen=still_welcome(req),

@@ -146,6 +146,12 @@ class ListParameters(Struct, kw_only=True):
     details: Flag = False
 
 
+class WorkerListParameters(ListParameters, kw_only=True):
+    """With ``masked``, every caller gets the secrets masked, as a viewer does."""
+
+    masked: Flag = False
+
+
 class DryRunParameters(Struct, kw_only=True):
     """With ``dry_run``, the reply shows what would happen, and nothing changes."""
 

@@ -15,9 +15,9 @@ from cyme.api.inputs import (
     Concurrency,
     Delay,
     DeletionParameters,
-    ListParameters,
     Name,
     Until,
+    WorkerListParameters,
     moment_ahead,
 )
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, operation
@@ -99,7 +99,7 @@ class InstancesResource(Resource):
         "List the instances of an app, or of all apps",
         "GET /{app}/instances",
         "GET /instances",
-        takes=ListParameters,
+        takes=WorkerListParameters,
     )
     def list_instances(
         self, req: ApiRequest, app: str | None = None
@@ -306,7 +306,7 @@ class InstancesResource(Resource):
     def _shown(self, req: ApiRequest, instance: Instance, status: FreshStatus) -> InstanceReply:
         spec = self._service.find.effective(instance)
         mark = self._service.scaling.mark(instance)
-        return instance_reply(instance, spec, status, mark, req.caller.clearance)
+        return instance_reply(instance, spec, status, mark, req.clearance)
 
 
 def _idempotency_key(req: ApiRequest) -> str | None:

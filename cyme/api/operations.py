@@ -36,7 +36,7 @@ from cyme.api.replies import created, encode, path_of
 from cyme.controller.controller import Controller
 from cyme.controller.results import Written
 from cyme.lazy_dataclasses import dataclass
-from cyme.models.access import Caller, Role, require
+from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record
 
 #: The path segment that makes a write asynchronous, and its notation in a route.
@@ -93,6 +93,7 @@ class ApiRequest(falcon.Request):
 
     def __init__(self, env: dict[str, Any], options: falcon.RequestOptions | None = None) -> None:
         super().__init__(env, options)
+        self.given = {}
         path = str(env.get("RAW_URI", "")).partition("?")[0]
         if "%2f" in path.lower():  # ``PATH_INFO`` does not distinguish it from a slash
             marked = re.sub("(?i)%2f", "%00", path.removesuffix("/"))
@@ -102,6 +103,11 @@ class ApiRequest(falcon.Request):
     def call(self) -> CallContext:
         """The caller and the timeout, as keyword arguments for a use case."""
         return CallContext(caller=self.caller, timeout_s=CALL_TIMEOUT_S)
+
+    @property
+    def clearance(self) -> Clearance:
+        """Which secrets the reply may contain: the caller's, or none with ``masked``."""
+        return Clearance.NONE if self.given.get("masked") else self.caller.clearance
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -185,7 +191,7 @@ def operation(
             if body is not None:
                 resp.data = encode(body)
                 if not is_public:
-                    compress(req, resp, req.caller)
+                    compress(req, resp, req.clearance)
 
         respond.operation = Operation(  # type: ignore[attr-defined] # read by routes_of
             summary=summary,

@@ -17,7 +17,7 @@ from cyme.api.replies import Ok, in_turns, path_of, reply
 from cyme.api.task_actions import TaskSentReply
 from cyme.controller.beat_schedules import READ_S
 from cyme.controller.schedule_runs import PastRun
-from cyme.models.access import Role
+from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
@@ -32,10 +32,11 @@ _STORED = {"every": "every_s", "expires": "expires_s"}
 
 
 class ScheduleListParameters(Struct, kw_only=True):
-    """The schedules to list, and whether to include their runs."""
+    """The schedules to list, and whether to include their runs. ``masked`` omits arguments."""
 
     names: ScheduleNames | None = None
     runs: Flag = True
+    masked: Flag = False
 
 
 class NextRunReply(Struct, frozen=True):
@@ -217,7 +218,7 @@ class SchedulesResource(Resource):
         self, req: ApiRequest, schedule: Schedule, last: Iterable[PastRun], next_runs: int = 5
     ) -> ScheduleReply:
         args, kwargs = json.loads(schedule.arguments)
-        is_shown = req.caller.role >= Role.OPERATOR
+        is_shown = req.clearance is not Clearance.NONE
         return reply(
             ScheduleReply,
             schedule,

@@ -228,10 +228,22 @@ def test_rows_hold_no_password_for_those_who_may_not_write(branch, served, monke
     with (
         served.follow("/events/?rows=1", AS_VIEWER) as viewer,
         served.follow("/events/?rows=1", AS_OPERATOR) as operator,
+        served.follow("/events/?rows=1&masked=1", AS_OPERATOR) as page,
     ):
         branch.client.put("/shop/instances/w1/")
-        for follower, password in ((viewer, "********"), (operator, "guest")):
+        for follower, password in ((viewer, "********"), (operator, "guest"), (page, "********")):
             assert follower.rows("instance")["instance"]["broker"]["password"] == password
+
+
+def test_a_client_that_declines_the_vitals_gets_ticks(served, monkeypatch):
+    monkeypatch.setattr(rows, "ROWS_S", 0.05)
+    monkeypatch.setattr(rows, "VITALS_S", 0.1)
+    with (
+        served.follow("/events/?rows=1&vitals=0") as page,
+        served.follow("/events/?rows=1") as other,
+    ):
+        for follower, name in ((page, "tick"), (other, "vitals")):
+            assert {follower.frame().event for _ in range(4)} - {"hello"} == {name}
 
 
 @pytest.fixture

@@ -184,3 +184,21 @@ def overflow_px(page):
         "Math.max(...[document.documentElement, document.querySelector('#main')].map("
         " (part) => part ? part.scrollWidth - part.clientWidth : 0))"
     )
+
+
+def transferred(page):
+    """Empty the cache; return the bytes on the wire by request, which grow as the page loads."""
+    network, sizes = page.context.new_cdp_session(page), {}
+
+    def note(request, size):
+        sizes[request["requestId"]] = size
+
+    network.on("Network.responseReceived", lambda e: note(e, e["response"]["encodedDataLength"]))
+    network.on(
+        "Network.dataReceived",
+        lambda e: note(e, sizes.get(e["requestId"], 0) + e["encodedDataLength"]),
+    )
+    network.on("Network.loadingFinished", lambda e: note(e, e["encodedDataLength"]))
+    network.send("Network.enable")
+    network.send("Network.clearBrowserCache")
+    return sizes

@@ -343,7 +343,7 @@ def test_a_thousand_instances_are_there_within_a_second(workshop, open_page):
     real = workshop.instance("fleet", "f0003")
     fleet = [{**real, "name": f"f{number:04}"} for number in range(FLEET)]
     page = open_page(workshop, "/admin/about", alone=True)
-    page.route("**/instances/?details=1", lambda route: route.fulfill(json=fleet))
+    page.route("**/instances/?details=1&*", lambda route: route.fulfill(json=fleet))
     page.add_init_script(_NOTE_PAINT)
     busy = Busy(page)
     page.goto("/admin/instances?app=fleet")

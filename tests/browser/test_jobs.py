@@ -17,7 +17,7 @@ from playwright.sync_api import expect
 from cyme.monitoring.vitals import QueueVitals
 from tests.alert_targets import alert_target
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, told
-from tests.browser.chromium import barriers, overflow_px
+from tests.browser.chromium import barriers, overflow_px, transferred
 from tests.browser.conftest import wait_live
 from tests.monitoring.history.tasks import task, writer
 from tests.system.clusters import know_each_other, together
@@ -464,19 +464,7 @@ def test_the_overview_with_a_finding_has_at_most_100_kb_on_the_wire(shop, branch
     page = open_page(branch, "/admin/about", alone=True)
     log_in(page, branch, "admin")  # who gets the largest replies
     page.goto("/ping/")
-    network, sizes = page.context.new_cdp_session(page), {}
-
-    def note(request, size):
-        sizes[request["requestId"]] = size
-
-    network.on("Network.responseReceived", lambda e: note(e, e["response"]["encodedDataLength"]))
-    network.on(
-        "Network.dataReceived",
-        lambda e: note(e, sizes.get(e["requestId"], 0) + e["encodedDataLength"]),
-    )
-    network.on("Network.loadingFinished", lambda e: note(e, e["encodedDataLength"]))
-    network.send("Network.enable")
-    network.send("Network.clearBrowserCache")
+    sizes = transferred(page)
     page.goto("/admin/")
     wait_live(page)
     expect(page.get_by_role("region", name="Needs attention")).to_contain_text(shop.worker)

@@ -4,7 +4,7 @@ from playwright.sync_api import expect
 
 from tests.browser.actions import GO, press
 
-INSTANCES = "**/instances/?details=1"
+INSTANCES = "**/instances/?details=1&*"
 
 TOLD = """() => live.instances.get("kept").max_concurrency === 7
     && !live.instances.get("gone") && Boolean(live.instances.get("fresh"))"""
@@ -41,7 +41,7 @@ def test_what_changes_before_the_stream_is_there_is_known_all_the_same(workshop,
         route.continue_()
 
     page = open_page(workshop, "/admin/apps")
-    page.route("**/events/?rows=1", open_late)
+    page.route("**/events/?rows=1&*", open_late)
     page.reload()
     expect(page.get_by_role("rowheader", name="early")).to_be_visible()
 
@@ -51,12 +51,12 @@ def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
     page.watch.allow("reply: GET .*/events/.*: 503")  # type: ignore[attr-defined]
     state = page.locator(".connection")
     page.clock.install()
-    page.route("**/events/?rows=1", lambda route: route.fulfill(status=503))
+    page.route("**/events/?rows=1&*", lambda route: route.fulfill(status=503))
     page.reload()
     expect(state).to_have_text("Every 5 s")
     held = []
     page.route("**/admin/session/", held.append)
-    page.unroute("**/events/?rows=1")
+    page.unroute("**/events/?rows=1&*")
     page.clock.run_for(15_000)
     expect(state).to_have_text("Live")
     for route in held:
@@ -68,12 +68,12 @@ def test_a_stream_that_is_back_is_not_taken_for_none(workshop, open_page):
 def test_trouble_with_a_list_is_told_and_goes_once_it_is_over(workshop, open_page):
     workshop.put("/calm/")
     page = open_page(workshop, "/admin/apps")
-    page.watch.allow("reply: GET .*details=1: 503")  # type: ignore[attr-defined]
-    page.route("**/?details=1", lambda route: route.fulfill(status=503))
+    page.watch.allow("reply: GET .*details=1.*: 503")  # type: ignore[attr-defined]
+    page.route("**/?details=1*", lambda route: route.fulfill(status=503))
     page.evaluate("fromPage('live').then((m) => m.live.reload())")
     trouble = page.locator(".failed")
     expect(trouble).to_contain_text("status 503")
-    page.unroute("**/?details=1")
+    page.unroute("**/?details=1*")
     press(page, "Try again")
     expect(trouble).to_have_count(0)
 

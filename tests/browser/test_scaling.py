@@ -6,7 +6,7 @@ from datetime import datetime
 import pytest
 from playwright.sync_api import expect
 
-from tests.browser.actions import WORKER_MS, dialog, press, told
+from tests.browser.actions import WORKER_MS, dialog, log_in, press, told
 from tests.browser.chromium import barriers
 from tests.waiting import eventually
 
@@ -79,3 +79,24 @@ def test_a_copy_runs_no_second_beat(workshop, open_page, app, of_app, own, copie
         return m.copyInstance({ api, live }, live.instances.get(name));
     }"""
     assert open_page(workshop, "/admin/about").evaluate(copy, app)["arguments"] == copied
+
+
+def test_a_copy_gets_the_secrets_of_its_model_and_never_their_masks(workshop, open_page):
+    options = "--include=state?key=of-the-app"
+    workshop.put("/keyed/", is_enabled=False, env={"KEY": "of-the-app"}, arguments=f"-B {options}")
+    workshop.put("/keyed/instances/keyed/", env={"KEY": "its-own"})
+    copy = """async () => {
+        const [{ api }, { live }, m] = await Promise.all(["api", "live", "scaling"].map(fromPage));
+        await live.ready;
+        return m.copyInstance({ api, live }, live.instances.get("keyed")).catch(String);
+    }"""
+    page = open_page(workshop, "/admin/about")
+    page.watch.allow("reply: PUT .*: 400")  # type: ignore[attr-defined]
+    assert "has a masked secret" in page.evaluate(copy)
+    log_in(page, workshop, "admin")
+    made = page.evaluate(copy)
+    assert (made["name"], made["env"], made["arguments"]) == (
+        "keyed-1",
+        {"KEY": "its-own"},
+        options,
+    )

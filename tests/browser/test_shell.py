@@ -68,7 +68,7 @@ def test_names_that_break_nowhere_stay_inside_the_window(workshop, open_page):
     # The rows of a long list are all equally high, so that nothing in them breaks.
     real = workshop.instance(app, name)
     many = [{**real, "name": f"{name}{number}"} for number in range(130)]
-    page.route("**/instances/?details=1", lambda route: route.fulfill(json=many))
+    page.route("**/instances/?details=1&*", lambda route: route.fulfill(json=many))
     page.goto("/admin/instances")
     expect(page.locator(".tally")).to_have_text("130 instances")
     cut["many"] = cut_px(page)
@@ -266,13 +266,13 @@ def test_the_page_lives_through_what_becomes_of_its_branch(start_branch, open_pa
     # What changed while the page heard nothing is there afterwards.
     branch.stop()
     expect(banner).to_contain_text("Branch branch1 does not answer")
-    page.route("**/events/?rows=1", lambda route: route.abort())
+    page.route("**/events/?rows=1&*", lambda route: route.abort())
     branch.start()
     branch.put("/came/")
     headers = {"Authorization": f"Bearer {branch.admin_token}"}
     assert branch.ask("DELETE", "/gone/", headers=headers).status == 200
     expect(page.get_by_role("rowheader", name="gone")).to_be_visible()
-    page.unroute("**/events/?rows=1")
+    page.unroute("**/events/?rows=1&*")
     expect(page.get_by_role("rowheader", name="came")).to_be_visible()
     expect(page.get_by_role("rowheader", name="gone")).to_have_count(0)
     expect(banner).to_be_hidden()

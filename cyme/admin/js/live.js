@@ -5,6 +5,8 @@
        store.subscribe(({ changed, gone }) => {})  -> unsubscribe; sets of keys
        store.put(row)   store.drop(key)            applies the result of a write at once
        store.key(row)   the name; of a queue or a schedule "app/name"; of a branch the id
+       secrets are masked and schedules have no arguments, so that the branch can compress the lists;
+       request the record itself before you edit or copy it
        a queue that its application declares itself is in no list: its row has is_own,
        and gets its other fields when a screen requests them
        the row of a branch also has heard_at: its last contact, by this machine's clock
@@ -39,7 +41,7 @@ const GATHER_MS = 200;
 const SPREAD_MS = 2_000;
 /** This many schedule names fit into a URL. */
 const SCHEDULES_ASKED_MAX = 50;
-/** Figures arrive every five seconds, so a stream that is silent for this long is dead. */
+/** A tick arrives every five seconds, so a stream that is silent for this long is dead. */
 const SILENT_MS_MAX = 20_000;
 const LISTEN_AGAIN_MS = 5_000;
 /** A hidden tab stops listening after this time, and catches up when it is shown. */
@@ -65,6 +67,7 @@ class Live {
   #retry = 0;
   #reloading = null;
   #reloadedAt = 0;
+  #loadingVitals = null;
   #again = 0;
   #unseen = 0;
   #watch = 0;
@@ -116,7 +119,7 @@ class Live {
   async askForRuns(keys) {
     const asked = keys.slice(0, SCHEDULES_ASKED_MAX);
     if (!asked.length) return 0;
-    const rows = await api.get("/cluster/schedules/", { query: { names: asked.join() } });
+    const rows = await api.get("/cluster/schedules/", { query: { names: asked.join(), masked: 1 } });
     const known = new Set(rows.map(this.schedules.key));
     for (const row of rows) this.schedules.put({ ...row, runs_at: Date.now() / 1000 });
     for (const key of asked) if (!known.has(key)) this.schedules.drop(key);
@@ -132,27 +135,39 @@ class Live {
     return this.#reloading;
   }
 
+  async #list(name, path, take) {
+    this[name].expect?.();
+    const before = this.failures[name];
+    try {
+      take(await api.get(path));
+      delete this.failures[name];
+    } catch (error) {
+      this.failures[name] = error;
+    }
+    if (before !== this.failures[name]) tellSoon(this[name]);
+  }
+
+  /** The reply is compressed, and a frame of the stream is not. On a slow network, requests do not pile up. */
+  #loadVitals() {
+    this.#loadingVitals ??= this.#list("vitals", "/cluster/vitals/", (vitals) => this.vitals.set(vitals)).finally(
+      () => {
+        this.#loadingVitals = null;
+      },
+    );
+    return this.#loadingVitals;
+  }
+
   async #load() {
-    const list = async (name, path, take) => {
-      this[name].expect?.();
-      const before = this.failures[name];
-      try {
-        take(await api.get(path));
-        delete this.failures[name];
-      } catch (error) {
-        this.failures[name] = error;
-      }
-      if (before !== this.failures[name]) tellSoon(this[name]);
-    };
+    const list = this.#list.bind(this);
     await Promise.all([
       list("branches", "/branches/?details=1", (rows) => this.branches.replace(rows.map(heardAt))),
-      list("apps", "/?details=1", (rows) => this.apps.replace(rows)),
-      list("instances", "/instances/?details=1", (rows) => this.instances.replace(rows)),
+      list("apps", "/?details=1&masked=1", (rows) => this.apps.replace(rows)),
+      list("instances", "/instances/?details=1&masked=1", (rows) => this.instances.replace(rows)),
       list("queues", "/queues/?details=1", (rows) => this.queues.replace([...rows, ...this.#ownQueuesBut(rows)])),
-      list("schedules", "/cluster/schedules/?runs=0", (rows) =>
+      list("schedules", "/cluster/schedules/?runs=0&masked=1", (rows) =>
         this.schedules.replace(rows.map((row) => this.#withRuns(row))),
       ),
-      list("vitals", "/cluster/vitals/", (vitals) => this.vitals.set(vitals)),
+      this.#loadVitals(),
       list("events", "/events/?follow=0&limit=20", (events) => this.events.add(events)),
     ]);
     this.#addOwnQueues();
@@ -192,11 +207,11 @@ class Live {
       "branch-gone": ({ name }) => this.branches.drop(name),
       queue: (row) => this.queues.put(row),
       "queue-gone": ({ app, name }) => this.queues.drop(`${app}/${name}`),
-      vitals: (vitals) => this.vitals.set(vitals),
+      tick: () => void this.#loadVitals(),
       dropped: () => this.#reloadSoon(),
     };
     this.#state = "waiting";
-    this.#source = new SharedStream("/events/?rows=1", listeners, (state) => this.#changed(state));
+    this.#source = new SharedStream("/events/?rows=1&masked=1&vitals=0", listeners, (state) => this.#changed(state));
   }
 
   #changed(state) {

@@ -64,10 +64,16 @@ export async function addWorker(context, queue, until = "") {
   return row;
 }
 
-export function copyInstance(context, model, until = "") {
+export async function copyInstance(context, row, until = "") {
+  const { api } = context;
+  // The secrets in live rows are masked.
+  const [app, model] = await Promise.all([
+    api.get(api.path(row.app)),
+    row.name ? api.get(api.path(row.app, "instances", row.name)) : row,
+  ]);
   const { is_enabled: _, ...settings } = Object.fromEntries(model.own.map((name) => [name, model[name]]));
   // Two beats would send each periodic task twice. The copy would also inherit a beat from its app.
-  const ofApp = context.live.apps.get(model.app)?.arguments ?? "";
+  const ofApp = app.arguments ?? "";
   const options = settings.arguments ?? ofApp;
   const others = withoutBeat(options);
   if (others !== options) settings.arguments = others || (withoutBeat(ofApp) === ofApp ? null : NO_OPTIONS);

@@ -1,6 +1,6 @@
 /* An event stream that all tabs of a browser share. Browsers allow six connections to a host.
 
-   const stream = new SharedStream("/events/", { message(data) {}, vitals(data) {} }, changed);
+   const stream = new SharedStream("/events/", { message(data) {}, tick(data) {} }, changed);
    stream.close()
 
    changed(state) gets "open" when frames may have been missed and come again, "waiting" while the
@@ -13,7 +13,7 @@
    - When the connection ends, the other tabs connect. The newest connection remains.
    - A tab that comes to the front connects if no frame came lately: the other tab may be frozen. */
 
-/** A branch sends figures every five seconds. */
+/** A branch sends a tick every five seconds. */
 const QUIET_MS_MAX = 6_000;
 /** Hidden tabs wait up to this long, so that a visible tab gets the connection. */
 const HIDDEN_WAIT_MS = 1_000;

@@ -18,7 +18,8 @@ const CONFLICT = 412;
 export async function editWorker({ noun, path, name, api, live, session }) {
   const read = await api.request("GET", path);
   const before = toldOf(read.data);
-  const app = noun === "instance" ? (live.apps.get(before.app) ?? null) : null;
+  // The review compares the values of both, and the row of the app has masks.
+  const app = noun === "instance" ? await api.get(api.path(before.app)) : null;
   const home = noun === "instance" ? before.app : name;
   const queues = live.queues.ofApp(home).map((queue) => queue.name);
   const form = new WorkerForm({ noun, before, app, role: session.role, queues });

@@ -66,6 +66,7 @@ class StreamListener:
     Attributes:
         tasks: Whether it wants task events.
         rows: Whether it also wants the rows of lists.
+        vitals: Whether the vitals come with the rows. Otherwise it gets ticks.
         clearance: Which secrets the rows contain.
         position: The position in the feed up to which it has the events.
         known: For each branch, the cursor up to which it has the events from the history. None once
@@ -77,6 +78,7 @@ class StreamListener:
     wanted: EventFilter
     tasks: bool
     rows: bool
+    vitals: bool = True
     clearance: Clearance
     position: int
     known: dict[str, Cursor] | None
@@ -177,7 +179,7 @@ class Broadcaster:
             client.push(b"".join(frames), len(frames))
         listener.position = self._feed.position
         if listener.rows and client.is_open:  # the first write may have found it closed
-            self._rows.add(client, listener.clearance)
+            self._rows.add(client, listener.clearance, vitals=listener.vitals)
         if self._is_stopped:
             self._remove(listener)
         elif not self._sending.is_running:

@@ -7,6 +7,8 @@ Laws:
 * A row is rebuilt only if its record or status has changed, so checking a thousand unchanged
   instances is cheap.
 * A client receives every change from the moment that it subscribes.
+* A client that declines the vitals gets a tick in their place. A stream is not compressed, so the
+  page fetches the vitals at each tick.
 """
 
 from __future__ import annotations
@@ -38,6 +40,8 @@ ROWS_S = 1.0
 #: Interval between frames with the vitals, in seconds.
 VITALS_S = 5.0
 
+_TICK = named_frame("tick", {})
+
 #: A row's app (empty if its name is unique), its name, its inputs, and a function that builds it
 #: for a clearance.
 _Row = tuple[str, str, object, Callable[[Clearance], object]]
@@ -51,6 +55,7 @@ class RowCaster:
         #: The inputs of each row at the last comparison; empty before the first.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}
         self._lookers: dict[StreamClient, Clearance] = {}
+        self._ticked: set[StreamClient] = set()
         self._expected = 0
         self._looking = BoundedSemaphore(1)
         self._vitals_at = 0.0
@@ -78,10 +83,15 @@ class RowCaster:
     def _leave(self) -> None:
         self._expected -= 1
 
-    def add(self, client: StreamClient, clearance: Clearance) -> None:
-        """Send rows to a client that was expected."""
+    def add(self, client: StreamClient, clearance: Clearance, *, vitals: bool) -> None:
+        """Send rows to a client that was expected, with the vitals or with ticks."""
+        if vitals:
+            self._vitals_at = 0.0
+        else:
+            self._ticked.add(client)
+            if not self._lookers:  # it loads its first vitals with its lists
+                self._vitals_at = time.monotonic() + VITALS_S
         self._lookers[client] = clearance
-        self._vitals_at = 0.0
         if not self._sending.is_running:
             self._sending.start()
         if len(self._lookers) == 1:
@@ -89,6 +99,7 @@ class RowCaster:
 
     def forget(self, client: StreamClient) -> None:
         self._lookers.pop(client, None)
+        self._ticked.discard(client)
 
     def stop(self, timeout_s: float) -> None:
         self._sending.stop(timeout_s)
@@ -104,12 +115,19 @@ class RowCaster:
                 self._send(b"".join(each[kind] for each in changed), kind, len(changed))
         if time.monotonic() >= self._vitals_at:
             self._vitals_at = time.monotonic() + VITALS_S
-            vitals = reply(ClusterVitalsReply, self._service.vitals.cluster())
-            self._send(named_frame("vitals", vitals))
+            self._send_vitals()
 
-    def _send(self, frames: bytes, kind: Clearance | None = None, count: int = 1) -> None:
+    def _send_vitals(self) -> None:
+        for client in in_turns(list(self._ticked)):
+            client.push(_TICK)
+        if len(self._lookers) > len(self._ticked):
+            frame = named_frame("vitals", reply(ClusterVitalsReply, self._service.vitals.cluster()))
+            for client in in_turns(self._lookers.keys() - self._ticked):
+                client.push(frame)
+
+    def _send(self, frames: bytes, kind: Clearance, count: int) -> None:
         for client, clearance in in_turns(list(self._lookers.items())):
-            if kind in {None, clearance}:
+            if clearance is kind:
                 client.push(frames, count)
 
     # --- finding changes ------------------------------------------------------------------------
