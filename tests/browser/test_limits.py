@@ -3,7 +3,7 @@
 from playwright.sync_api import expect
 
 from tests.browser.actions import GO, WORKER_MS, dialog, log_in, press
-from tests.browser.chromium import violations
+from tests.browser.chromium import DESKTOP, PHONE, overflow_px, violations
 
 
 def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page, axe, target):
@@ -34,6 +34,15 @@ def test_a_limit_is_created_shows_its_figures_and_is_deleted(workshop, open_page
 
     page.evaluate(GO, "/admin/")
     expect(page.locator(".tile", has_text="Tasks waiting")).to_contain_text("2 of them for a limit")
+    for path in ("/admin/", "/admin/queues?waiting=1"):
+        page.evaluate(GO, path)
+        row = page.get_by_role("row").filter(has_text="hooks").filter(has_text="bound")
+        expect(row).to_contain_text("0 + 2 for a limit", timeout=WORKER_MS)
+    page.evaluate(GO, "/admin/queues/bound/hooks")
+    expect(page.locator(".stat", has_text="Waiting")).to_contain_text("0 + 2 for a limit")
+    page.set_viewport_size(PHONE)
+    assert overflow_px(page) == 0
+    page.set_viewport_size(DESKTOP)
     page.evaluate(GO, "/admin/apps/bound")
 
     press(limits, "Delete the limit of cyme.tasks.webhook")

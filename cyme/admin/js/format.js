@@ -101,8 +101,13 @@ const FRESH_S = 7;
 
 /** Returns how many tasks wait, in a queue and at its workers. */
 export function waitingText(usage) {
-  const text = count(usage?.waiting);
-  return usage?.age_s > FRESH_S ? `${text} (${duration(usage.age_s)} ago)` : text;
+  const age = usage?.age_s > FRESH_S ? ` (${duration(usage.age_s)} ago)` : "";
+  return count(usage?.waiting) + age + (usage?.limited ? ` + ${count(usage.limited)} for a limit` : "");
+}
+
+/** Returns the number of waiting tasks of a queue with those that wait for a limit; null if it is unknown. */
+export function allWaiting(usage) {
+  return usage?.limited ? usage.waiting + usage.limited : (usage?.waiting ?? null);
 }
 
 export function oldestWait(usage) {

@@ -3,7 +3,8 @@
 import { seriesChart, shareBar } from "../chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
 import { eventRow } from "../event-row.js";
-import { bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
+import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
+import { limitedTasks } from "../limited-tasks.js";
 import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
 import { releaseMarks } from "../release-marks.js";
 import { periodOf, periodSelect, periodText } from "../periods.js";
@@ -49,14 +50,15 @@ export async function mount(root, context) {
   await live.ready;
   if (signal.aborted) return undefined;
   const verdict = verdictPanel(context);
+  const limited = limitedTasks(context, () => update());
   const parts = [
     steps(context),
     verdict,
     silent(context),
-    tiles(context),
+    tiles(context, limited),
     throughput(context),
     states(context),
-    queues(context),
+    queues(context, limited),
     events(context),
   ];
   const [guide, alerting, missing, figures, chart, bar, deepest, latest] = parts;
@@ -153,30 +155,8 @@ function silent({ live }) {
 
 // --- figures ------------------------------------------------------------------------------------
 
-/** Counts the tasks that wait for a limit. They are in no queue, so the vitals leave them out. */
-function limitedTasks({ api, live, signal }, changed) {
-  let askedFor = null;
-  let isAsking = false;
-  const limited = {
-    waiting: 0,
-    update: async () => {
-      if (isAsking || document.hidden || askedFor === live.vitals.get()) return;
-      askedFor = live.vitals.get();
-      isAsking = true;
-      // The verdict reports a branch or a broker that does not answer.
-      const limits = await api.get("/cluster/limits/", { signal }).catch(() => []);
-      isAsking = false;
-      limited.waiting = limits.reduce((sum, each) => sum + (each.waiting ?? 0), 0);
-      changed();
-    },
-  };
-  return limited;
-}
-
-function tiles(context) {
+function tiles(context, limited) {
   const { live, href } = context;
-  const draw = () => made.forEach((each) => each.update());
-  const limited = limitedTasks(context, draw);
   const tasks = () => live.vitals.get()?.tasks;
   const running = () => live.instances.all().filter((row) => row.state === "running").length;
   const queued = () =>
@@ -230,10 +210,7 @@ function tiles(context) {
       { class: "tiles", aria: { label: "Figures" } },
       made.map((each) => each.node),
     ),
-    update: () => {
-      draw();
-      void limited.update();
-    },
+    update: () => made.forEach((each) => each.update()),
   };
 }
 
@@ -322,7 +299,7 @@ function states({ live, href }) {
 
 // --- queues and events --------------------------------------------------------------------------
 
-function queues({ live, href, go }) {
+function queues({ live, href, go }, limited) {
   let deepest = 1;
   const table = shortTable({
     label: "Deepest queues",
@@ -353,7 +330,7 @@ function queues({ live, href, go }) {
         hide: "medium",
         card: "none",
         width: "16%",
-        value: (row) => `${row.waiting}/${deepest}`,
+        value: (row) => `${allWaiting(row)}/${deepest}`,
         render: (row) => meterOf(row, deepest),
       },
       {
@@ -399,10 +376,11 @@ function queues({ live, href, go }) {
   return {
     node,
     update: () => {
-      const rows = [...(live.vitals.get()?.queues ?? [])]
-        .sort((a, b) => (b.waiting ?? -1) - (a.waiting ?? -1))
+      const rows = (live.vitals.get()?.queues ?? [])
+        .map(limited.added)
+        .sort((a, b) => (allWaiting(b) ?? -1) - (allWaiting(a) ?? -1))
         .slice(0, QUEUES_SHOWN);
-      deepest = Math.max(1, ...rows.map((row) => row.waiting ?? 0));
+      deepest = Math.max(1, ...rows.map((row) => allWaiting(row) ?? 0));
       table.setRows(rows);
       table.node.hidden = !rows.length;
       none.hidden = rows.length > 0;
@@ -415,7 +393,11 @@ function queues({ live, href, go }) {
 }
 
 function meterOf(row, most) {
-  const bar = meter(row.waiting, most, `${row.waiting ?? "An unknown number of"} tasks wait in ${row.name}`).node;
+  const bar = meter(
+    allWaiting(row),
+    most,
+    `${allWaiting(row) ?? "An unknown number of"} tasks wait in ${row.name}`,
+  ).node;
   delete bar.dataset.tone;
   return bar;
 }

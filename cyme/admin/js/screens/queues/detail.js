@@ -4,6 +4,7 @@ import { diagnosisView } from "../../diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { count, oldestWait, rate, waitingText } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
+import { limitedTasks } from "../../limited-tasks.js";
 import {
   button,
   code,
@@ -58,6 +59,8 @@ class QueueScreen {
     this.key = `${app}/${name}`;
     this.path = context.api.path(app, "queues", name);
     const { live } = context;
+    this.usage = null;
+    this.limited = limitedTasks(context, () => this.#drawFigures(this.usage));
     this.unsubscribe = [
       live.queues.subscribe(({ changed, gone }) => (changed.has(this.key) || gone.has(this.key)) && this.#draw()),
       live.apps.subscribe(() => this.panels && this.#drawPause()),
@@ -230,7 +233,8 @@ class QueueScreen {
 
   #drawFigures(usage) {
     if (!usage || !this.panels) return;
-    for (const { words, node } of this.figures) write(node, words(usage));
+    this.usage = usage;
+    for (const { words, node } of this.figures) write(node, words(this.limited.added(usage)));
     const isStuck = usage.depth > 0 && usage.consumers === 0 && !this.isPaused;
     refill(this.panels.trouble, [usage.error, isStuck], () => {
       if (usage.error) return notice({ kind: "warn", title: "The queue cannot be inspected", body: usage.error });

@@ -4,8 +4,9 @@ import { anApp } from "../../app-names.js";
 import { openDiagnosis } from "../../diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
 import { wordTest } from "../../filters.js";
-import { count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
+import { allWaiting, count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
 import { roleRefusal } from "../../instance-actions.js";
+import { limitedTasks } from "../../limited-tasks.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
 import { declareQueue, purgeQueue } from "../../queue-actions.js";
 import { workerStepper } from "../../scaling.js";
@@ -30,13 +31,15 @@ class QueueList {
       app: context.query.get("app") ?? "",
       waiting: context.query.get("waiting") === "1",
     };
+    const redraw = () => (this.table.redraw(), this.#filter());
+    this.limited = limitedTasks(context, redraw);
     this.table = this.#table();
     this.tally = tally("queue");
     this.#build();
     const { live } = context;
     this.unsubscribe = [
       live.queues.subscribe(() => this.#show()),
-      live.vitals.subscribe(() => (this.table.redraw(), this.#filter())),
+      live.vitals.subscribe(redraw),
       live.instances.subscribe(() => this.table.node.querySelectorAll(".stepper").forEach((each) => each.refresh())),
       live.apps.subscribe(() => this.#apps()),
     ];
@@ -94,9 +97,13 @@ class QueueList {
     this.#filter();
   }
 
+  #usage(row) {
+    return this.limited.added(this.context.live.queueUsage(row.app, row.name));
+  }
+
   #table() {
-    const { live, href, go } = this.context;
-    const usage = (row) => live.queueUsage(row.app, row.name);
+    const { href, go } = this.context;
+    const usage = (row) => this.#usage(row);
     const of = (member) => (row) => usage(row)?.[member] ?? null;
     const figureColumn = (member, words) => ({
       value: of(member),
@@ -121,6 +128,7 @@ class QueueList {
           id: "depth",
           label: "Waiting",
           ...figureColumn("waiting"),
+          value: (row) => allWaiting(usage(row)),
           watch: (row) => waitingText(usage(row)),
           render: (row) => waitingText(usage(row)),
         },
@@ -233,10 +241,8 @@ class QueueList {
 
   #filter() {
     const { q, app, waiting } = this.filters;
-    const { live } = this.context;
     const isNamed = wordTest(q, (row) => `${row.name} ${row.app} ${row.exchange ?? ""}`);
-    const passes = (row) =>
-      (!app || row.app === app) && (!waiting || (live.queueUsage(row.app, row.name)?.waiting ?? 0) > 0) && isNamed(row);
+    const passes = (row) => (!app || row.app === app) && (!waiting || allWaiting(this.#usage(row)) > 0) && isNamed(row);
     this.table.filter(q || app || waiting ? passes : null);
     this.tally.update(this.table);
   }

@@ -1,0 +1,30 @@
+/* Counts the tasks that wait for a limit. They are in no queue, so the vitals leave them out.
+
+   const limited = limitedTasks(context, changed)     asks with each vitals, until the screen closes
+   limited.waiting            the number in the cluster
+   limited.added(usage)       the vitals of a queue, with its number as "limited" */
+
+export function limitedTasks({ api, live, signal }, changed) {
+  let limits = [];
+  let isAsking = false;
+  const ask = async () => {
+    if (isAsking || document.hidden || signal.aborted) return;
+    isAsking = true;
+    // The Overview's verdict reports a branch or a broker that does not answer.
+    const now = await api.get("/cluster/limits/", { signal }).catch(() => []);
+    isAsking = false;
+    const hasChanged = JSON.stringify(now) !== JSON.stringify(limits);
+    limits = now;
+    if (hasChanged && !signal.aborted) changed();
+  };
+  signal.addEventListener("abort", live.vitals.subscribe(ask));
+  if (live.vitals.get()) void ask();
+  const sum = (numberOf) => limits.reduce((total, each) => total + (Number(numberOf(each)) || 0), 0);
+  return {
+    get waiting() {
+      return sum((each) => each.waiting);
+    },
+    added: (usage) =>
+      usage && { ...usage, limited: sum((each) => each.app === usage.app && each.waiting_by_queue?.[usage.name]) },
+  };
+}
