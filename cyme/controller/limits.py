@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from cyme.controller.results import Written
@@ -11,6 +12,7 @@ from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
 from cyme.errors import CymeError, NotFound, NotSupported, Remedy, TooLarge
 from cyme.greenlets.gather import for_all
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
 from cyme.models.policies import policy_name, value_of
@@ -22,13 +24,33 @@ if TYPE_CHECKING:
 #: The figures of the broker serve all who ask for this long, in seconds.
 FRESH_S: Final = 0.5
 
+#: If an app has only removed limits, and no task has waited for ``SETTLE_S``, the broker is asked
+#: once in ``SETTLED_FRESH_S``. A dead worker returns its tasks within 90 seconds. Only a worker
+#: whose branch is away can add a task later. In seconds.
+SETTLE_S: Final = 120.0
+SETTLED_FRESH_S: Final = 300.0
+
 APPS_AT_A_TIME: Final = 8
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Reading:
+    """The figures of an app's limits; moments are monotonic seconds."""
+
+    at: float
+    policies: Sequence[Policy]
+    usages: tuple[LimitUsage, ...]
+    empty_since: float  # infinite while the app has a limit or a waiting task
+
+    def is_fresh(self, now: float) -> bool:
+        is_settled = self.at - self.empty_since >= SETTLE_S
+        return now - self.at < (SETTLED_FRESH_S if is_settled else FRESH_S)
 
 
 class Limits(UseCases):
     def __init__(self, controller: Controller) -> None:
         super().__init__(controller)
-        self._read: dict[str, tuple[float, Sequence[Limit], tuple[LimitUsage, ...]]] = {}
+        self._read: dict[str, _Reading] = {}
 
     def all(self, app: str, *, removed: bool = False) -> list[Limit]:
         """Return the limits of an app; with ``removed`` also those that tasks may be left of."""
@@ -124,14 +146,18 @@ class Limits(UseCases):
         reader, limits = self._parts.limit_reader, self.all(app, removed=True)
         if reader is None:
             raise NotSupported("Only a running branch reads the figures of limits.")
-        now = self._clock.monotonic()
-        self._read = {name: each for name, each in self._read.items() if now - each[0] < FRESH_S}
-        if app in self._read and self._read[app][1] == limits:
-            return self._read[app][2]
+        self._read = {name: each for name, each in self._read.items() if self._records.app(name)}
+        policies, last = list(self._records.policies_of(app, KIND)), self._read.get(app)
+        if last is not None and last.policies != policies:
+            last = None
+        if last is not None and last.is_fresh(self._clock.monotonic()):
+            return last.usages
         broker = self._find.broker_of(self._find.app(app))
         read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
         usages = tuple(usage for limit, usage in read if usage.waiting or not limit.is_removed)
-        self._read[app] = (self._clock.monotonic(), limits, usages)
+        now = self._clock.monotonic()
+        since = inf if usages else min(now, last.empty_since if last else inf)
+        self._read[app] = _Reading(at=now, policies=policies, usages=usages, empty_since=since)
         return usages
 
     def _policy(self, app: str, task: str) -> Policy | None:
