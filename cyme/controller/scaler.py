@@ -401,6 +401,10 @@ class Scaler(UseCases):
                     "scaling.down", f"it leaves its queues and finishes its tasks: {step.reason}"
                 )
             case Action.DELETE if mark.is_retiring:
+                if self._owners.is_absent(instance.owner):
+                    # Its worker would go on consuming, and nothing would list or count it.
+                    control = self._brokers.control(self._find.broker_of(instance))
+                    control.shutdown([instance.node], timeout_s=ASK_S)
                 self._controller.instances.delete(
                     instance.name,
                     app.name,
