@@ -20,7 +20,7 @@ def policy_text(policy: Mapping[str, Any]) -> str:
     least, most = policy["min"], policy["max"]
     text = counted(most, "worker") if least == most else f"{least} to {most} workers"
     if policy["max_concurrency"]:
-        text += f" of up to {policy['max_concurrency']} slots"
+        text += f" of up to {counted(policy['max_concurrency'], 'slot')}"
     text += f", for a wait under {duration_text(policy['wait_under'])}"
     if policy.get("until"):
         standing = policy["standing"]
