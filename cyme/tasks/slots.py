@@ -10,12 +10,14 @@ Laws:
 * where Celery lowers it after a reconnect, it rises again as each task from before ends;
 * a pool of processes grows for every task that is ready to run, however it became ready;
 * a pool that is larger than a lowered limit runs no more tasks than the limit;
+* a task with a limit over all workers enters a pool only when a process is free for it;
 * a pool of greenlets always has its full size, because an unused slot costs nothing there.
 """
 
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Callable
 from typing import Any
 
 from celery import bootsteps
@@ -34,6 +36,15 @@ _CELERY_AUTOSCALER = "celery.worker.autoscale:Autoscaler"
 def keep_slots(app: Any) -> None:
     app.steps["worker"].add(Slots)
     app.steps["consumer"].add(PrefetchCheck)
+
+
+def await_free_process(app: Any, applies_to: Callable[[Any], bool]) -> None:
+    """Keep some requests out of a pool of processes until it can start them at once.
+
+    Celery's semaphore admits one task too many each time that the pool grows or replaces a process
+    while tasks wait. Such a task then waits inside the pool, until another one ends.
+    """
+    app.cyme_awaits_free_process = applies_to
 
 
 class Slots(bootsteps.Step):  # type: ignore[misc]
@@ -178,6 +189,7 @@ class ProcessScaling:
 
     def __init__(self, *args: Any, worker: Any, **kwargs: Any) -> None:
         super().__init__(*args, worker=worker, **kwargs)  # type: ignore[call-arg]
+        self._worker = worker
         if not worker.use_eventloop:  # a thread scales every second
             return
         self._hub = worker.hub
@@ -201,20 +213,30 @@ class ProcessScaling:
 
     def _admit(self, request: Any) -> None:
         """Keep to a lowered limit. Celery removes idle processes only, and a busy pool has none."""
-        if self.processes <= self.max_concurrency and not self._held_back:
+        is_in_limit = self.processes <= self.max_concurrency
+        if is_in_limit and not self._held_back and not self._awaits_process(request):
             self._execute(request)
         else:
             self._held_back.append(request)
             self._hub.call_soon(self._release)  # the task that has just ended still counts now
 
+    def _awaits_process(self, request: Any) -> bool:
+        applies_to = getattr(self._worker.app, "cyme_awaits_free_process", None)
+        return bool(applies_to and applies_to(request) and self._free() <= 0)
+
+    def _free(self) -> int:
+        return min(self.processes, self.max_concurrency) - len(in_pool(self.pool))
+
     def _release(self) -> None:
-        free = self.max_concurrency - len(in_pool(self.pool))
+        free = self._free()
         while self._held_back and free > 0:
             request = self._held_back.popleft()
             # After a reconnect or a handover the broker has the message again.
             if request in state.reserved_requests and not request.acknowledged:
                 self._execute(request)
                 free -= 1
+            else:  # it has passed the semaphore, and no process will release that
+                self._hub.call_soon(self._worker.semaphore.release)
         if self._timer_entry is not None:
             self._timer_entry.cancel()
         if self._held_back:

@@ -67,10 +67,11 @@ class Shop:
         (self.place / "new").write_text(json.dumps([self.limit._asdict()]))
         (self.place / "new").replace(self.place / "limits.json")
 
-    def start(self, *pools):
+    def start(self, *pools, options=()):
         variables = {"CYME_WORKER": str(self.place), "CYME_LIMITS": str(self.place / "limits.json")}
         command = [PYTHON, str(ROOT / "cyme/tasks/bin/celery"), "-A", "shop", "worker", "-lINFO"]
         command += ["--include=cyme.tasks", "--without-mingle", "--without-gossip", "-c3"]
+        command += options
         for pool in pools:
             with (self.place / "workers.log").open("ab") as log:
                 process = subprocess.Popen(
@@ -209,3 +210,40 @@ def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path)
         shop.open()
         shop.until(lambda: len(shop.names("end")) == 3)
         assert shop.names("start") == ["t0", "t1", "t2", "t3"]
+
+
+def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
+    with opened(redis_url, tmp_path) as shop:
+        shop.set_limit(at_once=10)
+        shop.start("prefork", options=["--autoscale=1,1"])
+        shop.send("first")  # it ends after the new session has begun to grant permits
+        shop.until(lambda: shop.names("end") and shop.usage() == (0, 0))
+        shop.stays(lambda: shop.usage() == (0, 0), 0.5)
+        shop.send("a", held=True)
+        last = shop.send("b", held=True)
+        shop.until(lambda: "a" in shop.names("start") and last.id in shop.output())
+        shop.celery.control.autoscale(2, 1)
+        shop.until(lambda: "b" in shop.names("start"))
+        last = shop.send("c", held=True)
+        shop.until(lambda: last.id in shop.output())
+        shop.stays(lambda: shop.usage()[0] == 2, 1.5)
+        shop.open()
+        shop.until(lambda: shop.names("end") == ["a", "b", "c", "first"])
+
+
+def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
+    with opened(redis_url, tmp_path, worker_max_tasks_per_child=1) as shop:
+        shop.set_limit(at_once=10)
+        shop.start("prefork", options=["--autoscale=1,1"])
+        shop.send("first")
+        shop.until(lambda: shop.names("end") and shop.usage() == (0, 0))
+        shop.stays(lambda: shop.usage() == (0, 0), 0.5)
+        shop.send("a", "a", held=True)
+        for name in "bcd":
+            last = shop.send(name, held=True)
+        shop.until(lambda: "a" in shop.names("start") and last.id in shop.output())
+        shop.open("a")
+        shop.until(lambda: "b" in shop.names("start"))
+        shop.stays(lambda: shop.usage()[0] == 1, 1.5)
+        shop.open()
+        shop.until(lambda: shop.names("end") == ["a", "b", "c", "d", "first"])

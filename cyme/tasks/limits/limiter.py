@@ -19,7 +19,7 @@ from cyme.tasks.limits.fetcher import POLL_S, Fetcher, Receipt, receipt_of
 from cyme.tasks.limits.permits import NoSession, Permits, key_of_request
 from cyme.tasks.limits.pool_gate import install_gate
 from cyme.tasks.limits.turns import Turns, new_alarm
-from cyme.tasks.slots import in_pool
+from cyme.tasks.slots import await_free_process, in_pool
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
@@ -52,6 +52,7 @@ def apply_limits(app: Any) -> None:
         return
     limiter = Limiter(app, LimitsFile(path))
     install_gate(limiter)
+    await_free_process(app, limiter.applies_to)  # a rate counts the start at the gate
     app.steps["consumer"].add(type("ApplyLimits", (ApplyLimits,), {"limiter": limiter}))
     create_task_handler = Consumer.create_task_handler
 
@@ -143,6 +144,10 @@ class Limiter:
         return Line(limit.name, name, key)
 
     # At the gate
+
+    def applies_to(self, request: Any) -> bool:
+        limit = self._file.read().get(request.task.name)
+        return limit is not None and not limit.is_removed
 
     def admit(self, request: Any) -> bool:
         receipt = receipt_of(request.message)
