@@ -205,6 +205,13 @@ class ProcessScaling:
         uncounted = sum(each not in state.reserved_requests for each in state.active_requests)
         return len(state.reserved_requests) + uncounted
 
+    def update(self, max: int | None = None, min: int | None = None) -> Any:  # noqa: A002 - Celery's names
+        limits = super().update(max, min)  # type: ignore[misc]
+        # Reserved tasks would wait for the next message, or for Celery's check every 30 seconds.
+        if self._worker.use_eventloop and self.processes < self.max_concurrency:
+            self.maybe_scale()  # type: ignore[attr-defined]
+        return limits
+
     def _scale_for(self, request: Any) -> Any:
         # Celery scales when a message arrives, but not when a countdown or a rate limit ends.
         if self.processes < self.max_concurrency:

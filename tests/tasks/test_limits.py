@@ -223,7 +223,7 @@ def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(r
         last = shop.send("b", held=True)
         shop.until(lambda: "a" in shop.names("start") and last.id in shop.output())
         shop.celery.control.autoscale(2, 1)
-        shop.until(lambda: "b" in shop.names("start"))
+        eventually(lambda: "b" in shop.names("start"), 10)  # Celery alone scales every 30 seconds
         last = shop.send("c", held=True)
         shop.until(lambda: last.id in shop.output())
         shop.stays(lambda: shop.usage()[0] == 2, 1.5)
