@@ -272,6 +272,10 @@ STUCK = {
         facts(down(InstanceState.UNKNOWN)), Cause.INSTANCE_NOT_RUNNING,
         "No worker of orders is known to run: w1 cannot be reached.", "cyme describe instance w1",
     ),
+    "its only instance has just moved": (
+        facts(down(InstanceState.UNKNOWN, is_reported=False)), Cause.INSTANCE_NOT_RUNNING,
+        "w1 has not been reported by its branch yet.", "cyme describe instance w1",
+    ),
     "the branch of its only instance has failed": (
         facts(down(InstanceState.UNKNOWN, lost_branch="b1")),
         Cause.INSTANCE_NOT_RUNNING,

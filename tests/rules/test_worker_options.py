@@ -12,6 +12,7 @@ from cyme.models.worker_options import (
     Arguments,
     OptionKind,
     check_added,
+    own_without_beat,
     read_arguments,
     runs_beat,
     without_beat,
@@ -160,3 +161,17 @@ def test_a_beat_is_seen_among_options_and_taken_out(text, others):
     assert without_beat(text) == (text if others is None else others)
     assert not runs_beat(without_beat(text))
     assert not runs_beat(None)
+
+
+@pytest.mark.parametrize(
+    ("own", "of_app", "options"),
+    [
+        (None, "--time-limit 9", None),
+        ("--time-limit 9", "-B", "--time-limit 9"),
+        ("-B", None, None),
+        (None, "-B --time-limit 9", "--time-limit 9"),
+        (None, "-B", "--no-color"),  # no options at all would inherit the app's
+    ],
+)
+def test_a_copy_neither_has_nor_inherits_a_beat(own, of_app, options):
+    assert own_without_beat(own, of_app) == options

@@ -64,7 +64,9 @@ def test_waiting_tasks_are_cancelled_and_later_ones_run(open_post, broker):
     post.send("mail", "later")
     release(post)
     assert post.runs("mail") == ["later"]
-    assert post.runs("stamp") == ["0", "400", "800", "after-first"]
+    # On RabbitMQ, the worker may get a later message while a cancel has the earlier ones.
+    stamps = post.runs("stamp") if broker == "redis" else sorted(post.runs("stamp"))
+    assert stamps == ["0", "400", "800", "after-first"]
 
     with post.stopped():
         post.send("mail", "offline")
