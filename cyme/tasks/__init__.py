@@ -29,6 +29,7 @@ from celery.signals import worker_init
 from cyme.tasks.aliases import follow_aliases
 from cyme.tasks.cancelled_tasks import heed_cancelled_tasks
 from cyme.tasks.control import speak_json
+from cyme.tasks.event_heartbeats import read_heartbeats_briefly
 from cyme.tasks.events import tell_at_once, tell_groups
 from cyme.tasks.failed_tasks import keep_failed_tasks
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
@@ -69,6 +70,7 @@ ADDED = (
     keep_refused_messages,
     make_room,
     keep_slots,
+    read_heartbeats_briefly,
     follow_aliases,
     avoid_global_qos,
     consume_declared,

@@ -202,3 +202,12 @@ def test_a_pool_that_shrinks_after_a_reconnect_spares_its_busy_processes(
         assert worker.celery.control.ping([worker.node], timeout=WAIT_S)
         worker.release("long")
         worker.runs(0)  # a task that was killed leaves its file
+
+
+@pytest.mark.parametrize("pool", ["gevent", "eventlet"])
+def test_a_pool_of_greenlets_with_events_takes_more_than_ten_tasks_a_second(
+    rabbitmq_url, tmp_path, pool
+):
+    with started(rabbitmq_url, tmp_path, "-P", pool, "-c", "250", "-E") as worker:
+        worker.send("a", 250)
+        worker.runs(250, timeout_s=15)
