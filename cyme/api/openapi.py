@@ -15,7 +15,10 @@ from cyme.api.operations import ApiRequest, Operation, Route, operation
 from cyme.http.problems import MEDIA_TYPE as PROBLEM_TYPE
 from cyme.http.problems import Problem
 
-_RELEASED_NAMES = {"TimedStopParameters.stop_timeout": "StopParameters.stop_timeout"}
+_RELEASED_NAMES = {
+    "WorkerListParameters.details": "ListParameters.details",
+    "TimedStopParameters.stop_timeout": "StopParameters.stop_timeout",
+}
 _NAME_IN_PATH = re.compile(r"{(\w+)(?::\w+)?}")
 _FORM = "application/x-www-form-urlencoded"
 

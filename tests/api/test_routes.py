@@ -164,3 +164,9 @@ def test_the_time_limit_of_a_stop_keeps_the_name_that_was_released(client):
     stop = document["paths"]["/{app}/instances/{name}/stop/"]["put"]
     assert {"$ref": "#/components/parameters/StopParameters.stop_timeout"} in stop["parameters"]
     assert "StopParameters.stop_timeout" in document["components"]["parameters"]
+
+
+@pytest.mark.parametrize("path", ["/", "/instances/", "/{app}/instances/"])
+def test_the_details_of_a_list_keep_the_name_that_was_released(client, path):
+    listing = client.get("/openapi.json").json["paths"][path]["get"]
+    assert {"$ref": "#/components/parameters/ListParameters.details"} in listing["parameters"]
