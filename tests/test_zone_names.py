@@ -9,7 +9,7 @@ import pytest
 from celery.utils.time import LocalTimezone
 from dateutil import tz
 
-from cyme.zone_names import name_of_zone
+from cyme.inside.programs.zone_names import name_of_zone
 
 VIENNA = Path("/usr/share/zoneinfo/Europe/Vienna")
 

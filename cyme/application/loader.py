@@ -33,7 +33,7 @@ from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)
 
-_READER = "cyme.application.reader"
+_READER = "cyme.inside.programs.reader"
 
 #: An application has this long to load, in seconds: some read models of gigabytes. Its interpreter
 #: then exits, and has ``LAST_WORDS_S`` more to print its traceback.

@@ -1,6 +1,6 @@
 """The settings of the user's Celery application.
 
-The application's own interpreter loads it and reports them (``cyme.application.reader``). The
+The application's own interpreter loads it and reports them (``cyme.inside.programs.reader``). The
 parameters of the app take precedence over these settings, and these over Cyme's defaults.
 
 Laws:
@@ -38,7 +38,7 @@ class ApplicationSource:
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """The arguments for ``cyme.loading.load``."""
+        """The arguments for ``cyme.inside.loading.load``."""
         return (*self.options, "--", *self.settings)
 
 

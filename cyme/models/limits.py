@@ -1,4 +1,4 @@
-"""Limits over all workers of an app. ``cyme.tasks.limits`` applies them.
+"""Limits over all workers of an app. ``cyme.inside.worker.limits`` applies them.
 
 A removed limit stays as a policy without numbers. Tasks may still wait for it at the broker, and
 workers find them only by the name of its task.

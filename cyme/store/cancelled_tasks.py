@@ -1,6 +1,6 @@
 """The ids of cancelled tasks, in a file that workers read before they accept a task.
 
-``cyme.tasks.cancelled_tasks`` defines the format of the file. Laws:
+``cyme.inside.worker.cancelled_tasks`` defines the format of the file. Laws:
 
 * An id is in the file before it is visible in memory.
 * At most ``COUNT_MAX`` ids are kept. The oldest are dropped first.

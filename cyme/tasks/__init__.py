@@ -26,26 +26,26 @@ from typing import Any
 from celery import Celery, shared_task
 from celery.signals import worker_init
 
-from cyme.tasks.aliases import follow_aliases
-from cyme.tasks.cancelled_tasks import heed_cancelled_tasks
-from cyme.tasks.control import speak_json
-from cyme.tasks.event_heartbeats import read_heartbeats_briefly
-from cyme.tasks.events import tell_at_once, tell_groups
-from cyme.tasks.failed_tasks import keep_failed_tasks
+from cyme.inside.worker.aliases import follow_aliases
+from cyme.inside.worker.cancelled_tasks import heed_cancelled_tasks
+from cyme.inside.worker.control import speak_json
+from cyme.inside.worker.event_heartbeats import read_heartbeats_briefly
+from cyme.inside.worker.events import tell_at_once, tell_groups
+from cyme.inside.worker.failed_tasks import keep_failed_tasks
+from cyme.inside.worker.fresh_memory import record_fresh_memory
+from cyme.inside.worker.handover import make_room
+from cyme.inside.worker.limits.limiter import apply_limits
+from cyme.inside.worker.queues import consume_declared, try_later_queues
+from cyme.inside.worker.rabbitmq import avoid_global_qos
+from cyme.inside.worker.refused_messages import keep_refused_messages
+from cyme.inside.worker.release import tell_release
+from cyme.inside.worker.scheduled_runs import take_runs_once
+from cyme.inside.worker.slots import keep_slots
+from cyme.inside.worker.stacks import tell_stacks
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
-from cyme.tasks.fresh_memory import record_fresh_memory
-from cyme.tasks.handover import make_room
-from cyme.tasks.limits.limiter import apply_limits
-from cyme.tasks.queues import consume_declared, try_later_queues
-from cyme.tasks.rabbitmq import avoid_global_qos
 from cyme.tasks.reach import Reach
-from cyme.tasks.refused_messages import keep_refused_messages
-from cyme.tasks.release import tell_release
 from cyme.tasks.requests import OutgoingRequest, follow
 from cyme.tasks.results import WebhookTask
-from cyme.tasks.scheduled_runs import take_runs_once
-from cyme.tasks.slots import keep_slots
-from cyme.tasks.stacks import tell_stacks
 from cyme.tasks.urls import Url
 
 __all__ = [

@@ -1,4 +1,4 @@
-"""Where workers keep the messages of failed tasks; ``cyme.tasks.failed_tasks`` has the format."""
+"""Where workers keep failed messages; ``cyme.inside.worker.failed_tasks`` has the format."""
 
 QUEUE = "cyme.failed"
 MESSAGES = "cyme.failed"

@@ -40,12 +40,12 @@ def fail_once():
         raise ValueError("the first time")
 """
 
-#: Imports the modules of ``cyme.tasks``, also those that a worker imports late.
+#: Imports the code of a worker, also the modules that it imports late.
 IMPORT_ALL = """
 import importlib, pkgutil, runpy, sys
 runpy.run_path(sys.argv[1])
 import cyme.tasks
-for each in pkgutil.walk_packages(cyme.tasks.__path__, "cyme.tasks."):
+for each in pkgutil.walk_packages(cyme.inside.worker.__path__, "cyme.inside.worker."):
     importlib.import_module(each.name)
 """
 

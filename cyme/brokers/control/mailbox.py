@@ -3,7 +3,7 @@
 The messages are those of ``celery.app.control``: ``kombu.pidbox`` says where they go. Laws:
 
 * questions go to the application's control exchange in a format that it accepts; workers answer
-  in JSON (``cyme.tasks.control``);
+  in JSON (``cyme.inside.worker.control``);
 * answers are sent to our queue by its name, over the default exchange. A binding would be read by
   the application's programs too, and break them where it is written with another separator.
 """

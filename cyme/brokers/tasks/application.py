@@ -1,8 +1,8 @@
 """Task operations that use the code and settings of a user's application.
 
-A small program (``inside_application``) runs in the application's interpreter. So every backend and
-broker that the application supports works, with its drivers, models and serializers, and the branch
-loads none of them.
+A small program (``cyme.inside.programs.sender``) runs in the application's interpreter. So every
+backend and broker that the application supports works, with its drivers, models and serializers,
+and the branch loads none of them.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ from cyme.models.prepared_tasks import (
 from cyme.models.tasks import TaskRequest
 
 _COMMAND = Path(__file__).resolve().parents[2] / "tasks" / "bin" / "celery"
-_PROGRAM = (str(_COMMAND), "--program", "cyme.brokers.tasks.inside_application")
+_PROGRAM = (str(_COMMAND), "--program", "cyme.inside.programs.sender.main")
 
 #: The timeout of loading an application and getting its answer, in seconds.
 ANSWER_S = 60.0
@@ -228,7 +228,7 @@ class ApplicationTasks:
         loaded_s_max: float = inf,
         may_repeat: bool = True,
     ) -> Mapping[str, Any]:
-        """Return the program's answer to a request. ``inside_application`` has the protocol.
+        """Return the program's answer to a request. Its module ``main`` has the protocol.
 
         Args:
             loaded_s_max: Reload the application if it was loaded more than this many seconds ago.

@@ -1,6 +1,6 @@
 """Reads and resends the messages of failed tasks that workers keep at a broker.
 
-``cyme.tasks.failed_tasks`` keeps them. Laws:
+``cyme.inside.worker.failed_tasks`` keeps them. Laws:
 
 * a message goes to its original exchange and routing key, with its body unchanged;
 * a sent message is no longer kept; unsent messages stay where they were, in their order;

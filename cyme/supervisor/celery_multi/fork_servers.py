@@ -1,4 +1,4 @@
-"""The fork servers of a branch. ``cyme.application.fork_server`` describes the protocol.
+"""The fork servers of a branch. ``cyme.inside.programs.fork_server`` describes the protocol.
 
 Laws:
 
@@ -29,7 +29,7 @@ from gevent.event import Event
 from gevent.pool import Group
 
 from cyme.application.environment import MARK, command_line
-from cyme.application.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
+from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
 from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text, secrets_of
 from cyme.models.workers import CodeVersion, Launch

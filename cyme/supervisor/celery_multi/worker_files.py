@@ -3,8 +3,8 @@
 ``worker.json`` identifies the worker. It records whether the worker was asked to stop, which queues
 Cyme gave it (the application chooses any others), and how long its start took. The next start is
 allowed at least that long. ``leaving.json`` names the earlier workers, which finish their tasks.
-Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.tasks.finishing``).
-``worker.fresh`` has the worker's memory before its first task (``cyme.tasks.fresh_memory``).
+Each of those lists its tasks in ``finishing-<pid>.json`` (``cyme.inside.worker.finishing``).
+``worker.fresh`` has its memory before the first task (``cyme.inside.worker.fresh_memory``).
 """
 
 from __future__ import annotations

@@ -88,7 +88,7 @@ class Worker:
 
     @property
     def has_let_go(self) -> bool:
-        """Whether it has released its queues and its name (``cyme.tasks.handover``).
+        """Whether it has released its queues and its name (``cyme.inside.worker.handover``).
 
         It removes its pid file then, which Celery keeps until the end.
         """

@@ -1,1 +1,1 @@
-"""The state of limits at the broker. ``cyme.tasks.limits`` explains how workers use it."""
+"""The state of limits at the broker. ``cyme.inside.worker.limits`` explains how workers use it."""

@@ -12,8 +12,8 @@ from amqp.exceptions import NotFound
 from cyme.brokers.tasks import failed_tasks_amqp
 from cyme.brokers.tasks.failed_tasks import failed_tasks
 from cyme.errors import BrokerUnavailable, NotSupported
+from cyme.inside.worker.failed_tasks import FailedTaskKeeper
 from cyme.models.records import Broker
-from cyme.tasks.failed_tasks import FailedTaskKeeper
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS, QUEUE
 from tests.brokers.tasks.ground import unique
 

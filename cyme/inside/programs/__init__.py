@@ -1,0 +1,1 @@
+"""The programs that ``cyme/tasks/bin/celery`` runs in an application's interpreter."""

@@ -1,0 +1,70 @@
+"""Finds the code by which an application takes part in the start and the end of its workers.
+
+Such code often opens a port, takes a lock or writes a file, which two workers cannot share. This
+module runs in the application's own interpreter, as part of ``cyme.inside.programs.reader``.
+"""
+
+# ruff: noqa: PLC0415 - Celery may be missing
+
+from __future__ import annotations
+
+import inspect
+import sys
+import weakref
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+#: Celery's signals for the start and the end of a worker and of its processes.
+SIGNALS = (
+    "worker_ready", "worker_init", "celeryd_init", "celeryd_after_setup", "worker_shutting_down",
+    "worker_shutdown", "worker_before_create_process", "worker_process_init",
+    "worker_process_shutdown",
+)  # fmt: skip
+LOADER_METHODS = ("on_worker_init", "on_worker_process_init", "on_worker_shutdown")
+HOOKS_MAX = 50
+
+
+def lifecycle_hooks(app: Any, ports: Iterable[int]) -> list[str]:
+    """Describe each hook in a few words. Those of Celery, its Django fixup and Cyme do not count.
+
+    ``ports`` are those that the application asked for while it was loaded.
+    """
+    found = [f"port {port} (opened on import)" for port in ports]
+    for code, kind in _hooks(app):
+        name = _name_of(code)
+        if not _is_built_in(name):
+            found.append(f"{name} ({kind})")
+    return list(dict.fromkeys(found))[:HOOKS_MAX]
+
+
+def _hooks(app: Any) -> Iterator[tuple[Any, str]]:
+    from celery import signals
+
+    for name in SIGNALS:
+        for _, entry in getattr(getattr(signals, name, None), "receivers", ()):
+            receiver = entry() if isinstance(entry, weakref.ReferenceType) else entry
+            if receiver is not None:
+                yield receiver, name
+    for blueprint in ("worker", "consumer"):
+        for step in sorted(app.steps[blueprint], key=_name_of):
+            yield step, "boot step"
+    for name in LOADER_METHODS:
+        yield getattr(app.loader, name), "loader"
+
+
+def _name_of(code: Any) -> str:
+    if isinstance(code, str):  # a boot step may be given by its name
+        return code.replace(":", ".")
+    code = getattr(code, "func", code)  # functools.partial
+    if getattr(code, "__name__", "") == "_try_receiver_over_time":  # connect(retry=True)
+        return _name_of(inspect.getclosurevars(code).nonlocals.get("retry_fun", "a handler"))
+    if isinstance(code, type):  # Celery puts the module into the __qualname__ of a step
+        return f"{code.__module__}.{code.__name__}"
+    named = code if hasattr(code, "__qualname__") else type(code)
+    return f"{named.__module__}.{named.__qualname__}"
+
+
+def _is_built_in(name: str) -> bool:
+    # A project may have its own package called cyme, which lacks ``ADDED``.
+    is_cyme = name.startswith("cyme.tasks.") and hasattr(sys.modules.get("cyme.tasks"), "ADDED")
+    return is_cyme or name.startswith(("celery.", "_cyme.", "cyme.inside.worker."))

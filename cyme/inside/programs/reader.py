@@ -1,0 +1,333 @@
+"""Reports the settings of a Celery application; runs in the application's own interpreter.
+
+Its arguments are how many seconds it has, and the arguments of ``cyme.inside.loading.load``. It
+writes one literal of Python to its standard output; what the application prints goes to standard
+error. If loading takes longer, the program ends there with a traceback.
+"""
+
+from __future__ import annotations
+
+import faulthandler
+import importlib
+import os
+import sys
+import traceback
+from typing import Any
+
+from cyme.inside.loading import Loaded, load
+from cyme.inside.programs.lifecycle import lifecycle_hooks
+from cyme.inside.programs.loaded_files import LoadedFiles
+from cyme.inside.programs.zone_names import name_of_zone
+
+#: The placeholder for the name in the declaration of a missing queue.
+ANY_QUEUE = "<queue>"
+#: Settings that Cyme has defaults for, or shows. The application's values take precedence.
+ASKED = (
+    "accept_content", "broker_connection_max_retries", "broker_connection_retry_on_startup",
+    "broker_heartbeat", "broker_read_url", "broker_transport_options", "broker_use_ssl",
+    "broker_write_url", "control_exchange", "event_exchange", "redis_password",
+    "redis_backend_credential_provider", "task_acks_late",
+    "task_create_missing_queues", "task_serializer", "timezone", "worker_concurrency",
+    "worker_direct", "worker_enable_remote_control", "worker_pool", "worker_prefetch_multiplier",
+    "worker_proc_alive_timeout", "worker_send_task_events",
+)  # fmt: skip
+
+#: The command ``celery worker`` reads each of its options from a variable with this prefix.
+OPTION_PREFIX = "CELERY_WORKER_"
+
+#: Where ``os.environ`` looks for a variable, by the versions of Python.
+OS_FILES = ("<frozen os>", os.__file__)
+
+
+class Unsayable(ValueError):
+    """A value cannot be written as a Python literal."""
+
+
+def plain(value: Any) -> Any:
+    """Return a value in a form that has a literal; enum members become plain values."""
+    if value is None or isinstance(value, bool):
+        return value
+    kinds: tuple[type[Any], ...] = (int, float, str, bytes)
+    for kind in kinds:
+        if isinstance(value, kind):
+            return kind(value)
+    if isinstance(value, dict):
+        return {plain(key): plain(each) for key, each in value.items()}
+    if isinstance(value, (list, tuple, set, frozenset)):
+        return [plain(each) for each in value]
+    raise Unsayable(type(value).__name__)
+
+
+def sayable(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
+    """Return the entries of a map that have literals, and the names of the others."""
+    told: dict[Any, Any] = {}
+    left_out = []
+    for key, value in dict(mapping or {}).items():
+        try:
+            told[plain(key)] = plain(value)
+        except Unsayable:
+            left_out.append(str(key))
+    return told, left_out
+
+
+def broker_url(app: Any) -> str | None:
+    """Return the URL of the broker that the application names, None if it names none."""
+    url = None
+    if "CYME_SETS_BROKER" in os.environ:
+        # Celery would read these variables before the application's settings.
+        for name in ("CELERY_BROKER_URL", "CELERY_BROKER_READ_URL"):
+            os.environ.pop(name, None)
+        url = os.environ.get("BROKER_URL") or os.environ.get("CELERY_BROKER")
+    url = url or app.conf.broker_read_url
+    if not url:
+        return None
+    if not isinstance(url, str):
+        return ";".join(url)
+    if "://" not in url:
+        return str(app.connection_for_read().as_uri(include_password=True))
+    return str(url)
+
+
+def arguments_of(queue: Any) -> dict[str, Any]:
+    """Return a queue's arguments as the broker gets them; kombu keeps some of them apart."""
+    from kombu.transport.base import to_rabbitmq_queue_arguments  # noqa: PLC0415 - may be missing
+
+    apart = ("expires", "message_ttl", "max_length", "max_length_bytes", "max_priority")
+    own = {name: getattr(queue, name, None) for name in apart}
+    return dict(to_rabbitmq_queue_arguments(queue.queue_arguments or {}, **own))
+
+
+def declaration(queue: Any) -> dict[str, Any]:
+    """Return the declaration of a queue; options are left out where they are the usual ones."""
+    exchange = queue.exchange
+    # Each worker makes up a name for a queue of its own, such as its end of a broadcast.
+    is_private = exchange.type == "fanout" or queue.auto_delete or queue.exclusive
+    name = queue.alias if queue.alias and is_private else queue.name
+    options = {
+        "queue_arguments": arguments_of(queue),
+        "exchange_arguments": exchange.arguments,
+        "binding_arguments": queue.binding_arguments,
+        "consumer_arguments": queue.consumer_arguments,
+        "queue_auto_delete": queue.auto_delete,
+        "exchange_auto_delete": exchange.auto_delete,
+        "exclusive": queue.exclusive,
+        "no_ack": queue.no_ack,
+        "queue_durable": None if queue.durable else False,
+        "exchange_durable": None if exchange.durable else False,
+    }
+    return {
+        "name": name,
+        "exchange": exchange.name,
+        "exchange_type": exchange.type,
+        "routing_key": queue.routing_key,
+        "options": {
+            name: sayable(value)[0] if isinstance(value, dict) else value
+            for name, value in options.items()
+            if value or (value is False and name.endswith("durable"))
+        },
+    }
+
+
+def destinations(app: Any) -> set[str]:
+    """Return the queues that the application sends its tasks to, where no function chooses them."""
+    from celery.app.routes import MapRoute  # noqa: PLC0415 - Celery may be missing
+
+    maps = [each for each in app.amqp.router.routes if isinstance(each, MapRoute)]
+    found = {getattr(task, "queue", None) for task in app.tasks.values()}
+    found.update((each(name) or {}).get("queue") for each in maps for name in app.tasks)
+    return {name for name in found if isinstance(name, str)}
+
+
+def queues_of(app: Any, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the declared queues, the consumed ones, and the template for missing ones."""
+    queues = app.amqp.queues
+    queues.select(options.get("queues"))
+    queues.deselect(options.get("exclude_queues"))
+    consumed = [declaration(queue)["name"] for queue in queues.consume_from.values()]
+    if queues.create_missing:
+        for name in sorted(destinations(app)):
+            queues[name]  # declares it, as the first task that is sent there does
+    declared = [declaration(queue) for queue in dict(queues).values()]
+    missing = None
+    if queues.create_missing:
+        missing = declaration(queues.add(queues.new_missing(ANY_QUEUE)))
+    return {"queues": declared, "consumed": consumed, "missing_queue": missing}
+
+
+def number(value: Any, kind: type[Any] = int) -> Any:
+    try:
+        return None if value is None else kind(value)
+    except (TypeError, ValueError):
+        return None
+
+
+def options_added(app: Any) -> list[str]:
+    added = [each for kind in ("worker", "preload") for each in app.user_options.get(kind) or ()]
+    spellings = [getattr(each, kind, ()) for each in added for kind in ("opts", "secondary_opts")]
+    return sorted(name for names in spellings for name in names)
+
+
+def is_set(conf: Any, name: str) -> bool:
+    """Return whether the application has a setting, also in a namespace or by its old name."""
+    # Celery's own value_set_for may miss both.
+    keys = (*conf._to_keys(name), *(rename(name) for rename in conf._keys or ()))  # noqa: SLF001
+    return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
+
+
+def in_force(loaded: Loaded, option: str) -> Any:
+    """Return an option of the worker from its variable, else from the setting of that name."""
+    if os.environ.get(OPTION_PREFIX + option.upper()):
+        return loaded.options[option]
+    return loaded.app.conf[f"worker_{option}"]
+
+
+def concurrency_of(loaded: Loaded) -> Any:
+    value = in_force(loaded, "concurrency")
+    if str(value).strip().lower() != "auto":
+        return number(value)
+    from celery.worker import worker  # noqa: PLC0415 - Celery may be missing
+
+    budget = getattr(worker, "cpu_budget", None)  # which knows the quota of a container
+    return os.cpu_count() if budget is None else budget().count
+
+
+def pool_of(app: Any) -> str | None:
+    """Return the name of the pool. Celery treats ``prefork`` in the variable as unset."""
+    chosen = os.environ.get(f"{OPTION_PREFIX}POOL", "")
+    pool = app.conf.worker_pool if chosen in ("", "prefork") else chosen
+    name = pool if isinstance(pool, str) else getattr(pool, "__name__", None)
+    return "prefork" if name == "processes" else name
+
+
+def variables_of(options: dict[str, Any]) -> dict[str, Any]:
+    """Return which options of the worker the environment sets, and the values that Cyme needs."""
+    names = sorted(name for name in options if os.environ.get(OPTION_PREFIX + name.upper()))
+    included = os.environ.get(f"{OPTION_PREFIX}INCLUDE", "")
+    autoscale = options.get("autoscale")
+    return {
+        "option_variables": names,
+        "included": [name for name in included.split(",") if name],
+        "autoscale": list(autoscale) if autoscale else None,
+    }
+
+
+def check_result_backend(app: Any) -> None:
+    """Raise an error if the parameter result_backend names none that the application has."""
+    from celery.app.backends import by_url  # noqa: PLC0415 - Celery may be missing
+
+    name = app.conf.result_backend
+    if "CYME_SETS_RESULT_BACKEND" in os.environ and "://" not in name:
+        try:
+            by_url(name, app.loader)  # finds its class, and connects to nothing
+        except ImportError as exc:
+            raise LookupError(f"The result backend {name!r} is not installed: {exc}") from exc
+
+
+def what_it_says(loaded: Loaded) -> dict[str, Any]:
+    app, conf, options = loaded.app, loaded.app.conf, loaded.options
+    check_result_backend(app)
+    transport, left_out = sayable(conf.broker_transport_options)
+    try:
+        tls = plain(conf.broker_use_ssl or False)
+    except Unsayable:
+        tls, left_out = True, [*left_out, "broker_use_ssl"]
+    return {
+        "broker_url": broker_url(app),
+        "is_broker_overridden": "CYME_SETS_BROKER" in os.environ,
+        "transport": repr(transport),
+        "ssl": repr(tls),
+        "login_method": conf.broker_login_method,
+        "left_out": left_out,
+        "serializer": conf.task_serializer,
+        "accepts": sorted(str(each) for each in conf.accept_content),
+        "control_exchange": conf.control_exchange,
+        "event_exchange": conf.event_exchange,
+        "pool": pool_of(app),
+        "concurrency": concurrency_of(loaded),
+        "prefetch_multiplier": number(in_force(loaded, "prefetch_multiplier")),
+        "process_start_timeout_s": number(conf.worker_proc_alive_timeout, float),
+        "result_backend": conf.result_backend if isinstance(conf.result_backend, str) else None,
+        "timezone": name_of_zone(app.timezone),
+        "acks_late": bool(conf.task_acks_late),
+        "is_direct": bool(conf.worker_direct),
+        "said": [name for name in ASKED if is_set(conf, name)],
+        "worker_options": options_added(app),
+        "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
+        **queues_of(app, options),
+        **variables_of(options),
+    }
+
+
+def has_own_tasks() -> bool:
+    try:
+        import cyme.tasks  # noqa: F401, PLC0415 - this tests the import
+    except Exception:  # noqa: BLE001 - its failure must not fail the application
+        traceback.print_exc()
+        return False
+    return True
+
+
+def failure(exc: BaseException) -> dict[str, Any]:
+    """Return why the application cannot be loaded, and which line of it is at fault."""
+    reason = traceback.format_exception_only(type(exc), exc)[-1].strip()
+    if isinstance(exc, SyntaxError):  # the last frame belongs to the importer
+        return {"error": reason, "where": f"{exc.filename}, line {exc.lineno}"}
+    frames = traceback.extract_tb(exc.__traceback__)
+    if isinstance(exc, KeyError) and frames[-1].filename in OS_FILES:
+        frames.pop()
+        reason += f", a missing environment variable; set env.{exc.args[0]} of the app"
+    if frames[-1].filename.startswith("<frozen"):  # no module is there that could be at fault
+        return {"error": reason}
+    return {"error": reason, "where": f"{frames[-1].filename}, line {frames[-1].lineno}"}
+
+
+def cause(exc: BaseException) -> BaseException:
+    """Return the error in Django's settings that caused an exception, else the exception.
+
+    Celery mistakes a KeyError in them for a missing setting, and reports one of its own.
+    """
+    django = sys.modules.get("django.conf")
+    settings = os.environ.get("DJANGO_SETTINGS_MODULE")
+    if django is not None and settings and not django.settings.configured:
+        try:
+            importlib.import_module(settings)
+        except Exception as hidden:  # noqa: BLE001 - whatever it raises is the cause
+            return hidden
+    return exc
+
+
+def answer(name: str, *arguments: str) -> dict[str, Any]:
+    """Return the application's settings, or why it cannot be loaded."""
+    files = LoadedFiles()
+    files.watch()
+    try:
+        import celery  # noqa: PLC0415 - Celery may be missing
+    except ImportError as exc:
+        return {"lacks": exc.name or str(exc)}
+    try:
+        loaded = load(name, arguments)
+        said = what_it_says(loaded)
+        said["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
+    except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
+        root = cause(exc)
+        traceback.print_exception(type(root), root, root.__traceback__)
+        return failure(root)
+    return {
+        **said,
+        "celery": celery.__version__,
+        "has_own_tasks": has_own_tasks(),
+        "files": files.moments(),
+    }
+
+
+def main(timeout_s: str, *question: str) -> None:
+    sys.dont_write_bytecode = True  # reading leaves no trace in the project
+    # The timeout also ends a hanging load if the branch was killed meanwhile.
+    faulthandler.dump_traceback_later(float(timeout_s), exit=True)
+    with os.fdopen(os.dup(1), "w", encoding="utf-8") as output:
+        os.dup2(2, 1)
+        output.write(repr(answer(*question)))
+    sys.stdout.flush()
+    sys.stderr.flush()
+    # Do not wait for threads that the application started.
+    os._exit(0)

@@ -1,0 +1,1 @@
+"""Sends an application's tasks and reads its results; ``main`` has the protocol."""

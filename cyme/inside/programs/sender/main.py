@@ -1,0 +1,116 @@
+"""The program for task operations that only the Celery application itself can perform.
+
+It runs in the application's own interpreter (``cyme/tasks/bin/celery --program``) and works on
+Python 3.8. It imports the standard library, Celery, and those modules of Cyme that do the same. Its
+arguments are those of ``cyme.inside.loading.load``.
+
+Each input line is a request in JSON. Each output line is the answer, or ``{"error": why}``. The
+application's own output goes to standard error.
+
+These requests change nothing:
+
+``{"ready": null}``
+    ``{}``, once the application is loaded.
+``{"ids": [id]}``
+    ``{"found": {id: its state in the result backend}}``, with a ``note`` where none are kept.
+``{"names": [name]}``
+    ``{"late": [name]}``: the tasks that are acknowledged only when they are done.
+``{"serialize": body as JSON}``
+    ``{"body": ..., "type": ..., "encoding": ...}`` by the application's serializer, or ``why`` not.
+``{"beat": {"known": version, "is_new": ..., "is_dry_run": true}}``
+    ``{"source": ..., "version": ..., "entries": [{...}]}``: the entries of Celery's beat. They are
+    null where their version is known and the code is not new.
+
+These act:
+
+``{"beat": {..., "is_dry_run": false}}``
+    The same answer. Queues are declared, and changes of ``beat_schedule`` are written into the
+    tables of django-celery-beat, as beat does.
+``{"prepare": [TaskRequest]}``
+    ``{"prepared": [...]}``: the message of each (``inside.recording``), or why it is refused. Its
+    queue is declared.
+``{"send": TaskRequest}``, ``{"run": RunRequest}``
+    The task is sent; ``inside.sending`` has the answers.
+``{"ran": {name: seconds}}``
+    ``{}``: the rows of django-celery-beat record when each ran last.
+
+The program exits when it has been idle for a while, and with the branch that started it.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import select
+import sys
+import traceback
+from collections.abc import Callable
+from typing import Any, TextIO
+
+from cyme.inside.loading import load
+from cyme.inside.programs.sender.beat_schedulers import beat_schedule
+from cyme.inside.programs.sender.django_beat import note_runs
+from cyme.inside.programs.sender.results import plain, results
+from cyme.inside.programs.sender.sending import (
+    last_line,
+    prepared,
+    run_sent,
+    sent,
+    watch_publishing,
+)
+from cyme.inside.programs.sender.serializing import serialized
+
+#: The program exits after this many seconds without a request.
+IDLE_S = 60.0
+
+
+def loaded(name: str, arguments: list[str]) -> Any:
+    """Return the application as a worker loads it."""
+    app = load(name, arguments).app
+    app.conf.task_always_eager = False  # tasks must be sent, not run here
+    watch_publishing()
+    return app
+
+
+def late(app: Any, names: list[str]) -> dict[str, Any]:
+    return {"late": [each for each in names if each in app.tasks and app.tasks[each].acks_late]}
+
+
+#: The function that answers each kind of request.
+ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
+    "ready": lambda *_: {},
+    "ids": results,
+    "names": late,
+    "serialize": serialized,
+    "send": sent,
+    "run": run_sent,
+    "prepare": lambda app, requests: {"prepared": [prepared(app, each) for each in requests]},
+    "beat": lambda app, asked: beat_schedule(app, **asked),
+    "ran": lambda _, ran: note_runs(ran),
+}
+
+
+def serve(output: TextIO, name: str, *arguments: str) -> None:
+    app = None
+    while select.select([sys.stdin], [], [], IDLE_S)[0]:
+        line = sys.stdin.readline()
+        if not line:
+            return
+        try:
+            app = app or loaded(name, list(arguments))
+            [(question, asked)] = json.loads(line).items()
+            answer = ANSWERS[question](app, asked)
+        except (Exception, SystemExit) as exc:  # noqa: BLE001 - any exception is the answer
+            traceback.print_exc()
+            answer = {"error": last_line(exc)}
+        output.write(json.dumps(answer, default=plain) + "\n")
+        output.flush()
+
+
+def main(*arguments: str) -> None:
+    sys.dont_write_bytecode = True  # a request must leave no file in the project
+    with os.fdopen(os.dup(1), "w", encoding="utf-8") as answered:
+        os.dup2(2, 1)
+        serve(answered, *arguments)
+    # Do not wait for threads that the application has started.
+    os._exit(0)

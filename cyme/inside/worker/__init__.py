@@ -1,0 +1,1 @@
+"""Cyme's additions to a worker."""

@@ -1,0 +1,249 @@
+"""Keeps the message of each task that fails for good, so that it can be run again as it was sent.
+
+Laws:
+
+* an error here is logged once, and does not affect the task;
+* the body is kept byte for byte, and nothing of it is read;
+* the broker keeps the messages within ``COUNT_MAX``, ``BYTES_MAX`` and ``AGE_S_MAX``: the oldest
+  are dropped.
+
+On AMQP they are in a queue, each as a line of JSON that describes how it was sent, and its body. On
+Redis the hash ``MESSAGES`` has them by the ids of their tasks, and the sorted set ``MOMENTS`` has
+when they failed. Other transports keep nothing.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import time
+from typing import Any
+
+from celery import bootsteps
+from celery.exceptions import Reject
+from celery.worker import request as worker_request
+from kombu.utils.json import dumps
+
+from cyme.inside.worker.deliveries import chain_options, workflow_of
+from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
+from cyme.worker_protocol.rabbitmq import body_sent
+from cyme.worker_protocol.redis import evaluate
+
+logger = logging.getLogger(__name__)
+
+#: Is ``0`` for the workers of a branch that keeps none; the application's own setting wins.
+VARIABLE = "CYME_KEEP_FAILED_TASKS"
+SETTING = "cyme_keep_failed_tasks"
+
+BYTES_MAX = 64 * 1024 * 1024
+MESSAGE_BYTES_MAX = 1024 * 1024
+AGE_S_MAX = 7 * 24 * 3600
+
+#: After an error, no message is kept for this many seconds, so that the worker does not wait for
+#: its broker each time.
+REST_S = 5.0
+
+QUEUE_ARGUMENTS = {
+    "x-queue-type": "classic",
+    "x-max-length": COUNT_MAX,
+    "x-max-length-bytes": BYTES_MAX,
+    "x-message-ttl": AGE_S_MAX * 1000,
+}
+
+#: The hash's field with the empty name has the total size of the others; no task has an empty id.
+KEEP_SCRIPT = """
+local bytes = tonumber(redis.call('HGET', KEYS[1], '') or 0)
+bytes = bytes + #ARGV[2] - redis.call('HSTRLEN', KEYS[1], ARGV[1])
+redis.call('HSET', KEYS[1], ARGV[1], ARGV[2])
+redis.call('ZADD', KEYS[2], ARGV[3], ARGV[1])
+local oldest = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')
+while oldest[1] and (
+    redis.call('ZCARD', KEYS[2]) > tonumber(ARGV[4]) or bytes > tonumber(ARGV[5])
+    or tonumber(oldest[2]) < tonumber(ARGV[3]) - tonumber(ARGV[6])
+) do
+    bytes = bytes - redis.call('HSTRLEN', KEYS[1], oldest[1])
+    redis.call('HDEL', KEYS[1], oldest[1])
+    redis.call('ZREM', KEYS[2], oldest[1])
+    oldest = redis.call('ZRANGE', KEYS[2], 0, 0, 'WITHSCORES')
+end
+redis.call('HSET', KEYS[1], '', bytes)
+redis.call('EXPIRE', KEYS[1], ARGV[6])
+redis.call('EXPIRE', KEYS[2], ARGV[6])
+"""
+
+
+def keep_failed_tasks(app: Any) -> None:
+    """Make a starting worker keep the messages of failed tasks, unless that is switched off."""
+    if not _is_wanted(app):
+        return
+    keeper = FailedTaskKeeper(app)
+    app.steps["consumer"].add(type("KeepFailedTasks", (KeepFailedTasks,), {"keeper": keeper}))
+    request_class = worker_request.Request
+    on_failure, send_event = request_class.on_failure, request_class.send_event
+
+    def on_failure_noted(self: Any, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
+        exception = exc_info.exception
+        # A rejected message is left to its queue.
+        self.is_rejected = isinstance(getattr(exception, "exc", exception), Reject)
+        return on_failure(self, exc_info, *args, **kwargs)
+
+    # Celery sends this event only for final failures, not for retries or requeued tasks.
+    def send_event_and_keep(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
+        if type == "task-failed" and not getattr(self, "is_rejected", False):
+            keeper.keep(self)
+        return send_event(self, type, **fields)
+
+    request_class.on_failure, request_class.send_event = on_failure_noted, send_event_and_keep
+
+
+def _is_wanted(app: Any) -> bool:
+    own = app.conf.get(SETTING)
+    return os.environ.get(VARIABLE) != "0" if own is None else bool(own)
+
+
+class KeepFailedTasks(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A step that runs after each connect, which creates a new event dispatcher."""
+
+    requires = ("celery.worker.consumer.events:Events",)
+    keeper: FailedTaskKeeper
+
+    def start(self, consumer: Any) -> None:
+        """Prepare to keep messages now, because the connection may be in use later."""
+        self.keeper.connect(consumer.event_dispatcher)
+        consumer.failed_task_keeper = self.keeper
+
+
+class FailedTaskKeeper:
+    """Publishes messages to where they are kept, over the connection of the worker's events."""
+
+    def __init__(self, app: Any) -> None:
+        self._app = app
+        self._is_told = False
+        self._eventer: Any = None
+        self._channel: Any = None
+        self._is_blocked = False
+        self._rests_until = 0.0
+
+    def connect(self, eventer: Any) -> None:
+        """Prepare a new connection; never raises."""
+        self._eventer, self._channel = eventer, None
+        connection = getattr(eventer, "connection", None)
+        if connection is None or connection.transport.driver_type != "amqp":
+            return
+        try:
+            # Use a separate channel, because the broker closes a channel when it refuses something.
+            channel = connection.channel()
+            channel.queue_declare(
+                QUEUE, durable=True, auto_delete=False, arguments=dict(QUEUE_ARGUMENTS)
+            )
+            self._watch_for_blocks(connection.connection)
+        except Exception:  # noqa: BLE001 - the worker starts all the same
+            self._tell("Messages of failed tasks cannot be kept", exc_info=True)
+        else:
+            self._channel = channel
+
+    def keep(self, request: Any) -> None:
+        """Keep the message of a request that has failed for good; never raises."""
+        # Celery reports a timed-out task twice.
+        if getattr(request, "is_kept_by_cyme", False):
+            return
+        request.is_kept_by_cyme = True
+        self.keep_message(request.id, request.message, is_in_chord=_is_in_chord(request))
+
+    def keep_message(self, task_id: str, message: Any, *, is_in_chord: bool = False) -> None:
+        """Keep a message under the id of its task; never raises."""
+        if time.monotonic() < self._rests_until:
+            return
+        try:
+            self._keep(task_id, message, is_in_chord)
+        except Exception:  # noqa: BLE001 - the worker goes on all the same
+            self._rests_until = time.monotonic() + REST_S
+            self._tell("The message of a failed task could not be kept", exc_info=True)
+
+    def _keep(self, task_id: str, message: Any, is_in_chord: bool) -> None:
+        exchange = message.delivery_info.get("exchange") or ""
+        if self._exchange_type(exchange) == "fanout":
+            return  # a retry would make all workers run it
+        body = body_sent(message)
+        if len(body) > MESSAGE_BYTES_MAX:
+            logger.info("The message of the failed task %s is too large to be kept", task_id)
+            return
+        connection = getattr(self._eventer, "connection", None)
+        if connection is None:
+            self._tell("A worker that sends no events keeps no messages of failed tasks")
+            return
+        kind = connection.transport.driver_type
+        about = {
+            "id": task_id,
+            "worker": getattr(self._eventer, "hostname", None),
+            "is_in_chord": is_in_chord,
+        }
+        with self._eventer.mutex:
+            if kind == "amqp":
+                self._publish(about, message, body, exchange)
+            elif kind == "redis":
+                self._store(about, message, exchange, connection.default_channel)
+            else:
+                self._tell(f"Messages of failed tasks are not kept on a {kind} broker")
+
+    def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
+        if self._channel is None or self._is_blocked:
+            return  # publishing to a blocked broker would block the worker
+        described = {"application_headers", "content_type", "content_encoding"}
+        sent = {
+            **about,
+            "at": time.time(),
+            "exchange": exchange,
+            "routing_key": message.delivery_info.get("routing_key") or "",
+            "content_type": message.content_type,
+            "content_encoding": message.content_encoding,
+            "headers": message.headers,
+            "properties": {
+                name: value
+                for name, value in (message.properties or {}).items()
+                if name not in described
+            },
+        }
+        self._channel.basic_publish(
+            self._channel.prepare_message(
+                dumps(sent).encode() + b"\n" + body,
+                content_type="application/octet-stream",
+                content_encoding="binary",
+                properties={"delivery_mode": 2},
+            ),
+            exchange="",
+            routing_key=QUEUE,
+        )
+
+    def _watch_for_blocks(self, connection: Any) -> None:
+        def on_blocked(_reason: str) -> None:
+            self._is_blocked = True
+
+        def on_unblocked() -> None:
+            self._is_blocked = False
+
+        self._is_blocked = False
+        connection.on_blocked, connection.on_unblocked = on_blocked, on_unblocked
+
+    def _store(self, about: dict[str, Any], message: Any, exchange: str, channel: Any) -> None:
+        raw = message._raw  # noqa: SLF001 - as kombu keeps what is not acknowledged
+        kept = dumps({**about, "message": raw, "exchange_type": self._exchange_type(exchange)})
+        limits = (COUNT_MAX, BYTES_MAX, AGE_S_MAX)
+        evaluate(channel, KEEP_SCRIPT, (MESSAGES, MOMENTS), about["id"], kept, time.time(), *limits)
+
+    def _exchange_type(self, name: str) -> str:
+        queues = self._app.amqp.queues.consume_from.values()
+        found = (queue.exchange.type for queue in queues if queue.exchange.name == name)
+        return next(found, "direct")
+
+    def _tell(self, what: str, *, exc_info: bool = False) -> None:
+        if not self._is_told:
+            self._is_told = True
+            logger.warning("%s; this is logged only once", what, exc_info=exc_info)
+
+
+def _is_in_chord(request: Any) -> bool:
+    """Return whether a chord waits for a task, or for the chain that the task belongs to."""
+    return bool(workflow_of(request).get("chord")) or any(
+        options.get("chord") for options in chain_options(request)
+    )

@@ -1,0 +1,119 @@
+"""Lets a successor start at once, while a stopping worker finishes its running tasks.
+
+Celery leaves three things as they are until the last task has ended, which may take hours:
+
+* the tasks that the worker took from the broker and did not begin: nobody else gets them;
+* the record of revoked tasks (``--statedb``): its file may be locked, and what was revoked last is
+  not in it;
+* the pid file, beside which no other worker starts.
+
+All three are given up here, so that another worker of the same name can start. The pid file goes
+last: once it is gone, the branch may start the successor.
+
+From then on ``cyme.inside.worker.finishing`` reports on the tasks that are left.
+"""
+
+from __future__ import annotations
+
+import atexit
+import logging
+from collections.abc import Iterator
+from contextlib import suppress
+from queue import Empty
+from typing import Any
+
+from celery import bootsteps
+from celery.worker import state
+
+from cyme.inside.worker.deliveries import queue_of
+from cyme.inside.worker.finishing import FinishingReport
+from cyme.inside.worker.rabbitmq import give_back
+
+logger = logging.getLogger(__name__)
+
+
+def make_room(app: Any) -> None:
+    app.steps["worker"].add(Handover)
+
+
+class Handover(bootsteps.StartStopStep):  # type: ignore[misc]
+    """A worker step that stops after the consumer, and before the pool waits for its tasks."""
+
+    requires = ("celery.worker.components:Pool",)
+
+    def close(self, worker: Any) -> None:
+        """Give back the tasks that the worker has not begun; called first as it stops."""
+        if getattr(worker.consumer, "task_consumer", None) is None:
+            return  # it has not reached its broker, so it has no tasks
+        _keep_sent_jobs(worker.pool)
+        try:
+            waiting = list(_waiting())
+            published = _subscriptions(worker.consumer.task_consumer.channel)
+            messages = []
+            for message in (each.message for each in waiting):
+                if message.delivery_info.get("exchange") in published:
+                    message.ack()  # given back, it would stay in lists that no worker reads
+                else:
+                    messages.append((message, queue_of(worker.consumer, message)))
+            # Otherwise the broker would deliver them to this worker again.
+            worker.consumer.task_consumer.cancel()
+            _end_poll(worker.consumer.task_consumer.channel)
+            for request in waiting:
+                request.acknowledged = True
+            # The request's own reject waits for an event loop that does not run any more.
+            give_back(worker.app, messages)
+        except Exception:  # they are given back as the connection closes, at the latest
+            logger.exception(
+                "The reserved tasks of this worker could not be returned to their queues yet"
+            )
+
+    def stop(self, worker: Any) -> None:
+        """Release the state file and the pid file, so that another worker can start."""
+        report = FinishingReport(worker)
+        try:
+            report.start()
+            persistence = getattr(worker, "_persistence", None)
+            if persistence is not None:
+                persistence.save()
+                atexit.unregister(persistence.save)
+            if worker.pidlock:
+                lock, worker.pidlock = worker.pidlock, None
+                atexit.unregister(lock.release)
+                lock.release()
+        except Exception:  # another worker starts when this one has ended
+            logger.exception("No other worker can start beside this one")
+        report.send_events_at_once()
+
+
+def _keep_sent_jobs(pool: Any) -> None:
+    """Keep track of the tasks that a prefork process has been sent and has not yet confirmed.
+
+    Celery forgets them as it stops. The process would run such a task, nothing would acknowledge
+    it, and the next worker would run it again.
+    """
+    jobs = getattr(getattr(pool, "_pool", None), "_cache", {})
+    for job in tuple(jobs.values()):
+        if getattr(job, "_write_to", None) is not None:
+            job.discard = lambda: None
+
+
+def _subscriptions(channel: Any) -> set[str]:
+    """Return the fanout exchanges whose messages Redis publishes to this worker alone."""
+    return set(getattr(channel, "_fanout_to_queue", ()))
+
+
+def _end_poll(channel: Any) -> None:
+    """Finish a Redis channel's pending read, which would otherwise take the next message."""
+    if getattr(channel, "_in_poll", None):
+        with suppress(Empty):
+            channel._brpop_read()  # noqa: SLF001 - as the channel does when it is closed
+
+
+def _waiting() -> Iterator[Any]:
+    """Yield the tasks that the pool has not received: they wait for a slot or their ETA."""
+    for request in tuple(state.reserved_requests):
+        if request not in state.active_requests and request._apply_result is None:  # noqa: SLF001 - nothing else tells
+            yield request
+    for request in tuple(getattr(state, "scheduled_requests", ())):
+        if request not in state.reserved_requests:
+            yield request

@@ -1,0 +1,121 @@
+"""Lists the tasks that a worker has received and not ended.
+
+Celery's own lists lack the tasks that wait for a rate limit, and name no task's queue or group.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+from weakref import WeakSet
+
+from celery import signals
+from celery.worker import state
+from celery.worker.consumer import Consumer
+from celery.worker.control import Panel
+
+from cyme.inside.worker.deliveries import groups_of, queue_of
+from cyme.inside.worker.termination import can_terminate
+from cyme.worker_protocol.commands import HELD_COMMAND
+
+#: An answer lists at most this many tasks.
+TASKS_MAX = 50_000
+
+
+class HeldRequests:
+    """The requests of a worker. One that the pool may run has ``begun_at``.
+
+    Attributes:
+        consumer: Celery's consumer; None until the worker has connected.
+    """
+
+    def __init__(self) -> None:
+        self.consumer: Any = None
+        self._requests: WeakSet[Any] = WeakSet()
+
+    def install(self) -> None:
+        """Follow the requests of the worker that is starting, and answer the command."""
+        create_task_handler = Consumer.create_task_handler
+
+        def on_connected(consumer: Any, *args: Any, **kwargs: Any) -> Any:
+            self.consumer = consumer
+            # The broker delivers again the tasks that waited on the connection before.
+            self._requests = WeakSet(self.running())
+            return create_task_handler(consumer, *args, **kwargs)
+
+        def on_received(request: Any, **_: object) -> None:
+            self._requests.add(request)
+
+        def answer(_panel: Any) -> dict[str, object]:
+            return self._described()
+
+        Consumer.create_task_handler = on_connected
+        signals.task_received.connect(on_received, weak=False)
+        Panel.register(answer, name=HELD_COMMAND, type="inspect", visible=False)
+
+    def waits(self, request: Any) -> bool:
+        """Return whether a request waits for a slot, a rate limit or its ETA."""
+        return not (request.acknowledged or has_begun(request)) and request in self._requests
+
+    def waiting(self) -> list[Any]:
+        return [each for each in list(self._requests) if self.waits(each)]
+
+    def running(self) -> list[Any]:
+        return [each for each in list(self._requests) if _runs(each)]
+
+    def _described(self) -> dict[str, object]:
+        running, waiting = self.running(), self.waiting()
+        requests = (*running, *waiting)
+        return {
+            "tasks": [
+                {
+                    "id": str(each.id),
+                    "name": each.name,
+                    "queue": queue_of(self.consumer, each.message),
+                    "groups": groups_of(each),
+                    "runs": has_begun(each),
+                }
+                for each in requests[:TASKS_MAX]
+            ],
+            "unlisted": max(0, len(requests) - TASKS_MAX) + self._unread(waiting),
+            "can_terminate": self.consumer is not None and can_terminate(self.consumer.pool),
+        }
+
+    def _unread(self, waiting: list[Any]) -> int:
+        """Return how many messages at most RabbitMQ has delivered that the worker has not read.
+
+        A worker stops reading while its pool of greenlets is full.
+        """
+        is_blocked = any(each in state.reserved_requests for each in waiting)
+        if not is_blocked or not self.consumer.pool.is_green:
+            return 0
+        if self.consumer.connection.transport.driver_type != "amqp":
+            return 0
+        # The event loop sends the acknowledgements, so those of running tasks may not be out yet.
+        return max(0, int(self.consumer.qos.value) - len(waiting))
+
+
+def has_begun(request: Any) -> bool:
+    return hasattr(request, "begun_at") and _unsent_job(request) is None
+
+
+def take_from_pool(request: Any) -> bool:
+    """Take back a request that no pool process has been sent yet; return whether it was one."""
+    job = _unsent_job(request)
+    if job is not None:
+        request.pool._pool.outbound_buffer.remove(job)  # noqa: SLF001 - as below
+        job.discard()
+        del request.begun_at
+    return job is not None
+
+
+def _unsent_job(request: Any) -> Any:
+    """Return a request's job if prefork has it and waits for a free process, as after scaling."""
+    processes = getattr(getattr(request, "pool", None), "_pool", None)
+    job = request._apply_result and request._apply_result()  # noqa: SLF001 - Celery has no API for it
+    return job if job in getattr(processes, "outbound_buffer", ()) else None
+
+
+def _runs(request: Any) -> bool:
+    if request in state.active_requests:
+        return True
+    return has_begun(request) and request in state.reserved_requests

@@ -1,0 +1,24 @@
+"""The names of Cyme's additions to a worker. ``cyme.inside.worker.additions`` has their code."""
+
+#: The variable with the additions that a worker leaves out, separated by commas.
+DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
+
+#: Each addition, and what does not work in a worker that lacks it.
+ADDITIONS = {
+    "cancel": "a cancelled task may still run",
+    "control": "an application that sends no JSON cannot be supervised",
+    "event-batches": "task events cost more processor time",
+    "event-details": "events name no group, and no later task of a workflow",
+    "failed-tasks": "failed tasks cannot be retried",
+    "fresh-memory": "max_memory may overestimate a fresh worker",
+    "handover": "a successor starts only after the last task of this worker",
+    "heartbeat-reads": "a pool of greenlets takes at most ten tasks a second on RabbitMQ",
+    "limits": "the worker ignores limits",
+    "queues": "the worker consumes only from the queues that -Q can name",
+    "refused-messages": "messages that the worker refuses are not kept or reported",
+    "release": "the worker does not report the commit of its code",
+    "scheduled-runs": "a run of a schedule that is delivered again runs again",
+    "slots": "the pool may stay below max_concurrency",
+    "stacks": "cyme why shows no stack of a task in a greenlet",
+    "state-file": "the id of an expired task stays revoked after a restart",
+}

@@ -1,0 +1,66 @@
+"""A worker answers Cyme in JSON and everybody else as its application says."""
+
+from types import SimpleNamespace
+
+import celery
+import kombu
+import pytest
+
+from cyme.inside.worker.control import speak_json
+
+
+def node_of(app):
+    """Return the node of a worker that was just started."""
+    speak_json(app)
+    speak_json(app)
+    state = SimpleNamespace(app=app)
+    return app.control.mailbox.Node(
+        "w@h", state=state, handlers={"add_consumer": lambda *_, **__: 1}
+    )
+
+
+def pickling_app():
+    app = celery.Celery("zoo", broker="memory://", set_as_current=False)
+    app.conf.update(
+        task_serializer="pickle",
+        accept_content=["pickle"],
+        event_serializer="pickle",
+        task_default_exchange_type="topic",
+        task_queue_max_priority=5,
+    )
+    return app
+
+
+@pytest.mark.parametrize(
+    ("message", "content_type"),
+    [({"answer_in": "json"}, "application/json"), ({}, "application/x-python-serialize")],
+)
+def test_replies_have_the_serializer_that_the_message_names(message, content_type):
+    node = node_of(pickling_app())
+    with kombu.Connection("memory://") as connection:
+        node.channel = connection.channel()
+        replies = kombu.Queue("replies")(node.channel)
+        replies.queue_declare()
+        reply_to = {"exchange": "", "routing_key": "replies"}
+        node.dispatch("add_consumer", {"queue": "q"}, reply_to=reply_to, ticket="t", **message)
+        assert replies.get(no_ack=True).content_type == content_type
+
+
+def test_events_are_sent_in_json():
+    app = pickling_app()
+    node_of(app)
+    assert app.conf.event_serializer == "json"
+    assert app.conf.task_serializer == "pickle"
+
+
+def test_a_queue_with_a_name_alone_is_declared_as_the_application_does():
+    app = pickling_app()
+    node = node_of(app)
+    node.dispatch("add_consumer", {"queue": "theirs"})
+    node.dispatch("add_consumer", {"queue": "told", "exchange": "x"}, answer_in="json")
+    assert not {"theirs", "told"} & app.amqp.queues.keys()
+    node.dispatch("add_consumer", {"queue": "ours"}, answer_in="json")
+    assert app.amqp.queues["ours"].queue_arguments == {"x-max-priority": 5}
+    app.amqp.queues.create_missing = False
+    node.dispatch("add_consumer", {"queue": "other"}, answer_in="json")
+    assert "other" not in app.amqp.queues

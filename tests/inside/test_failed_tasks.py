@@ -1,0 +1,158 @@
+"""Workers keep the messages of tasks that fail for good, and of no others."""
+
+from types import SimpleNamespace
+
+import celery
+import kombu
+import pytest
+from celery.worker import request as worker_request
+
+from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
+from cyme.inside.worker import failed_tasks
+from cyme.models.records import Broker
+from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
+from tests.brokers.tasks.ground import Worker, queue, running, unique
+from tests.waiting import eventually
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.rabbitmq,
+    pytest.mark.redis,
+]
+
+USERS_APP = """
+import os, time
+from celery import Celery
+from celery.exceptions import Ignore, Reject
+app = Celery("theirs")
+app.conf.update(accept_content=["json", "pickle"], result_backend="disabled://")
+
+@app.task(bind=True)
+def end(self, how, *_):
+    if how == "fail":
+        raise ValueError("no")
+    if how == "retry":
+        self.retry(countdown=0.1, max_retries=1, exc=ValueError("no"))
+    if how == "ignore":
+        raise Ignore()
+    if how == "reject":
+        raise Reject("no", requeue=False)
+    if how == "die":
+        os._exit(3)
+    if how == "hang":
+        time.sleep(60)
+"""
+
+
+def kept(url):
+    """Return the ids of the tasks that are kept at a broker."""
+    with reading(Broker(url), "test") as tasks:
+        return {task.id for task in tasks}
+
+
+def forget(url):
+    with reading(Broker(url), "test") as tasks:
+        for task in tasks:
+            tasks.drop(task)
+
+
+@pytest.mark.parametrize(
+    ("broker", "pool"),
+    [("rabbitmq", "prefork"), ("rabbitmq", "solo"), ("redis", "threads"), ("redis", "gevent")],
+)
+def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_path):
+    broker_url = request.getfixturevalue(f"{broker}_url")
+    forget(broker_url)
+    app = celery.Celery(broker=broker_url, set_as_current=False)
+    to = queue(unique("q"))
+
+    def send(how, *more, **options):
+        return app.send_task("theirs.end", (how, *more), queue=to.name, **options).id
+
+    (tmp_path / "theirs.py").write_text(USERS_APP)
+    worker = Worker(
+        broker_url,
+        tmp_path,
+        [to],
+        app="theirs",
+        include="cyme.tasks",
+        env={"C_FORCE_ROOT": "1"},
+        events=True,
+        pool=pool,
+    )
+    with running(worker):
+        for how in ("ignore", "reject", "work"):
+            send(how)
+        plain = send("fail", "ä")
+        pickled = send("fail", {1, 2}, serializer="pickle", compression="gzip")
+        retried = send("retry")
+        wanted = {plain, pickled, retried}
+        if pool == "prefork":
+            wanted |= {send("die"), send("hang", time_limit=1)}
+        eventually(lambda: kept(broker_url) >= wanted, 30)
+        # A pool that has lost processes takes a while to run tasks again.
+        again = () if pool == "prefork" else (plain, pickled)
+        with reading(Broker(broker_url), "test") as tasks:
+            found = {task.id: task for task in tasks}
+            assert found.keys() == wanted, worker.log.read_text()
+            for uuid in again:
+                tasks.send(found[uuid])
+            tasks.settle()
+        for uuid in again:
+            told = f"[{uuid}] raised unexpected: ValueError"
+            eventually(lambda told=told: worker.log.read_text().count(told) == 2)
+    assert "kept" not in worker.log.read_text()
+
+
+@pytest.mark.parametrize(
+    ("env", "own", "is_kept"),
+    [("1", None, True), ("0", None, False), ("1", False, False), ("0", True, True)],
+)
+def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own, is_kept):
+    request_class = type("Request", (worker_request.Request,), {})
+    monkeypatch.setattr(worker_request, "Request", request_class)
+    monkeypatch.setenv("CYME_KEEP_FAILED_TASKS", env)
+    app = celery.Celery(set_as_current=False)
+    if own is not None:
+        app.conf.cyme_keep_failed_tasks = own
+    failed_tasks.keep_failed_tasks(app)
+    assert ("on_failure" in vars(request_class)) is is_kept
+
+
+def test_a_fault_is_told_once_and_harms_nobody(caplog, monkeypatch):
+    keeper = failed_tasks.FailedTaskKeeper(celery.Celery(broker="memory://", set_as_current=False))
+    tried = []
+    monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
+    requests = [SimpleNamespace(id=number, message=None) for number in range(3)]
+    keeper.keep(requests[0])
+    keeper.keep(requests[1])
+    monkeypatch.setattr(keeper, "_rests_until", 0.0)
+    keeper.keep(requests[2])
+    keeper.keep(requests[2])
+    assert tried == [0, 2]
+    assert len(caplog.records) == 1
+
+
+def test_redis_keeps_no_more_than_it_may(redis_url):
+    forget(redis_url)
+    with kombu.Connection(redis_url) as connection:
+        channel = connection.default_channel
+        client = channel.client
+
+        def keep(task_id, message, at, count_max=3, bytes_max=10, age_s_max=100):
+            limits = (count_max, bytes_max, age_s_max)
+            keys = (MESSAGES, MOMENTS)
+            script = failed_tasks.KEEP_SCRIPT
+            failed_tasks.evaluate(channel, script, keys, task_id, message, at, *limits)
+            return [each.decode() for each in client.zrange(MOMENTS, 0, -1)]
+
+        assert keep("a", "xx", 1) == ["a"]
+        assert keep("a", "x", 2) == ["a"], "a task that fails again is there once"
+        keep("b", "x", 3)
+        assert keep("c", "x", 4) == ["a", "b", "c"]
+        assert keep("d", "x", 5) == ["b", "c", "d"]
+        assert keep("e", "x" * 9, 6) == ["d", "e"]
+        assert keep("f", "x", 106) == ["e", "f"]
+        assert int(client.hget(MESSAGES, "")) == 10
+        assert client.hlen(MESSAGES) == 3
+        assert 0 < client.ttl(MESSAGES) <= 100

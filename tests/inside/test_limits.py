@@ -1,0 +1,249 @@
+"""Real workers keep a limit together, with no branch, on each broker and with each pool."""
+
+import json
+import os
+import signal
+import subprocess
+import time
+from contextlib import contextmanager, suppress
+
+import pytest
+from celery import Celery, chain
+
+from cyme.inside.worker.limits.permits import GRACE_S
+from cyme.worker_protocol.limits.definitions import Limit
+from cyme.worker_protocol.limits.session import session_on
+from tests.brokers.tasks.ground import unique
+from tests.house.checkout import ROOT
+from tests.inside.test_slots import PYTHON
+from tests.proxy import FreezingProxy
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
+
+WAIT_S = 40
+
+APPLICATION = """
+import json, os, time
+from pathlib import Path
+from celery import Celery
+
+app = Celery("shop")
+app.conf.update(task_default_queue={queue!r}, task_ignore_result=True, **{settings!r})
+
+def note(*what):
+    with open("log", "a") as file:
+        file.write(json.dumps([*what, time.monotonic(), os.getpgrp()]) + "\\n")
+
+@app.task(name="call", bind=True)
+def call(self, name, tenant=None, held=False, tries=1):
+    note("start", name)
+    time.sleep(0.03)
+    while held and not Path(f"open-{{tenant}}").exists():
+        time.sleep(0.05)
+    note("end", name)
+    if self.request.retries + 1 < tries:
+        raise self.retry(countdown=0.1)
+
+@app.task(name="other")
+def other(name):
+    note("other", name)
+"""
+
+
+class Shop:
+    """An application with its workers, which reach their broker through a proxy."""
+
+    def __init__(self, url, place, settings):
+        self.place, self.proxy, self.workers = place, FreezingProxy(url), []
+        self.name = unique("limits")
+        self.celery = Celery(broker=url, set_as_current=False)
+        self.celery.conf.update(task_default_queue=self.name, **settings)
+        (place / "shop.py").write_text(APPLICATION.format(queue=self.name, settings=settings))
+        (place / "log").touch()
+
+    def set_limit(self, **numbers):
+        self.limit = Limit(self.name, "call", **numbers)
+        (self.place / "new").write_text(json.dumps([self.limit._asdict()]))
+        (self.place / "new").replace(self.place / "limits.json")
+
+    def start(self, *pools, options=()):
+        variables = {"CYME_WORKER": str(self.place), "CYME_LIMITS": str(self.place / "limits.json")}
+        command = [PYTHON, str(ROOT / "cyme/tasks/bin/celery"), "-A", "shop", "worker", "-lINFO"]
+        command += ["--include=cyme.tasks", "--without-mingle", "--without-gossip", "-c3"]
+        command += options
+        for pool in pools:
+            with (self.place / "workers.log").open("ab") as log:
+                process = subprocess.Popen(
+                    [*command, "-P", pool, "-n", f"{self.name}@{len(self.workers)}"],
+                    cwd=self.place,
+                    env={**os.environ, "CELERY_BROKER_URL": self.proxy.url, **variables},
+                    stdout=log,
+                    stderr=log,
+                    start_new_session=True,
+                )
+            self.workers.append(process)
+        self.until(lambda: self.output().count(" ready.") == len(self.workers))
+
+    def send(self, *args, task="call", options=None, **kwargs):
+        return self.celery.send_task(task, args, kwargs, **options or {})
+
+    def output(self):
+        return (self.place / "workers.log").read_text()
+
+    def notes(self, *kinds):
+        notes = map(json.loads, (self.place / "log").read_text().split("\n")[:-1])
+        return sorted((each for each in notes if each[0] in kinds), key=lambda each: each[2])
+
+    def names(self, kind):
+        return sorted(each[1] for each in self.notes(kind))
+
+    def most_at_once(self):
+        running = most = 0
+        for kind, *_ in self.notes("start", "end"):
+            running += 1 if kind == "start" else -1
+            most = max(most, running)
+        return most
+
+    def usage(self):
+        with self.celery.connection_for_read() as connection:
+            session = session_on(connection.ensure_connection())
+            lines = session.lines(self.limit, None)
+            return None if lines is None else (session.running(self.limit), sum(lines.values()))
+
+    def open(self, tenant=None):
+        (self.place / f"open-{tenant}").touch()
+
+    def until(self, condition):
+        try:
+            eventually(condition, WAIT_S)
+        except AssertionError:
+            pytest.fail(f"started: {self.names('start')}\n{self.output()[-4000:]}")
+
+    def stays(self, condition, seconds):
+        deadline = time.monotonic() + seconds
+        self.until(lambda: not condition() or time.monotonic() > deadline)
+        assert condition()
+
+
+@contextmanager
+def opened(url, place, **settings):
+    shop = Shop(url, place, settings)
+    shop.proxy.start()
+    try:
+        yield shop
+    finally:
+        for process in shop.workers:
+            with suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)
+            process.wait()
+        shop.proxy.stop()
+        shop.celery.close()
+
+
+@pytest.fixture(params=["rabbitmq_url", "redis_url"])
+def url(request):
+    return request.getfixturevalue(request.param)
+
+
+def test_workers_of_all_pools_share_a_limit_whatever_brings_a_task(url, tmp_path):
+    prefixed = {"broker_transport_options": {"global_keyprefix": "shop:"}}
+    with opened(url, tmp_path, task_compression="gzip", **prefixed) as shop:
+        shop.set_limit(at_once=2)
+        shop.start("prefork", "threads", "gevent", "solo")
+        names = [f"plain-{number}" for number in range(60)]
+        for name in names:
+            shop.send(name)
+        shop.send("later", options={"countdown": 0.5})
+        shop.send("retried", tries=3)
+        links = [shop.celery.signature("call", (f"link-{at}",), immutable=True) for at in (1, 2)]
+        chain(*links, app=shop.celery).apply_async()
+        expected = sorted([*names, "later", *["retried"] * 3, "link-1", "link-2"])
+        shop.until(lambda: shop.names("end") == expected)
+        assert shop.most_at_once() == 2
+        shop.until(lambda: shop.usage() == (0, 0))
+        assert "Traceback" not in shop.output()
+
+
+def test_a_blocked_tenant_blocks_nobody_and_a_changed_limit_applies(url, tmp_path):
+    with opened(url, tmp_path, worker_prefetch_multiplier=1, task_acks_late=True) as shop:
+        shop.set_limit(at_once=1, per="tenant")
+        shop.start("prefork")
+        for number in range(10):
+            shop.send(f"a{number}", "secret-a", held=True)
+            shop.send(f"A{number}", tenant="secret-a", held=True)
+        shop.send("b", tenant="b")
+        shop.send("free", task="other")
+        shop.until(lambda: shop.names("end") == ["b"] and shop.names("other") == ["free"])
+        shop.until(lambda: shop.usage() == (1, 19))
+        shop.set_limit(at_once=2)  # the task that runs counts under the new limit, too
+        shop.until(lambda: shop.usage() == (2, 18) and len(shop.names("start")) >= 3)
+        shop.stays(lambda: len(shop.names("start")) == 3, 0.5)
+        shop.set_limit(at_once=None, starts=4, period_s=1.0)
+        shop.open("secret-a")
+        shop.until(lambda: len(shop.names("start")) >= 12)
+        starts = [each[2] for each in shop.notes("start")][3:12]
+        assert min(later - first for first, later in zip(starts, starts[4:], strict=False)) > 0.7
+        shop.set_limit(starts=1, period_s=3600.0)
+        shop.stays(lambda: len(shop.names("start")) < 21, 0.5)
+        shop.set_limit()
+        shop.until(lambda: len(shop.names("end")) == 21)
+        assert len(set(shop.names("end"))) == 21
+
+
+def test_a_permit_outlasts_a_pause_and_a_reconnect_but_not_a_kill(url, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.set_limit(at_once=1)
+        shop.start("prefork", "prefork")
+        for number in range(4):
+            shop.send(f"t{number}", held=True)
+        shop.until(lambda: shop.usage() == (1, 3) and shop.notes("start"))
+        holder = shop.notes("start")[0][3]
+        os.killpg(holder, signal.SIGSTOP)
+        shop.stays(lambda: len(shop.notes("start")) == 1, 1.5)
+        os.killpg(holder, signal.SIGCONT)
+        shop.proxy.cut()
+        shop.stays(lambda: len(shop.notes("start")) == 1, GRACE_S + 1.5)
+        assert eventually(shop.usage, WAIT_S) == (1, 3)
+        os.kill(holder, signal.SIGKILL)
+        shop.until(lambda: len(shop.notes("start")) == 2)
+        shop.open()
+        shop.until(lambda: len(shop.names("end")) == 3)
+        assert shop.names("start") == ["t0", "t1", "t2", "t3"]
+
+
+def test_a_pool_that_has_grown_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
+    with opened(redis_url, tmp_path) as shop:
+        shop.set_limit(at_once=10)
+        shop.start("prefork", options=["--autoscale=1,1"])
+        shop.send("first")  # it ends after the new session has begun to grant permits
+        shop.until(lambda: shop.names("end") and shop.usage() == (0, 0))
+        shop.stays(lambda: shop.usage() == (0, 0), 0.5)
+        shop.send("a", held=True)
+        last = shop.send("b", held=True)
+        shop.until(lambda: "a" in shop.names("start") and last.id in shop.output())
+        shop.celery.control.autoscale(2, 1)
+        eventually(lambda: "b" in shop.names("start"), 10)  # Celery alone scales every 30 seconds
+        last = shop.send("c", held=True)
+        shop.until(lambda: last.id in shop.output())
+        shop.stays(lambda: shop.usage()[0] == 2, 1.5)
+        shop.open()
+        shop.until(lambda: shop.names("end") == ["a", "b", "c", "first"])
+
+
+def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redis_url, tmp_path):
+    with opened(redis_url, tmp_path, worker_max_tasks_per_child=1) as shop:
+        shop.set_limit(at_once=10)
+        shop.start("prefork", options=["--autoscale=1,1"])
+        shop.send("first")
+        shop.until(lambda: shop.names("end") and shop.usage() == (0, 0))
+        shop.stays(lambda: shop.usage() == (0, 0), 0.5)
+        shop.send("a", "a", held=True)
+        for name in "bcd":
+            last = shop.send(name, held=True)
+        shop.until(lambda: "a" in shop.names("start") and last.id in shop.output())
+        shop.open("a")
+        shop.until(lambda: "b" in shop.names("start"))
+        shop.stays(lambda: shop.usage()[0] == 1, 1.5)
+        shop.open()
+        shop.until(lambda: shop.names("end") == ["a", "b", "c", "d", "first"])
