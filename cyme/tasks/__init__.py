@@ -1,9 +1,10 @@
-"""Cyme's additions to a worker: the task that requests queued URLs, and task management.
+"""The task that requests queued URLs. A worker of a branch gets its additions with this import.
 
 Laws of this package:
 
-* only the standard library, Celery and Kombu are imported, and nothing of Cyme but its version and
-  ``cyme.worker_protocol``, so that it runs in the user's own environment, on Python 3.8 or newer;
+* only the standard library, Celery and Kombu are imported, and nothing of Cyme but its version,
+  ``cyme.inside.worker`` and ``cyme.worker_protocol``, so that it runs in the user's own
+  environment, on Python 3.8 or newer;
 * importing it into the user's application only registers the task;
 * a request is sent as it was queued, byte for byte;
 * the address that was checked is the one that is connected to: a name is looked up once for each
@@ -17,31 +18,14 @@ from __future__ import annotations
 
 import base64
 import binascii
-import os
 import random
 import time
-from collections.abc import Callable
 from typing import Any
 
 from celery import Celery, shared_task
 from celery.signals import worker_init
 
-from cyme.inside.worker.aliases import follow_aliases
-from cyme.inside.worker.cancelled_tasks import heed_cancelled_tasks
-from cyme.inside.worker.control import speak_json
-from cyme.inside.worker.event_heartbeats import read_heartbeats_briefly
-from cyme.inside.worker.events import tell_at_once, tell_groups
-from cyme.inside.worker.failed_tasks import keep_failed_tasks
-from cyme.inside.worker.fresh_memory import record_fresh_memory
-from cyme.inside.worker.handover import make_room
-from cyme.inside.worker.limits.limiter import apply_limits
-from cyme.inside.worker.queues import consume_declared, try_later_queues
-from cyme.inside.worker.rabbitmq import avoid_global_qos
-from cyme.inside.worker.refused_messages import keep_refused_messages
-from cyme.inside.worker.release import tell_release
-from cyme.inside.worker.scheduled_runs import take_runs_once
-from cyme.inside.worker.slots import keep_slots
-from cyme.inside.worker.stacks import tell_stacks
+from cyme.inside.worker.additions import on_worker_init
 from cyme.tasks.failures import WebhookError, WebhookFailed, WebhookForbidden, WebhookInvalid
 from cyme.tasks.reach import Reach
 from cyme.tasks.requests import OutgoingRequest, follow
@@ -56,31 +40,6 @@ __all__ = [
     "WebhookForbidden",
     "WebhookInvalid",
 ]
-
-#: The variable that marks the workers of a branch.
-MARK = "CYME_WORKER"
-
-#: The additions to those workers. Other workers that import this package do not get them.
-ADDED = (
-    heed_cancelled_tasks,
-    speak_json,
-    tell_at_once,
-    tell_groups,
-    keep_failed_tasks,
-    keep_refused_messages,
-    make_room,
-    keep_slots,
-    read_heartbeats_briefly,
-    follow_aliases,
-    avoid_global_qos,
-    consume_declared,
-    try_later_queues,
-    tell_release,
-    take_runs_once,
-    tell_stacks,
-    record_fresh_memory,
-    apply_limits,
-)
 
 RETRY_S_FIRST = 1.0
 RETRY_S_MAX = 60.0
@@ -100,17 +59,7 @@ app.conf.update(
     broker_connection_max_retries=None,
 )
 
-
-def _to_own_workers(add: Callable[[Any], None]) -> Callable[..., None]:
-    def on_start(sender: Any, **_: object) -> None:
-        if MARK in os.environ:
-            add(sender.app)
-
-    return on_start
-
-
-for each in ADDED:
-    worker_init.connect(_to_own_workers(each), weak=False)
+worker_init.connect(on_worker_init)
 
 
 @shared_task(  # type: ignore[untyped-decorator]

@@ -3,6 +3,11 @@
 #: The variable with the additions that a worker leaves out, separated by commas.
 DISABLED_VARIABLE = "CYME_DISABLED_ADDITIONS"
 
+#: In a worker's answer to ``stats``: the additions that it lacks, each with the reason.
+MISSING_KEY = "cyme_missing_additions"
+#: The reason for an addition that the variable names.
+DISABLED = "disabled_additions names it"
+
 #: Each addition, and what does not work in a worker that lacks it.
 ADDITIONS = {
     "cancel": "a cancelled task may still run",
@@ -17,8 +22,8 @@ ADDITIONS = {
     "queues": "the worker consumes only from the queues that -Q can name",
     "refused-messages": "messages that the worker refuses are not kept or reported",
     "release": "the worker does not report the commit of its code",
+    "revokes": "the id of an expired task stays revoked after a restart",
     "scheduled-runs": "a run of a schedule that is delivered again runs again",
     "slots": "the pool may stay below max_concurrency",
     "stacks": "cyme why shows no stack of a task in a greenlet",
-    "state-file": "the id of an expired task stays revoked after a restart",
 }

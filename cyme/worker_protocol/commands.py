@@ -15,5 +15,8 @@ HELD_COMMAND = "cyme_held"
 #: The command that asks a worker for the stack of a running task.
 STACK_COMMAND = "cyme_stack"
 
+#: In the answer to ``stats``: the limits that the application's own autoscaler was last given.
+REQUESTED_LIMITS_KEY = "cyme_requested_limits"
+
 #: A terminated task has this long to clean up after TERM, in seconds.
 GRACE_S = 5.0

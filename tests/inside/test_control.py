@@ -6,13 +6,13 @@ import celery
 import kombu
 import pytest
 
-from cyme.inside.worker.control import speak_json
+from cyme.inside.worker import control
+from tests.inside.installing import install
 
 
 def node_of(app):
     """Return the node of a worker that was just started."""
-    speak_json(app)
-    speak_json(app)
+    install(control, app)
     state = SimpleNamespace(app=app)
     return app.control.mailbox.Node(
         "w@h", state=state, handlers={"add_consumer": lambda *_, **__: 1}

@@ -1,6 +1,7 @@
 """Workers keep the messages of tasks that fail for good, and of no others."""
 
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import celery
 import kombu
@@ -8,10 +9,11 @@ import pytest
 from celery.worker import request as worker_request
 
 from cyme.brokers.tasks.failed_tasks import failed_tasks as reading
-from cyme.inside.worker import failed_tasks
+from cyme.inside.worker import failed_tasks, hooks
 from cyme.models.records import Broker
 from cyme.worker_protocol.failed_tasks import MESSAGES, MOMENTS
 from tests.brokers.tasks.ground import Worker, queue, running, unique
+from tests.inside.installing import install
 from tests.waiting import eventually
 
 pytestmark = [
@@ -109,21 +111,19 @@ def test_what_fails_for_good_is_kept_as_it_was_sent(request, broker, pool, tmp_p
     [("1", None, True), ("0", None, False), ("1", False, False), ("0", True, True)],
 )
 def test_the_branch_and_the_application_can_switch_it_off(monkeypatch, env, own, is_kept):
-    request_class = type("Request", (worker_request.Request,), {})
-    monkeypatch.setattr(worker_request, "Request", request_class)
+    monkeypatch.setattr(hooks, "Request", type("Request", (worker_request.Request,), {}))
     monkeypatch.setenv("CYME_KEEP_FAILED_TASKS", env)
     app = celery.Celery(set_as_current=False)
     if own is not None:
         app.conf.cyme_keep_failed_tasks = own
-    failed_tasks.keep_failed_tasks(app)
-    assert ("on_failure" in vars(request_class)) is is_kept
+    assert ("task-failed" in install(failed_tasks, app).events) is is_kept
 
 
 def test_a_fault_is_told_once_and_harms_nobody(caplog, monkeypatch):
     keeper = failed_tasks.FailedTaskKeeper(celery.Celery(broker="memory://", set_as_current=False))
     tried = []
     monkeypatch.setattr(keeper, "_keep", lambda task_id, *_: tried.append(task_id) or 1 / 0)
-    requests = [SimpleNamespace(id=number, message=None) for number in range(3)]
+    requests = [SimpleNamespace(id=number, message=Mock(payload=())) for number in range(3)]
     keeper.keep(requests[0])
     keeper.keep(requests[1])
     monkeypatch.setattr(keeper, "_rests_until", 0.0)

@@ -13,7 +13,7 @@ from celery.worker.request import Request
 from kombu.pidbox import Node
 
 import cyme.tasks
-from cyme.tasks import MARK
+from cyme.inside.worker.additions import MARK
 
 COMMAND = Path(cyme.tasks.__file__).parent / "bin" / "celery"
 

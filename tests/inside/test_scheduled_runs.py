@@ -3,10 +3,10 @@
 from types import SimpleNamespace
 
 import pytest
-from celery.worker import request as worker_request
 from celery.worker import state
 
-from cyme.inside.worker.scheduled_runs import take_runs_once
+from cyme.inside.worker import hooks, scheduled_runs
+from tests.inside.installing import install
 
 
 class Request:
@@ -40,8 +40,9 @@ class Request:
 @pytest.fixture
 def request_class(monkeypatch):
     fresh = type("Request", (Request,), {})
-    monkeypatch.setattr(worker_request, "Request", fresh)
-    take_runs_once(None)
+    for module in (hooks, scheduled_runs):
+        monkeypatch.setattr(module, "Request", fresh)
+    install(scheduled_runs)
     yield fresh
     state.reserved_requests.clear()
     state.requests.clear()

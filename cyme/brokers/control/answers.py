@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from cyme.brokers.connection.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.models.workers import RunningTasks
+from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
 QUESTIONS: Mapping[str, Mapping[str, object]] = {
@@ -60,8 +61,10 @@ def queue_names(told: object) -> tuple[str, ...]:
 
 def limits(stats: object) -> tuple[int, int] | None:
     """Return the (minimum, maximum) in an answer to ``stats``, None if it has no autoscaler."""
-    match stats:
-        case {"autoscaler": {"min": int(minimum), "max": int(maximum)}}:
+    if not isinstance(stats, Mapping):
+        return None
+    match stats.get(REQUESTED_LIMITS_KEY) or stats.get("autoscaler"):
+        case {"min": int(minimum), "max": int(maximum)}:
             return minimum, maximum
     return None
 

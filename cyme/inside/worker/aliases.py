@@ -8,19 +8,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from celery import bootsteps
-from celery.utils.imports import symbol_by_name
-
-
-def follow_aliases(app: Any) -> None:
-    app.steps["worker"].add(Aliases)
-
-
-class Aliases(bootsteps.Step):  # type: ignore[misc]
-    def __init__(self, worker: Any, **_: object) -> None:
-        base = symbol_by_name(worker.consumer_cls)
-        worker.consumer_cls = type(base.__name__, (AliasedQueues, base), {})
-
 
 class AliasedQueues:
     """A mixin for Celery's ``Consumer``."""

@@ -8,7 +8,9 @@ Laws:
 * the worker checks a task when it receives it and again just before it begins it, and first reads
   the file if that has changed;
 * a task is either begun or discarded, never both;
-* a task is discarded by Celery's own ``revoked``, so its result, events and signals are as usual.
+* a task is discarded by Celery's own ``revoked``, so its result, events and signals are as usual;
+* the ids stay out of Celery's list of revoked tasks, which every starting worker asks for;
+* a message that a task's own ``Strategy`` has taken is out of reach, and the worker reports it.
 """
 
 from __future__ import annotations
@@ -18,18 +20,19 @@ import os
 import threading
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
-from celery.exceptions import TaskRevokedError
-from celery.worker import request as worker_request
+from celery import signals
+from celery.utils.collections import LimitedSet
 from celery.worker import state
-from celery.worker.consumer import Consumer
-from celery.worker.control import Panel
-from celery.worker.worker import WorkController
+from celery.worker.request import Request
 
-from cyme.inside.worker.deliveries import groups_of, queue_of
+from cyme.inside.strategies import has_own_strategy
+from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of, workflow_of
+from cyme.inside.worker.gate import Gate, free_process
 from cyme.inside.worker.held_tasks import HeldRequests, take_from_pool
+from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.termination import Terminations
 from cyme.worker_protocol.commands import FROM_BRANCH, OUTCOME_COMMAND
 
@@ -40,13 +43,14 @@ VARIABLE = "CYME_CANCELLED_TASKS"
 
 #: A task stays cancelled this long, in seconds. Celery itself forgets after three hours.
 KEPT_S = 30 * 24 * 3600
-
+#: The worker remembers this many ids from commands, for the case that its branch is away.
+SENT_MAX = 50_000
 
 #: Celery asks the result backend for each id of a ``revoke`` command, and takes no task meanwhile.
 #: For more ids than this, each result is stored when its task is discarded.
 MARKED_MAX = 200
 
-#: The worker remembers this many tasks that it has begun.
+#: The worker remembers this many tasks that it has begun, and as many that it gave to a Strategy.
 BEGUN_MAX = 10_000
 
 #: The worker discards this many held tasks at a time, with a pause in seconds between.
@@ -54,27 +58,36 @@ DISCARDED_AT_A_TIME = 100
 PAUSE_S = 0.01
 
 
-def heed_cancelled_tasks(_app: Any) -> None:
-    state.revoked.expires = max(state.revoked.expires, KEPT_S)
-    cancellations = Cancellations(CancelledIds(os.environ.get(VARIABLE)))
-    cancellations.held.install()
-    _wrap_requests(cancellations)
-    _wrap_events(cancellations)
-    for name in ("apply_eta_task", "_limit_post_eta"):
-        setattr(Consumer, name, _unless_discarded(getattr(Consumer, name)))
-    _add_commands(cancellations)
+def install(hooks: Hooks) -> None:
+    cancellations = Cancellations(hooks.worker, CancelledIds(os.environ.get(VARIABLE)))
+    cancellations.held.install(hooks)
+    hooks.on_message(cancellations.on_message)
+    hooks.before_start(cancellations)
+    hooks.on_event(["task-started"], cancellations.on_started)
+    hooks.on_event(["task-succeeded"], cancellations.terminations.on_success)
+    hooks.on_event(["task-revoked"], cancellations.on_revoked)
+    hooks.connect(signals.task_received, cancellations.on_received)
+    hooks.extend_consumer(DiscardedAtEta)
+    hooks.wrap_command("revoke", cancellations.revoke)
+    hooks.add_command(OUTCOME_COMMAND, lambda _panel, since_s: cancellations.outcome(since_s))
 
 
 class CancelledIds:
-    """The ids in the branch's file, and those that Celery has been sent."""
+    """The ids in the branch's file, and those that a branch has sent to the worker."""
 
     def __init__(self, path: str | None) -> None:
         self._path = path
         self._version: object = None
         self._ids: frozenset[str] = frozenset()
+        self.sent = LimitedSet(maxlen=SENT_MAX, expires=KEPT_S)
 
-    def __contains__(self, uuid: object) -> bool:
-        return isinstance(uuid, str) and (uuid in self._ids or uuid in state.revoked)
+    def __bool__(self) -> bool:
+        return bool(self._ids or self.sent)
+
+    def include_any(self, ids: Iterable[object]) -> bool:
+        return any(
+            isinstance(each, str) and (each in self._ids or each in self.sent) for each in ids
+        )
 
     def refresh(self) -> None:
         """Read the file if it has changed; a fault is logged once, and the last ids stay."""
@@ -95,67 +108,111 @@ class CancelledIds:
         self._version = version
 
 
-class Cancellations:
+class Cancellations(Gate):
     """Decides for each request whether it is begun or discarded."""
 
-    def __init__(self, ids: CancelledIds) -> None:
-        self.ids = ids
+    def __init__(self, worker: Any, ids: CancelledIds) -> None:
+        self._worker = worker
+        self._ids = ids
         self.held = HeldRequests()
         self.terminations = Terminations()
         self._begun: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=BEGUN_MAX)
+        #: The ids of the tasks that their own Strategy has taken, each with those of its groups.
+        self._out_of_reach: dict[str, tuple[str, ...]] = {}
         self._deciding = threading.Lock()
-        self._slots_to_free = 0
 
-    def is_cancelled(self, request: Any) -> bool:
-        self.ids.refresh()
-        return any(each in self.ids for each in _ids_of(request))
+    def on_message(self, consumer: Any, message: Any) -> bool:
+        """Have a cancelled task discarded on receipt; return whether that is done already."""
+        self._ids.refresh()
+        try:
+            task = consumer.app.tasks[fields_of(message)["task"]]
+            is_own = has_own_strategy(task)
+            ids = _ids_of(message) if self._ids or is_own else ()
+        except Exception:  # noqa: BLE001 - Celery meets the same error, and refuses the message
+            return False
+        if self._ids.include_any(ids):
+            state.revoked.add(ids[0])  # Celery looks there next, and discards it
+            if is_own:
+                _discard_message(consumer, task, message)
+            return is_own
+        if is_own:
+            self._out_of_reach[ids[0]] = ids
+            if len(self._out_of_reach) > BEGUN_MAX:
+                del self._out_of_reach[next(iter(self._out_of_reach))]
+        return False
 
-    def begin(self, request: Any) -> bool:
-        """Return whether a request may run now; otherwise it is discarded."""
+    def on_received(self, request: Any, **_: object) -> None:
+        self._out_of_reach.pop(request.id, None)  # its Strategy has passed it on to Celery's
+
+    def admit(self, request: Any) -> bool:
+        request.pool = self._worker.pool
         with self._deciding:
-            may_run = not getattr(request, "is_discarded", False) and not self.is_cancelled(request)
+            may_run = not getattr(request, "is_discarded", False) and not self._has(request)
             if may_run:
                 request.begun_at = time.monotonic()
         if not may_run:
-            self.discard(request)
+            self._discard(request)
             state.task_ready(request)  # Celery may have reserved it again since it was discarded
         return may_run
 
-    def note_accepted(self, request: Any) -> None:
+    def on_started(self, request: Any, _fields: object) -> None:
         with self._deciding:
-            self._begun.append((time.monotonic(), _ids_of(request)))
+            self._begun.append((time.monotonic(), _ids_of(request.message)))
 
-    def free_slot(self, worker: Any) -> None:
-        """Free the slot of a discarded request in a prefork pool.
+    def on_revoked(self, request: Any, fields: dict[str, Any]) -> None:
+        """Describe the task in the event, which may be its only one."""
+        fields.setdefault("name", request.name)
+        fields.setdefault("queue", queue_of(self._worker.consumer, request.message))
+        fields.setdefault("group_id", request.group)
+        if self._has(request):
+            state.revoked.discard(request.id)
 
-        That hands the slot to the next request, which may be discarded too. A loop serves those,
-        because hundreds of them would exhaust the stack.
-        """
-        self._slots_to_free += 1
-        if self._slots_to_free > 1:
-            return
-        try:
-            while self._slots_to_free:
-                getattr(worker, "_quick_release", lambda: None)()
-                self._slots_to_free -= 1
-        finally:
-            self._slots_to_free = 0
+    def revoke(self, original: Any, panel: Any, task_id: Any, *args: Any, **options: Any) -> Any:
+        """Answer Celery's command. An application's own revoke is left to Celery."""
+        if not options.pop(FROM_BRANCH, False):
+            return original(panel, task_id, *args, **options)
+        ids = set(task_id)
+        self._ids.sent.update(ids)
+        if len(ids) <= MARKED_MAX:
+            original(panel, task_id)
 
-    def discard(self, request: Any) -> bool:
+        def named(requests: Iterable[Any]) -> list[Any]:
+            return [each for each in requests if not ids.isdisjoint(_ids_of(each.message))]
+
+        self._discard_held(panel.consumer, named(self.held.waiting()))
+        if options.get("terminate"):
+            self.terminations.begin(panel.consumer, named(self.held.running()))
+        return {"ok": f"{len(ids)} tasks flagged as revoked"}
+
+    def outcome(self, since_s: float) -> dict[str, list[str]]:
+        """Return the ids of the cancelled tasks that run, or began within the last seconds."""
+        self._ids.refresh()
+        since, are_cancelled = time.monotonic() - since_s, self._ids.include_any
+        with self._deciding:
+            lately = [ids for at, ids in self._begun if at >= since]
+        running = {each.id for each in self.held.running() if self._has(each)}
+        began = {ids[0] for ids in lately if are_cancelled(ids)}
+        return {
+            "running": sorted(running),
+            "ended": sorted(began - running),
+            "out_of_reach": [ids[0] for ids in self._out_of_reach.values() if are_cancelled(ids)],
+            **self.terminations.outcome(),
+        }
+
+    def _has(self, request: Any) -> bool:
+        self._ids.refresh()
+        return bool(self._ids) and self._ids.include_any(_ids_of(request.message))
+
+    def _discard(self, request: Any) -> bool:
         """Discard a request unless it has begun or is discarded; return whether it was."""
         with self._deciding:
             if hasattr(request, "begun_at") or getattr(request, "is_discarded", False):
                 return False
             request.is_discarded = True
-        state.revoked.add(request.id)
-        try:
-            request.revoked()
-        except Exception:  # the user's result backend and signal handlers run in there
-            logger.exception("The cancelled task %s is discarded without a result", request.id)
-            request.acknowledge()
+        _revoke(request)
         return True
 
-    def discard_held(self, consumer: Any, requests: Sequence[Any]) -> None:
+    def _discard_held(self, consumer: Any, requests: Sequence[Any]) -> None:
         """Discard requests that wait for a slot or for their ETA, a few at a time."""
         # The pool would begin these by itself, so they go first.
         requests = sorted(requests, key=lambda each: not hasattr(each, "begun_at"))
@@ -163,126 +220,63 @@ class Cancellations:
             if not self.held.waits(request):
                 continue
             had_slot = take_from_pool(request)
-            if self.discard(request) and _waits_for_eta(request):
+            if self._discard(request) and _waits_for_eta(request):
                 # Celery raised the prefetch count for it, and would lower it only at its ETA.
                 consumer.qos.decrement_eventually()
             if had_slot:
-                self.free_slot(consumer.controller)
+                free_process(self._worker)
         if len(requests) > DISCARDED_AT_A_TIME:
             rest = requests[DISCARDED_AT_A_TIME:]
-            consumer.timer.call_after(PAUSE_S, self.discard_held, (consumer, rest))
-
-    def outcome(self, since_s: float) -> dict[str, list[str]]:
-        """Return the ids of the cancelled tasks that run, or began within the last seconds."""
-        self.ids.refresh()
-        since = time.monotonic() - since_s
-        with self._deciding:
-            lately = [ids for at, ids in self._begun if at >= since]
-        running = {each.id for each in self.held.running() if self.is_cancelled(each)}
-        began = {ids[0] for ids in lately if any(each in self.ids for each in ids)}
-        return {
-            "running": sorted(running),
-            "ended": sorted(began - running),
-            **self.terminations.outcome(),
-        }
+            consumer.timer.call_after(PAUSE_S, self._discard_held, (consumer, rest))
 
 
-def _ids_of(request: Any) -> tuple[str, ...]:
-    return (request.id, *groups_of(request))
+class DiscardedAtEta:
+    """A mixin for Celery's ``Consumer``, with the handlers that it calls at a task's ETA."""
+
+    def apply_eta_task(self, request: Any) -> None:
+        if _becomes_due(request):
+            super().apply_eta_task(request)  # type: ignore[misc]
+
+    def _limit_post_eta(self, request: Any, *args: Any) -> None:
+        if _becomes_due(request):
+            super()._limit_post_eta(request, *args)  # type: ignore[misc]
+
+
+def _becomes_due(request: Any) -> bool:
+    request.is_due = not getattr(request, "is_discarded", False)
+    return bool(request.is_due)
 
 
 def _waits_for_eta(request: Any) -> bool:
     return request.eta is not None and not getattr(request, "is_due", False)
 
 
-def _wrap_requests(cancellations: Cancellations) -> None:
-    request_class = worker_request.Request
-    create, on_accepted = request_class.__init__, request_class.on_accepted
-    process_task = WorkController._process_task  # noqa: SLF001 - the one way into the pool
-
-    def create_and_check(self: Any, *args: Any, **kwargs: Any) -> None:
-        create(self, *args, **kwargs)
-        if cancellations.is_cancelled(self):
-            state.revoked.add(self.id)  # Celery looks there next, and discards it
-
-    def process_unless_cancelled(worker: Any, request: Any) -> None:
-        # Pools of threads and greenlets keep a task waiting after they were given it.
-        request.pool = worker.pool
-        if _queues_tasks(worker.pool) or cancellations.begin(request):
-            process_task(worker, request)
-        else:
-            cancellations.free_slot(worker)
-
-    def accept_unless_cancelled(self: Any, *args: Any, **kwargs: Any) -> Any:
-        pool = getattr(self, "pool", None)
-        if pool is not None and _queues_tasks(pool) and not cancellations.begin(self):
-            raise _exit_of(pool, self.id)
-        cancellations.note_accepted(self)
-        return on_accepted(self, *args, **kwargs)
-
-    request_class.__init__, request_class.on_accepted = create_and_check, accept_unless_cancelled
-    WorkController._process_task = process_unless_cancelled  # noqa: SLF001 - as above
+def _ids_of(message: Any) -> tuple[str, ...]:
+    """Return the id of a task, and then those of its groups."""
+    return (str(fields_of(message).get("id")), *groups_of(message))
 
 
-def _queues_tasks(pool: Any) -> bool:
-    return bool(pool.is_green) or type(pool).__module__ == "celery.concurrency.thread"
+def _revoke(request: Any) -> None:
+    state.revoked.add(request.id)
+    try:
+        request.revoked()
+    except Exception:  # the user's result backend and signal handlers run in there
+        logger.exception("The cancelled task %s is discarded without a result", request.id)
+        request.acknowledge()
 
 
-def _exit_of(pool: Any, uuid: str) -> Any:
-    """Return the exception that ends a pool's job silently."""
-    if not pool.is_green:
-        return TaskRevokedError(uuid)
-    from greenlet import GreenletExit  # noqa: PLC0415 - workers without greenlets may lack it
-
-    return GreenletExit()
-
-
-def _wrap_events(cancellations: Cancellations) -> None:
-    send_event = worker_request.Request.send_event
-
-    def send_described_event(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
-        if type == "task-succeeded" and cancellations.terminations.has_killed(self, fields):
-            return None
-        if type == "task-revoked":  # it may be the only event of its task
-            queue = queue_of(cancellations.held.consumer, self.message)
-            fields = {"name": self.name, "queue": queue, "group_id": self.group, **fields}
-        return send_event(self, type, **fields)
-
-    worker_request.Request.send_event = send_described_event
-
-
-def _unless_discarded(handle: Callable[..., Any]) -> Callable[..., Any]:
-    """Wrap a handler that Celery calls at a task's ETA."""
-
-    def on_due(consumer: Any, request: Any, *args: Any) -> Any:
-        if getattr(request, "is_discarded", False):
-            return None
-        request.is_due = True
-        return handle(consumer, request, *args)
-
-    return on_due
-
-
-def _add_commands(cancellations: Cancellations) -> None:
-    celery_revoke = Panel.data["revoke"]
-
-    def revoke(panel: Any, task_id: Any, *args: Any, **options: Any) -> Any:
-        if not options.pop(FROM_BRANCH, False):
-            return celery_revoke(panel, task_id, *args, **options)
-        ids = set(task_id)
-        state.revoked.update(ids)
-        if len(ids) <= MARKED_MAX:
-            celery_revoke(panel, task_id)
-        held = cancellations.held
-        waiting = [each for each in held.waiting() if not ids.isdisjoint(_ids_of(each))]
-        cancellations.discard_held(panel.consumer, waiting)
-        if options.get("terminate"):
-            running = [each for each in held.running() if not ids.isdisjoint(_ids_of(each))]
-            cancellations.terminations.begin(panel.consumer, running)
-        return {"ok": f"{len(ids)} tasks flagged as revoked"}
-
-    def outcome(_panel: Any, since_s: float) -> dict[str, list[str]]:
-        return cancellations.outcome(since_s)
-
-    Panel.data["revoke"] = revoke
-    Panel.register(outcome, name=OUTCOME_COMMAND, type="inspect", visible=False)
+def _discard_message(consumer: Any, task: Any, message: Any) -> None:
+    """Discard a message as Celery's own strategy would."""
+    request = Request(
+        message,
+        on_ack=message.ack_log_error,
+        hostname=consumer.hostname,
+        eventer=consumer.event_dispatcher,
+        app=consumer.app,
+        connection_errors=consumer.connection_errors,
+        task=task,
+        headers={"id": None, **fields_of(message), "eta": None, "expires": None},
+        body=((), {}, dict(workflow_of(message))),
+        decoded=True,
+    )
+    _revoke(request)

@@ -10,18 +10,17 @@ from __future__ import annotations
 
 from typing import Any
 
+from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import ANSWER_IN
 
 #: Serializers of events that a branch reads.
 EVENT_SERIALIZERS = frozenset({"json", "msgpack"})
 
 
-def speak_json(app: Any) -> None:
-    mailbox = app.control.mailbox
-    if not issubclass(mailbox.node_cls, Answering):
-        mailbox.node_cls = type("Node", (Answering, mailbox.node_cls), {})
-    if app.conf.event_serializer not in EVENT_SERIALIZERS:
-        app.conf.event_serializer = "json"
+def install(hooks: Hooks) -> None:
+    hooks.extend_control(Answering)
+    if hooks.app.conf.event_serializer not in EVENT_SERIALIZERS:
+        hooks.after(lambda: hooks.app.conf.update(event_serializer="json"))
 
 
 class Answering:
@@ -36,6 +35,8 @@ class Answering:
         self, method: str, arguments: dict[str, Any] | None = None, **message: Any
     ) -> object:
         self._answer_in = message.pop(ANSWER_IN, None)
+        if method == "hello" and arguments:  # a worker can send nothing beside the arguments
+            self._answer_in = arguments.pop(ANSWER_IN, None)
         if self._answer_in and method == "add_consumer" and arguments:
             self._declare_as_usual(arguments)
         return super().dispatch(method, arguments, **message)  # type: ignore[misc]

@@ -31,22 +31,31 @@ def _routes(pattern: str, key: str) -> bool:
     return re.fullmatch(r"\.".join(words), key) is not None
 
 
-def workflow_of(request: Any) -> Mapping[str, Any]:
-    """Return the last part of a task's body: its ``chain``, ``chord`` and callbacks."""
-    payload = getattr(request, "_payload", None)
-    embedded = payload[-1] if isinstance(payload, (list, tuple)) and payload else None
+def workflow_of(message: Any) -> Mapping[str, Any]:
+    """Return the part of a task's body that has its ``chain``, ``chord`` and callbacks."""
+    payload = message.payload
+    # Celery's first protocol has them beside the arguments.
+    embedded = payload[-1] if isinstance(payload, (list, tuple)) and payload else payload
     return embedded if isinstance(embedded, Mapping) else {}
 
 
-def chain_options(request: Any) -> list[Mapping[str, Any]]:
+def chain_options(message: Any) -> list[Mapping[str, Any]]:
     """Return the options of the tasks that follow a task in its chain."""
-    chain = workflow_of(request).get("chain")
+    chain = workflow_of(message).get("chain")
     links = chain if isinstance(chain, (list, tuple)) else ()
     options = [link.get("options") for link in links if isinstance(link, Mapping)]
     return [each for each in options if isinstance(each, Mapping)]
 
 
-def groups_of(request: Any) -> list[str]:
+def fields_of(message: Any) -> Mapping[str, Any]:
+    """Return the name, the id and the group of a task: in Celery's first protocol, its body."""
+    headers: Mapping[str, Any] = message.headers or {}
+    return headers if "task" in headers else workflow_of(message)
+
+
+def groups_of(message: Any) -> list[str]:
     """Return the ids of a task's groups. In a group of chains only the last links name theirs."""
-    ids = [request.group, *(options.get("group_id") for options in chain_options(request))]
+    fields = fields_of(message)
+    later = (options.get("group_id") for options in chain_options(message))
+    ids = [fields.get("group") or fields.get("taskset"), *later]
     return [each for each in ids if isinstance(each, str)]

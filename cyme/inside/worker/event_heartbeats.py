@@ -10,28 +10,27 @@ import time
 from math import inf
 from typing import Any
 
-from celery import bootsteps
+from celery.concurrency import get_implementation
 from celery.worker import loops
+
+from cyme.inside.worker.hooks import Hooks
 
 #: The connection is read this often, and for this long, in seconds. Heartbeats come far less often.
 READ_PERIOD_S = 0.25
 READ_S = 0.002
 
 
-def read_heartbeats_briefly(app: Any) -> None:
-    app.steps["worker"].add(BriefHeartbeatReads)
+def install(hooks: Hooks) -> None:
+    # Other pools use Celery's function for another purpose.
+    if get_implementation(hooks.worker.pool_cls).is_green:
+        hooks.wrap(loops, "_quick_drain", _BriefReads().read)
 
 
-class BriefHeartbeatReads(bootsteps.Step):  # type: ignore[misc]
-    """Replaces Celery's function for that read. Other pools use it for another purpose."""
-
-    def __init__(self, worker: Any, **_: object) -> None:
+class _BriefReads:
+    def __init__(self) -> None:
         self._read_at = -inf
-        self._drain: Any = getattr(loops, "_quick_drain", None)
-        if worker.pool_cls.is_green and self._drain is not None:
-            vars(loops)["_quick_drain"] = self._read
 
-    def _read(self, connection: Any, timeout: float = READ_S) -> None:
+    def read(self, drain: Any, connection: Any, timeout: float = READ_S) -> None:
         if (now := time.monotonic()) - self._read_at >= READ_PERIOD_S:
             self._read_at = now
-            self._drain(connection, timeout)
+            drain(connection, timeout)

@@ -15,34 +15,32 @@ from itertools import islice
 from typing import Any
 
 from celery import bootsteps
-from celery.worker import request as worker_request
+
+from cyme.inside.worker.deliveries import workflow_of
+from cyme.inside.worker.hooks import Hooks
 
 _SOLO = "celery.concurrency.solo"
 
 FOLLOWERS_MAX = 50
 
 
-def tell_at_once(app: Any) -> None:
-    app.steps["consumer"].add(PromptEvents)
+def install(hooks: Hooks) -> None:
+    hooks.add_step("consumer", PromptEvents)
+    hooks.on_event(["task-started"], _add_group)
+    hooks.on_event(["task-failed", "task-revoked"], _add_followers)
 
 
-def tell_groups(_app: Any) -> None:
-    """Add the group to a task's start event, and its followers to a failure event."""
-    request_class = worker_request.Request
-    send_event = request_class.send_event
+def _add_group(request: Any, fields: dict[str, Any]) -> None:
+    if request.group:
+        fields["group_id"] = request.group
 
-    def send_event_with_group(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
-        if type == "task-started" and self.group:
-            fields["group_id"] = self.group
-        elif type in {"task-failed", "task-revoked"}:
-            # A sender may put anything into a message.
-            with suppress(AttributeError, LookupError, RecursionError, TypeError, ValueError):
-                followers = list(islice(_followers(self._payload[2]), FOLLOWERS_MAX))
-                if followers:
-                    fields["cyme_followers"] = followers
-        return send_event(self, type, **fields)
 
-    request_class.send_event = send_event_with_group
+def _add_followers(request: Any, fields: dict[str, Any]) -> None:
+    # A sender may put anything into a message.
+    with suppress(AttributeError, LookupError, RecursionError, TypeError, ValueError):
+        followers = list(islice(_followers(workflow_of(request.message)), FOLLOWERS_MAX))
+        if followers:
+            fields["cyme_followers"] = followers
 
 
 def _followers(embedded: Any) -> Iterator[tuple[str, str, bool]]:

@@ -21,10 +21,10 @@ from typing import Any
 
 from celery import bootsteps
 from celery.exceptions import Reject
-from celery.worker import request as worker_request
 from kombu.utils.json import dumps
 
 from cyme.inside.worker.deliveries import chain_options, workflow_of
+from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.failed_tasks import COUNT_MAX, MESSAGES, MOMENTS, QUEUE
 from cyme.worker_protocol.rabbitmq import body_sent
 from cyme.worker_protocol.redis import evaluate
@@ -72,28 +72,25 @@ redis.call('EXPIRE', KEYS[2], ARGV[6])
 """
 
 
-def keep_failed_tasks(app: Any) -> None:
+def install(hooks: Hooks) -> None:
     """Make a starting worker keep the messages of failed tasks, unless that is switched off."""
-    if not _is_wanted(app):
+    if not _is_wanted(hooks.app):
         return
-    keeper = FailedTaskKeeper(app)
-    app.steps["consumer"].add(type("KeepFailedTasks", (KeepFailedTasks,), {"keeper": keeper}))
-    request_class = worker_request.Request
-    on_failure, send_event = request_class.on_failure, request_class.send_event
+    keeper = FailedTaskKeeper(hooks.app)
 
-    def on_failure_noted(self: Any, exc_info: Any, *args: Any, **kwargs: Any) -> Any:
+    def on_failure(request: Any, exc_info: Any) -> None:
         exception = exc_info.exception
         # A rejected message is left to its queue.
-        self.is_rejected = isinstance(getattr(exception, "exc", exception), Reject)
-        return on_failure(self, exc_info, *args, **kwargs)
+        request.is_rejected = isinstance(getattr(exception, "exc", exception), Reject)
 
     # Celery sends this event only for final failures, not for retries or requeued tasks.
-    def send_event_and_keep(self: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's
-        if type == "task-failed" and not getattr(self, "is_rejected", False):
-            keeper.keep(self)
-        return send_event(self, type, **fields)
+    def on_final_failure(request: Any, _fields: object) -> None:
+        if not getattr(request, "is_rejected", False):
+            keeper.keep(request)
 
-    request_class.on_failure, request_class.send_event = on_failure_noted, send_event_and_keep
+    hooks.add_step("consumer", KeepFailedTasks, keeper=keeper)
+    hooks.on_failure(on_failure)
+    hooks.on_event(["task-failed"], on_final_failure)
 
 
 def _is_wanted(app: Any) -> bool:
@@ -118,7 +115,7 @@ class FailedTaskKeeper:
 
     def __init__(self, app: Any) -> None:
         self._app = app
-        self._is_told = False
+        self._has_warned = False
         self._eventer: Any = None
         self._channel: Any = None
         self._is_blocked = False
@@ -138,7 +135,7 @@ class FailedTaskKeeper:
             )
             self._watch_for_blocks(connection.connection)
         except Exception:  # noqa: BLE001 - the worker starts all the same
-            self._tell("Messages of failed tasks cannot be kept", exc_info=True)
+            self._warn_once("Messages of failed tasks cannot be kept", exc_info=True)
         else:
             self._channel = channel
 
@@ -148,7 +145,7 @@ class FailedTaskKeeper:
         if getattr(request, "is_kept_by_cyme", False):
             return
         request.is_kept_by_cyme = True
-        self.keep_message(request.id, request.message, is_in_chord=_is_in_chord(request))
+        self.keep_message(request.id, request.message, is_in_chord=_is_in_chord(request.message))
 
     def keep_message(self, task_id: str, message: Any, *, is_in_chord: bool = False) -> None:
         """Keep a message under the id of its task; never raises."""
@@ -158,7 +155,7 @@ class FailedTaskKeeper:
             self._keep(task_id, message, is_in_chord)
         except Exception:  # noqa: BLE001 - the worker goes on all the same
             self._rests_until = time.monotonic() + REST_S
-            self._tell("The message of a failed task could not be kept", exc_info=True)
+            self._warn_once("The message of a failed task could not be kept", exc_info=True)
 
     def _keep(self, task_id: str, message: Any, is_in_chord: bool) -> None:
         exchange = message.delivery_info.get("exchange") or ""
@@ -170,7 +167,7 @@ class FailedTaskKeeper:
             return
         connection = getattr(self._eventer, "connection", None)
         if connection is None:
-            self._tell("A worker that sends no events keeps no messages of failed tasks")
+            self._warn_once("A worker that sends no events keeps no messages of failed tasks")
             return
         kind = connection.transport.driver_type
         about = {
@@ -184,7 +181,7 @@ class FailedTaskKeeper:
             elif kind == "redis":
                 self._store(about, message, exchange, connection.default_channel)
             else:
-                self._tell(f"Messages of failed tasks are not kept on a {kind} broker")
+                self._warn_once(f"Messages of failed tasks are not kept on a {kind} broker")
 
     def _publish(self, about: dict[str, Any], message: Any, body: bytes, exchange: str) -> None:
         if self._channel is None or self._is_blocked:
@@ -236,14 +233,14 @@ class FailedTaskKeeper:
         found = (queue.exchange.type for queue in queues if queue.exchange.name == name)
         return next(found, "direct")
 
-    def _tell(self, what: str, *, exc_info: bool = False) -> None:
-        if not self._is_told:
-            self._is_told = True
+    def _warn_once(self, what: str, *, exc_info: bool = False) -> None:
+        if not self._has_warned:
+            self._has_warned = True
             logger.warning("%s; this is logged only once", what, exc_info=exc_info)
 
 
-def _is_in_chord(request: Any) -> bool:
+def _is_in_chord(message: Any) -> bool:
     """Return whether a chord waits for a task, or for the chain that the task belongs to."""
-    return bool(workflow_of(request).get("chord")) or any(
-        options.get("chord") for options in chain_options(request)
+    return bool(workflow_of(message).get("chord")) or any(
+        options.get("chord") for options in chain_options(message)
     )

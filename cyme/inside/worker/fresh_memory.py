@@ -14,9 +14,11 @@ from typing import Any
 
 from celery.signals import task_received
 
+from cyme.inside.worker.hooks import Hooks
 
-def record_fresh_memory(_app: Any) -> None:
-    task_received.connect(_on_first_task, weak=False)
+
+def install(hooks: Hooks) -> None:
+    hooks.connect(task_received, _on_first_task)
 
 
 def _on_first_task(sender: Any, **_: object) -> None:

@@ -27,13 +27,14 @@ from celery.worker import state
 
 from cyme.inside.worker.deliveries import queue_of
 from cyme.inside.worker.finishing import FinishingReport
+from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.rabbitmq import give_back
 
 logger = logging.getLogger(__name__)
 
 
-def make_room(app: Any) -> None:
-    app.steps["worker"].add(Handover)
+def install(hooks: Hooks) -> None:
+    hooks.add_step("worker", Handover)
 
 
 class Handover(bootsteps.StartStopStep):  # type: ignore[misc]

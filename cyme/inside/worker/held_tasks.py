@@ -8,12 +8,11 @@ from __future__ import annotations
 from typing import Any
 from weakref import WeakSet
 
-from celery import signals
+from celery import bootsteps, signals
 from celery.worker import state
-from celery.worker.consumer import Consumer
-from celery.worker.control import Panel
 
 from cyme.inside.worker.deliveries import groups_of, queue_of
+from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.termination import can_terminate
 from cyme.worker_protocol.commands import HELD_COMMAND
 
@@ -32,25 +31,19 @@ class HeldRequests:
         self.consumer: Any = None
         self._requests: WeakSet[Any] = WeakSet()
 
-    def install(self) -> None:
+    def install(self, hooks: Hooks) -> None:
         """Follow the requests of the worker that is starting, and answer the command."""
-        create_task_handler = Consumer.create_task_handler
+        hooks.add_step("consumer", _OnConnect, held=self)
+        hooks.connect(signals.task_received, self._on_received)
+        hooks.add_command(HELD_COMMAND, lambda _panel: self._described())
 
-        def on_connected(consumer: Any, *args: Any, **kwargs: Any) -> Any:
-            self.consumer = consumer
-            # The broker delivers again the tasks that waited on the connection before.
-            self._requests = WeakSet(self.running())
-            return create_task_handler(consumer, *args, **kwargs)
+    def on_connected(self, consumer: Any) -> None:
+        self.consumer = consumer
+        # The broker delivers again the tasks that waited on the connection before.
+        self._requests = WeakSet(self.running())
 
-        def on_received(request: Any, **_: object) -> None:
-            self._requests.add(request)
-
-        def answer(_panel: Any) -> dict[str, object]:
-            return self._described()
-
-        Consumer.create_task_handler = on_connected
-        signals.task_received.connect(on_received, weak=False)
-        Panel.register(answer, name=HELD_COMMAND, type="inspect", visible=False)
+    def _on_received(self, request: Any, **_: object) -> None:
+        self._requests.add(request)
 
     def waits(self, request: Any) -> bool:
         """Return whether a request waits for a slot, a rate limit or its ETA."""
@@ -71,7 +64,7 @@ class HeldRequests:
                     "id": str(each.id),
                     "name": each.name,
                     "queue": queue_of(self.consumer, each.message),
-                    "groups": groups_of(each),
+                    "groups": groups_of(each.message),
                     "runs": has_begun(each),
                 }
                 for each in requests[:TASKS_MAX]
@@ -92,6 +85,14 @@ class HeldRequests:
             return 0
         # The event loop sends the acknowledgements, so those of running tasks may not be out yet.
         return max(0, int(self.consumer.qos.value) - len(waiting))
+
+
+class _OnConnect(bootsteps.StartStopStep):  # type: ignore[misc]
+    requires = ("celery.worker.consumer.tasks:Tasks",)
+    held: HeldRequests
+
+    def start(self, consumer: Any) -> None:
+        self.held.on_connected(consumer)
 
 
 def has_begun(request: Any) -> bool:

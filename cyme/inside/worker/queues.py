@@ -6,15 +6,17 @@ import json
 import logging
 import os
 from collections.abc import Iterable, Mapping
+from functools import partial
 from typing import Any
 
 from amqp.exceptions import NotFound, PreconditionFailed, RecoverableConnectionError
-from celery.worker.consumer import Consumer, Tasks
 from kombu import Queue
 from kombu.exceptions import OperationalError
 
-from cyme.inside.worker.rabbitmq import GlobalQos, leave_global_qos
-from cyme.worker_protocol.rabbitmq import is_quorum, version_of
+from cyme.inside.worker.aliases import AliasedQueues
+from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.rabbitmq import GlobalQos, choose_qos, leave_global_qos, note_error
+from cyme.worker_protocol.rabbitmq import is_quorum
 
 logger = logging.getLogger(__name__)
 
@@ -24,7 +26,13 @@ QUEUES_VARIABLE = "CYME_QUEUES"
 TRIAL_S = 5
 
 
-# This runs before the worker is built, because a quorum queue needs an additional boot step.
+def install(hooks: Hooks) -> None:
+    # The queues come first, because a quorum queue makes Celery add a boot step.
+    hooks.after(partial(consume_declared, hooks.app))
+    hooks.extend_consumer(TriedQueues)
+    hooks.extend_consumer(AliasedQueues)
+
+
 def consume_declared(app: Any) -> None:
     """Make a starting worker consume from its queues, as they exist on the broker.
 
@@ -47,29 +55,37 @@ def consume_declared(app: Any) -> None:
     _take_as_they_are(app, queues.consume_from.values())
 
 
-def try_later_queues(app: Any) -> None:
-    """Make a running worker try the queues that it is given, and all queues after a reconnect.
+class TriedQueues:
+    """A mixin for Celery's ``Consumer``, which tries a new queue, and all after a reconnect.
 
     The broker may have been away at the start, and a queue may have got another type since.
     """
-    start, add = Tasks.start, Consumer.add_task_queue
 
-    def try_and_start(self: Any, consumer: Any) -> Any:
-        if consumer.restart_count > 0 or not getattr(app.amqp.queues, "were_tried", False):
-            _take_as_they_are(app, app.amqp.queues.consume_from.values())
-        if consumer.connection.transport.driver_type == "amqp":  # Celery sets it since 5.7
-            consumer.qos_global = not consumer.connection.qos_semantics_matches_spec
-        return start(self, consumer)
+    app: Any
+    restart_count: int
+    task_consumer: Any
+    qos_global: bool | None = None  # Celery sets it since 5.7
 
-    def try_and_add(self: Any, queue: str, *args: Any, **kwargs: Any) -> Any:
-        if queue in app.amqp.queues and not self.task_consumer.consuming_from(queue):
-            if _take_as_they_are(app, [app.amqp.queues[queue]]):
-                return None
+    def connect(self) -> Any:
+        connection, queues = super().connect(), self.app.amqp.queues  # type: ignore[misc]
+        if self.restart_count > 0 or not getattr(queues, "were_tried", False):
+            _take_as_they_are(self.app, queues.consume_from.values())
+        if connection.transport.driver_type == "amqp":
+            self.qos_global = choose_qos(connection)
+        return connection
+
+    def on_connection_error_after_connected(self, exc: BaseException) -> None:
+        note_error(exc)
+        super().on_connection_error_after_connected(exc)  # type: ignore[misc]
+
+    def add_task_queue(self, queue: str, *args: Any, **kwargs: Any) -> None:
+        queues = self.app.amqp.queues
+        if queue in queues and not self.task_consumer.consuming_from(queue):
+            if _take_as_they_are(self.app, [queues[queue]]):
+                return
             if GlobalQos.is_refused and self.qos_global:
                 leave_global_qos(self)
-        return add(self, queue, *args, **kwargs)
-
-    Tasks.start, Consumer.add_task_queue = try_and_start, try_and_add
+        super().add_task_queue(queue, *args, **kwargs)  # type: ignore[misc]
 
 
 def declared_queue(declaration: Mapping[str, Any]) -> Queue:
@@ -142,6 +158,6 @@ def _take_as_it_is(queue: Queue, connection: Any) -> None:
     else:
         # The default type of the virtual host applies to a durable queue that names none.
         is_lasting = queue.durable and not queue.auto_delete and not queue.no_declare
-        is_open = not GlobalQos.is_refused and version_of(connection.connection) < (4,)
+        is_open = not GlobalQos.is_refused and choose_qos(connection)
         if is_lasting and is_open and arguments.get("x-queue-type") != "classic":
             GlobalQos.is_refused = is_quorum(connection, queue.name, arguments)

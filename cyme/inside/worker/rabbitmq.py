@@ -15,43 +15,38 @@ from typing import Any
 from amqp import spec
 from amqp.channel import Channel
 from amqp.exceptions import AMQPNotImplementedError
-from kombu.transport import pyamqp
 
 from cyme.worker_protocol.rabbitmq import copy_of, is_worn, version_of
 
 logger = logging.getLogger(__name__)
 
 _NO_GLOBAL_QOS = "does not support global qos"
-
+NO_GLOBAL_QOS_SINCE = (4, 3)
 
 #: How long the broker may take to accept a connection, or a copy of a message, in seconds.
 ANSWER_S = 5
 
 
 class GlobalQos:
-    """Whether this process may use global QoS; Celery asks kombu each time that it connects."""
+    """Whether a queue of this worker refuses global QoS."""
 
     is_refused = False
 
 
-def avoid_global_qos(_app: Any) -> None:
-    """Make the worker use per-consumer QoS, if its broker needs that."""
-    matches_spec, consume = pyamqp.Transport.qos_semantics_matches_spec, Channel.basic_consume
+def choose_qos(connection: Any) -> bool:
+    """Keep a new connection from global QoS if that would fail; return whether Celery uses it.
 
-    def is_per_consumer(self: Any, connection: Any) -> bool:
-        is_new = version_of(connection) >= (4,)
-        return GlobalQos.is_refused or is_new or bool(matches_spec(self, connection))
+    Otherwise Kombu chooses, as for a plain worker. Without global QoS, a raised prefetch count does
+    not reach a consumer, so tasks with a countdown can block the worker.
+    """
+    if GlobalQos.is_refused or version_of(connection.connection) >= NO_GLOBAL_QOS_SINCE:
+        connection.transport.qos_semantics_matches_spec = lambda _: True
+    return not connection.qos_semantics_matches_spec
 
-    # For a queue whose type could not be found out. The worker connects again after this error.
-    def consume_and_learn(self: Any, *args: Any, **kwargs: Any) -> Any:
-        try:
-            return consume(self, *args, **kwargs)
-        except AMQPNotImplementedError as exc:
-            GlobalQos.is_refused |= _NO_GLOBAL_QOS in str(exc)
-            raise
 
-    pyamqp.Transport.qos_semantics_matches_spec = is_per_consumer
-    Channel.basic_consume = consume_and_learn
+def note_error(exc: BaseException) -> None:
+    """Learn the type of a queue from a refused consumer. The worker connects again after it."""
+    GlobalQos.is_refused |= isinstance(exc, AMQPNotImplementedError) and _NO_GLOBAL_QOS in str(exc)
 
 
 def leave_global_qos(consumer: Any) -> None:

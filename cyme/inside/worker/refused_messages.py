@@ -8,15 +8,16 @@ sends the events of a task that was received and failed. Celery then proceeds as
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from typing import Any
 from uuid import uuid4
 
 from celery.exceptions import InvalidTaskError
-from celery.worker.consumer import Consumer
 from kombu.exceptions import ContentDisallowed, DecodeError
 
-from cyme.inside.worker.deliveries import queue_of
+from cyme.inside.strategies import has_own_strategy
+from cyme.inside.worker.deliveries import fields_of, queue_of
+from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
 
@@ -24,57 +25,49 @@ logger = logging.getLogger(__name__)
 _BODY_PARTS = 3
 
 
-def keep_refused_messages(_app: Any) -> None:
-    """Wrap the handlers by which Celery's consumer discards messages."""
-    on_unknown_task, on_invalid_task = Consumer.on_unknown_task, Consumer.on_invalid_task
-    on_decode_error, on_unknown_message = Consumer.on_decode_error, Consumer.on_unknown_message
+def install(hooks: Hooks) -> None:
+    hooks.extend_consumer(ReportedRefusals)
+    hooks.on_message(_refuse_malformed)
 
-    def unknown_task(self: Any, body: Any, message: Any, exc: Exception) -> Any:
+
+class ReportedRefusals:
+    """A mixin for Celery's ``Consumer``, with the handlers by which it discards messages."""
+
+    def on_unknown_task(self, body: Any, message: Any, exc: Exception) -> Any:
         _refuse(self, message, None)  # Celery reports this failure itself
-        return on_unknown_task(self, body, message, exc)
+        return super().on_unknown_task(body, message, exc)  # type: ignore[misc]
 
-    def invalid_task(self: Any, body: Any, message: Any, exc: Exception) -> Any:
+    def on_invalid_task(self, body: Any, message: Any, exc: Exception) -> Any:
         _refuse(self, message, _described(exc, "InvalidTaskError"))
-        return on_invalid_task(self, body, message, exc)
+        return super().on_invalid_task(body, message, exc)  # type: ignore[misc]
 
-    def decode_error(self: Any, message: Any, exc: Exception) -> Any:
+    def on_decode_error(self, message: Any, exc: Exception) -> Any:
         _refuse(self, message, _described(exc, "DecodeError"))
-        return on_decode_error(self, message, exc)
+        return super().on_decode_error(message, exc)  # type: ignore[misc]
 
-    def unknown_message(self: Any, body: Any, message: Any) -> Any:
+    def on_unknown_message(self, body: Any, message: Any) -> Any:
         _refuse(self, message, "UnknownMessage('the message is not a Celery task')")
-        return on_unknown_message(self, body, message)
-
-    Consumer.on_unknown_task, Consumer.on_invalid_task = unknown_task, invalid_task
-    Consumer.on_decode_error, Consumer.on_unknown_message = decode_error, unknown_message
-    Consumer.create_task_handler = _guarding(Consumer.create_task_handler)
+        return super().on_unknown_message(body, message)  # type: ignore[misc]
 
 
-def _guarding(create_task_handler: Callable[..., Any]) -> Callable[..., Any]:
-    """Refuse messages of the wrong shape, on which Celery's handler would end the worker."""
-
-    def create_guarded_handler(self: Any, *args: Any, **kwargs: Any) -> Any:
-        handle = create_task_handler(self, *args, **kwargs)
-
-        def on_task_received(message: Any) -> Any:
-            fault = _fault_of(self, message)
-            if fault:
-                return self.on_invalid_task(None, message, InvalidTaskError(fault))
-            return handle(message)
-
-        return on_task_received
-
-    return create_guarded_handler
+def _refuse_malformed(consumer: Any, message: Any) -> bool:
+    """Refuse a message of the wrong shape, on which Celery's handler would end the worker."""
+    fault = _fault_of(consumer, message)
+    if fault:
+        consumer.on_invalid_task(None, message, InvalidTaskError(fault))
+    return bool(fault)
 
 
 def _fault_of(consumer: Any, message: Any) -> str:
     """Return why a message of Celery's second protocol is no task; empty if it is one."""
     headers = message.headers or {}
-    if "task" not in headers:
+    name = headers.get("task", "")
+    task = consumer.app.tasks.get(name) if isinstance(name, str) else None
+    if "task" not in headers or has_own_strategy(task):  # which may read messages of any shape
         return ""
-    if not isinstance(headers["task"], str) or "id" not in headers:
+    if not isinstance(name, str) or "id" not in headers:
         return "the message lacks the name or the id of its task"
-    if headers["task"] not in consumer.strategies:
+    if name not in consumer.strategies:
         return ""
     try:
         payload = message.payload  # decoded once, and cached for Celery
@@ -119,11 +112,10 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
 
 def _identity_of(message: Any) -> tuple[str, str]:
     """Return the id and the name of a message's task. A message without an id is given one."""
-    fields = message.headers or {}
-    if "task" not in fields:
-        # Celery's first protocol has both in the body, which Celery has tried to decode by now.
-        decoded = getattr(message, "_decoded_cache", None)
-        fields = decoded if isinstance(decoded, Mapping) else {}
+    try:
+        fields = fields_of(message)
+    except Exception:  # noqa: BLE001 - the body cannot be decoded, which is why it is refused
+        fields = {}
     uuid = _text(fields.get("id")) or _text(message.properties.get("correlation_id"))
     if not uuid:
         # The kept message has the id too, so that it keeps it when it is sent again.

@@ -8,9 +8,10 @@ from __future__ import annotations
 
 import os
 from pathlib import Path
-from typing import Any
 
 from celery.worker import state
+
+from cyme.inside.worker.hooks import Hooks
 
 #: The variables in which platforms name the release, read after Sentry's variable and git.
 PLATFORMS = (
@@ -24,16 +25,19 @@ PLATFORMS = (
 )
 
 
-def tell_release(_app: Any) -> None:
+def install(hooks: Hooks) -> None:
     if release := release_of(Path.cwd()):
-        state.SOFTWARE_INFO["release"] = release
+        hooks.after(lambda: state.SOFTWARE_INFO.update(release=release))
 
 
 def release_of(directory: Path) -> str:
     """Return the release of the code in a directory; empty if it is unknown."""
-    told = (os.environ.get(name) for name in PLATFORMS)
+    named = (os.environ.get(name) for name in PLATFORMS)
     return (
-        os.environ.get("SENTRY_RELEASE") or _commit(directory) or next(filter(None, told), "") or ""
+        os.environ.get("SENTRY_RELEASE")
+        or _commit(directory)
+        or next(filter(None, named), "")
+        or ""
     )
 
 

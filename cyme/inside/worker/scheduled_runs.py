@@ -14,8 +14,10 @@ from dataclasses import dataclass
 from typing import Any
 from weakref import ref
 
-from celery.worker import request as worker_request
 from celery.worker import state
+from celery.worker.request import Request
+
+from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
 
@@ -40,47 +42,41 @@ class _Begun:
         return not self.has_failed or again.request_dict.get(SENT_AT_HEADER) == self.sent_at
 
 
-def take_runs_once(_app: Any) -> None:
+def install(hooks: Hooks) -> None:
     begun: OrderedDict[str, _Begun] = OrderedDict()
-    request_class = worker_request.Request
-    revoked, reject, cancel = request_class.revoked, request_class.reject, request_class.cancel
-    on_failure = request_class.on_failure
 
     # Celery asks this before it runs a task, and also when it receives one that can expire.
-    def revoked_or_repeated(self: Any) -> Any:
-        if getattr(self, "is_begun", False) or not _is_run(self):
-            return revoked(self)
-        known = begun.get(self.id)
-        if known is not None and known.is_repeated_by(self):
-            logger.info("The scheduled run %s was delivered again, and runs only once", self.id)
+    def revoked_or_repeated(revoked: Any, request: Any) -> Any:
+        if getattr(request, "is_begun", False) or not _is_run(request):
+            return revoked(request)
+        known = begun.get(request.id)
+        if known is not None and known.is_repeated_by(request):
+            logger.info("The scheduled run %s was delivered again, and runs only once", request.id)
             first = known.request()
-            _hand_over(first, self)
-            _release(self, first)
+            _hand_over(first, request)
+            _release(request, first)
             return True
-        is_revoked = revoked(self)
+        is_revoked = revoked(request)
         # A request is reserved after its receipt. One that only waits is lost with the connection.
-        if not is_revoked and self in state.reserved_requests:
-            self.is_begun = True
-            begun[self.id] = _Begun(ref(self), self.request_dict.get(SENT_AT_HEADER))
+        if not is_revoked and request in state.reserved_requests:
+            request.is_begun = True
+            begun[request.id] = _Begun(ref(request), request.request_dict.get(SENT_AT_HEADER))
             if len(begun) > BEGUN_MAX:
                 begun.popitem(last=False)
         return is_revoked
 
-    def note_failure(self: Any, *args: Any, **kwargs: Any) -> Any:
-        if self.id in begun:
-            begun[self.id].has_failed = True
-        return on_failure(self, *args, **kwargs)
+    def on_failure(request: Any, _exc_info: object) -> None:
+        if request.id in begun:
+            begun[request.id].has_failed = True
 
-    def reject_and_forget(self: Any, *args: Any, **kwargs: Any) -> Any:
-        begun.pop(self.id, None)
-        return reject(self, *args, **kwargs)
+    def give_up(method: Any, request: Any, *args: Any, **kwargs: Any) -> Any:
+        begun.pop(request.id, None)
+        return method(request, *args, **kwargs)
 
-    def cancel_and_forget(self: Any, *args: Any, **kwargs: Any) -> Any:
-        begun.pop(self.id, None)
-        return cancel(self, *args, **kwargs)
-
-    request_class.revoked, request_class.on_failure = revoked_or_repeated, note_failure
-    request_class.reject, request_class.cancel = reject_and_forget, cancel_and_forget
+    hooks.on_failure(on_failure)
+    hooks.wrap(Request, "revoked", revoked_or_repeated)
+    hooks.wrap(Request, "reject", give_up)
+    hooks.wrap(Request, "cancel", give_up)
 
 
 def _is_run(request: Any) -> bool:

@@ -11,18 +11,26 @@ Laws:
 * a pool of processes grows for every task that is ready to run, however it became ready;
 * a pool that is larger than a lowered limit runs no more tasks than the limit;
 * a task with a limit over all workers enters a pool only when a process is free for it;
-* a pool of greenlets always has its full size, because an unused slot costs nothing there.
+* a pool of greenlets always has its full size, because an unused slot costs nothing there;
+* an application's own autoscaler alone decides the size of its pool.
 """
 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from celery import bootsteps
+from celery.concurrency import get_implementation
 from celery.utils.imports import symbol_by_name
 from celery.worker import state
+from celery.worker.autoscale import Autoscaler
+
+from cyme.inside.worker.gate import Gate
+from cyme.inside.worker.hooks import Hooks
+from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: How often the worker checks whether the tasks from before a reconnect have ended, in seconds.
 CHECK_S = 1.0
@@ -30,38 +38,44 @@ CHECK_S = 1.0
 #: How often it checks whether a task that is held back by a lowered limit may run, in seconds.
 RELEASE_S = 0.2
 
-_CELERY_AUTOSCALER = "celery.worker.autoscale:Autoscaler"
+
+def install(hooks: Hooks) -> None:
+    worker = hooks.worker
+    is_green = get_implementation(worker.pool_cls).is_green
+    if worker.prefetch_multiplier:  # 0 sets no limit
+        hooks.extend_consumer(FullPrefetch)
+        hooks.add_step("consumer", PrefetchCheck)
+    is_own = symbol_by_name(worker.autoscaler_cls) is not Autoscaler
+    if not is_green:
+        hooks.extend_autoscaler(Admission, gates=hooks.points.gates, keeps_to_limit=not is_own)
+    if is_own:
+        limits: dict[str, int] = {}
+        hooks.add_step("worker", RequestedLimits, limits=limits)
+        hooks.wrap_command("autoscale", partial(_autoscale, limits))
+    else:
+        hooks.extend_autoscaler(GreenletScaling if is_green else ProcessScaling)
 
 
-def keep_slots(app: Any) -> None:
-    app.steps["worker"].add(Slots)
-    app.steps["consumer"].add(PrefetchCheck)
+class RequestedLimits(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Reports the limits that the worker was given.
 
-
-def await_free_process(app: Any, applies_to: Callable[[Any], bool]) -> None:
-    """Keep some requests out of a pool of processes until it can start them at once.
-
-    Celery's semaphore admits one task too many each time that the pool grows or replaces a process
-    while tasks wait. Such a task then waits inside the pool, until another one ends.
+    An application's own autoscaler may change its limits, and the branch must not set them back.
     """
-    app.cyme_awaits_free_process = applies_to
+
+    limits: dict[str, int]
+
+    def start(self, worker: Any) -> None:
+        if worker.autoscale:
+            self.limits.update(max=worker.autoscale[0], min=worker.autoscale[1])
+
+    def info(self, _worker: Any) -> dict[str, object]:
+        return {REQUESTED_LIMITS_KEY: self.limits}
 
 
-class Slots(bootsteps.Step):  # type: ignore[misc]
-    """Extends the worker's classes. Celery initializes all steps before it creates any part."""
-
-    def __init__(self, worker: Any, **_: object) -> None:
-        if worker.prefetch_multiplier:  # 0 sets no limit
-            worker.consumer_cls = _extended(worker.consumer_cls, FullPrefetch)
-        if not worker.pool_cls.is_green:
-            worker.autoscaler_cls = _extended(worker.autoscaler_cls, ProcessScaling)
-        elif symbol_by_name(worker.autoscaler_cls) is symbol_by_name(_CELERY_AUTOSCALER):
-            worker.autoscaler_cls = _extended(worker.autoscaler_cls, GreenletScaling)
-
-
-def _extended(cls: Any, mixin: type) -> type:
-    base = symbol_by_name(cls)
-    return type(base.__name__, (mixin, base), {})
+def _autoscale(limits: dict[str, int], autoscale: Any, panel: Any, **wanted: Any) -> Any:
+    answer = autoscale(panel, **wanted)
+    limits.update({name: each for name, each in wanted.items() if each is not None})
+    return answer
 
 
 def in_pool(pool: Any) -> set[Any]:
@@ -181,23 +195,17 @@ class PrefetchCheck(bootsteps.StartStopStep):  # type: ignore[misc]
 
 
 class ProcessScaling:
-    """A mixin for Celery's ``Autoscaler``, which makes a pool of processes follow its limit."""
+    """A mixin for Celery's ``Autoscaler``, which grows a pool of processes for every ready task."""
 
-    pool: Any
+    worker: Any
     processes: int
     max_concurrency: int
 
-    def __init__(self, *args: Any, worker: Any, **kwargs: Any) -> None:
-        super().__init__(*args, worker=worker, **kwargs)  # type: ignore[call-arg]
-        self._worker = worker
-        if not worker.use_eventloop:  # a thread scales every second
-            return
-        self._hub = worker.hub
-        self._held_back: deque[Any] = deque()
-        self._timer_entry: Any = None
-        # Celery calls the first when a task is ready to run, and the second when a process is free.
-        self._submit, self._execute = worker.process_task, worker._process_task  # noqa: SLF001
-        worker.process_task, worker._process_task = self._scale_for, self._admit  # noqa: SLF001
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        if self.worker.use_eventloop:  # otherwise a thread scales every second
+            # Celery calls this when a task is ready to run.
+            self._submit, self.worker.process_task = self.worker.process_task, self._scale_for
 
     @property
     def qty(self) -> int:
@@ -208,7 +216,7 @@ class ProcessScaling:
     def update(self, max: int | None = None, min: int | None = None) -> Any:  # noqa: A002 - Celery's names
         limits = super().update(max, min)  # type: ignore[misc]
         # Reserved tasks would wait for the next message, or for Celery's check every 30 seconds.
-        if self._worker.use_eventloop and self.processes < self.max_concurrency:
+        if self.worker.use_eventloop and self.processes < self.max_concurrency:
             self.maybe_scale()  # type: ignore[attr-defined]
         return limits
 
@@ -218,9 +226,32 @@ class ProcessScaling:
             self.maybe_scale()  # type: ignore[attr-defined]
         return self._submit(request)
 
+
+class Admission:
+    """A mixin for any autoscaler, which keeps a task out of a pool that has no process for it.
+
+    Celery removes only idle processes for a lowered limit, and a busy pool has none. Its semaphore
+    also admits one task too many each time that the pool grows or replaces a process.
+    """
+
+    gates: Sequence[Gate]
+    keeps_to_limit: bool
+    pool: Any
+    max_concurrency: int
+
+    def __init__(self, *args: Any, worker: Any, **kwargs: Any) -> None:
+        super().__init__(*args, worker=worker, **kwargs)  # type: ignore[call-arg]
+        self._worker = worker
+        if not worker.use_eventloop:
+            return
+        self._hub = worker.hub
+        self._held_back: deque[Any] = deque()
+        self._timer_entry: Any = None
+        # Celery calls this when its semaphore has room.
+        self._execute, worker._process_task = worker._process_task, self._admit  # noqa: SLF001
+
     def _admit(self, request: Any) -> None:
-        """Keep to a lowered limit. Celery removes idle processes only, and a busy pool has none."""
-        is_in_limit = self.processes <= self.max_concurrency
+        is_in_limit = self._slots() == self.pool.num_processes
         if is_in_limit and not self._held_back and not self._awaits_process(request):
             self._execute(request)
         else:
@@ -228,11 +259,14 @@ class ProcessScaling:
             self._hub.call_soon(self._release)  # the task that has just ended still counts now
 
     def _awaits_process(self, request: Any) -> bool:
-        applies_to = getattr(self._worker.app, "cyme_awaits_free_process", None)
-        return bool(applies_to and applies_to(request) and self._free() <= 0)
+        return any(gate.needs_free_process(request) for gate in self.gates) and self._free() <= 0
+
+    def _slots(self) -> int:
+        processes: int = self.pool.num_processes
+        return min(processes, self.max_concurrency) if self.keeps_to_limit else processes
 
     def _free(self) -> int:
-        return min(self.processes, self.max_concurrency) - len(in_pool(self.pool))
+        return self._slots() - len(in_pool(self.pool))
 
     def _release(self) -> None:
         free = self._free()

@@ -10,16 +10,15 @@ import gc
 import os
 from typing import Any
 
+from cyme.inside.worker.hooks import Hooks
 from cyme.worker_protocol.commands import STACK_COMMAND
 
 #: Celery's own file in which it calls every task; the task's id is there.
 _TRACER = os.path.join("celery", "app", "trace.py")  # noqa: PTH118 - the end of one
 
 
-def tell_stacks(_app: Any) -> None:
-    from celery.worker.control import Panel  # noqa: PLC0415 - only workers need it
-
-    Panel.register(stack_of, name=STACK_COMMAND, type="inspect", visible=False)
+def install(hooks: Hooks) -> None:
+    hooks.add_command(STACK_COMMAND, stack_of)
 
 
 def stack_of(state: Any, task_id: str) -> list[tuple[str, str, int]]:  # noqa: ARG001 - as Celery calls it

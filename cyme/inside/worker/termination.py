@@ -64,19 +64,19 @@ class Terminations:
                 logger.exception("The terminated task %s has no result", request.id)
             consumer.timer.call_after(GRACE_S, termination.kill)
 
-    def has_killed(self, request: Any, success: Mapping[str, Any]) -> bool:
-        """Process a success event; return whether it comes from a killed greenlet.
+    def on_success(self, request: Any, fields: Mapping[str, Any]) -> bool:
+        """Process a success event; return False if it comes from a killed greenlet.
 
         Celery's pools of greenlets report such a task as a success without a runtime.
         """
         termination = self._by_request.get(request)
         if termination is None:
-            return False
-        if termination.pool.is_green and success.get("runtime") is None:
-            request._announce_revoked("terminated", True, signal.SIGTERM, False)  # noqa: SLF001 - as Celery's terminate
             return True
+        if termination.pool.is_green and fields.get("runtime") is None:
+            request._announce_revoked("terminated", True, signal.SIGTERM, False)  # noqa: SLF001 - as Celery's terminate
+            return False
         termination.has_succeeded = True
-        return False
+        return True
 
     def outcome(self) -> dict[str, list[str]]:
         """Return the ids of tasks by how far their termination is."""

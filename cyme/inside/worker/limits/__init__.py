@@ -4,7 +4,7 @@ The workers apply a limit themselves, and the broker does the counting. A branch
 limits into a file, so the death of any branch, or of all, changes nothing.
 
 A worker has one *session* at the broker (``cyme.worker_protocol.limits``). When
-the pool is about to start a task (``pool_gate``), the worker asks for a *permit* (``permits``).
+the pool is about to start a task (``gate``), the worker asks for a *permit* (``permits``).
 Without one, it moves the message to a *line* at the broker and goes on with other tasks. There is
 a line for each limit, queue and value. Workers fetch from the lines in turn (``fetcher``).
 

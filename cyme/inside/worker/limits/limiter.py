@@ -12,14 +12,14 @@ from typing import Any
 
 from celery import bootsteps
 from celery.worker import state
-from celery.worker.consumer import Consumer
 
 from cyme.inside.worker.deliveries import queue_of
+from cyme.inside.worker.gate import Gate
+from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.limits.fetcher import POLL_S, Fetcher, Receipt, receipt_of
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
-from cyme.inside.worker.limits.pool_gate import install_gate
 from cyme.inside.worker.limits.turns import Turns, new_alarm
-from cyme.inside.worker.slots import await_free_process, in_pool
+from cyme.inside.worker.slots import in_pool
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
@@ -46,21 +46,14 @@ ACKNOWLEDGE_S = 5.0
 RETIRE_S = 5 * SILENCE_S
 
 
-def apply_limits(app: Any) -> None:
+def install(hooks: Hooks) -> None:
     path = os.environ.get(VARIABLE)
     if not path:
         return
-    limiter = Limiter(app, LimitsFile(path))
-    install_gate(limiter)
-    await_free_process(app, limiter.applies_to)  # a rate counts the start at the gate
-    app.steps["consumer"].add(type("ApplyLimits", (ApplyLimits,), {"limiter": limiter}))
-    create_task_handler = Consumer.create_task_handler
-
-    def create_limited_handler(consumer: Any, *args: Any, **kwargs: Any) -> Any:
-        handle = create_task_handler(consumer, *args, **kwargs)
-        return lambda message: None if limiter.joins_line(message) else handle(message)
-
-    Consumer.create_task_handler = create_limited_handler
+    limiter = Limiter(hooks.app, LimitsFile(path))
+    hooks.on_message(lambda _consumer, message: limiter.joins_line(message))
+    hooks.before_start(limiter)
+    hooks.add_step("consumer", ApplyLimits, limiter=limiter)
 
 
 class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
@@ -77,8 +70,8 @@ class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
         self.limiter.stop()
 
 
-class Limiter:
-    """The worker's ``Gatekeeper``, and the owner of the turns of its fetcher."""
+class Limiter(Gate):
+    """The worker's gate for limits, and the owner of the turns of its fetcher."""
 
     def __init__(self, app: Any, file: LimitsFile) -> None:
         self._app, self._file = app, file
@@ -145,7 +138,8 @@ class Limiter:
 
     # At the gate
 
-    def applies_to(self, request: Any) -> bool:
+    def needs_free_process(self, request: Any) -> bool:
+        # A rate counts the start at the gate.
         limit = self._file.read().get(request.task.name)
         return limit is not None and not limit.is_removed
 
@@ -179,12 +173,6 @@ class Limiter:
         request._on_reject = request.send_event = lambda *_, **__: None  # noqa: SLF001 - its hook
         request.reject(requeue=True)
         state.task_ready(request)
-
-    def free_process(self) -> None:
-        # Not at once: the next task may be refused too, and hundreds would exhaust the stack.
-        release = getattr(self._consumer.controller, "_quick_release", None)
-        if release is not None:
-            self._consumer.call_soon(release)
 
     def on_ended(self, request: Any) -> None:
         self._permits.release(request)

@@ -1,0 +1,210 @@
+"""The list of additions, with the names that each needs of Celery, and their installation.
+
+Celery swallows an error in a handler of ``worker_init``, and has no log yet at that time. So the
+worker logs its missing additions later, and reports them in its answer to ``stats``.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+from collections.abc import Callable, Iterator, Mapping
+from functools import lru_cache
+from importlib.util import find_spec
+from types import CodeType
+from typing import Any, NamedTuple
+
+import celery
+from celery import bootsteps
+
+from cyme.inside.worker import (
+    cancelled_tasks,
+    control,
+    event_heartbeats,
+    events,
+    failed_tasks,
+    fresh_memory,
+    handover,
+    queues,
+    refused_messages,
+    release,
+    revokes,
+    scheduled_runs,
+    slots,
+    stacks,
+)
+from cyme.inside.worker.hooks import Hooks, Points
+from cyme.inside.worker.limits import limiter
+from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
+
+logger = logging.getLogger(__name__)
+
+#: The variable that marks the workers of a branch. Other workers get no additions.
+MARK = "CYME_WORKER"
+
+
+class Addition(NamedTuple):
+    """An addition.
+
+    Attributes:
+        needs: The private and undocumented names that it uses, by the module that has them.
+    """
+
+    name: str
+    install: Callable[[Hooks], None]
+    needs: tuple[Mapping[str, str], ...] = ()
+
+
+_REQUEST = "celery.worker.request"
+_CONSUMER = "celery.worker.consumer.consumer"
+_REDIS = "kombu.transport.redis"
+
+_ON_MESSAGE = {_CONSUMER: "create_task_handler"}
+_ON_EVENT = {_REQUEST: "send_event"}
+_QUEUE_OF_MESSAGE = {"kombu.messaging": "_active_tags"}
+_RAW_MESSAGE = {"kombu.transport.virtual.base": "_raw"}
+_JOBS = {_REQUEST: "_apply_result", "celery.concurrency.base": "_pool", "billiard.pool": "_cache"}
+
+#: In the order in which they see a message, and in which a task passes their gates.
+ALL = (
+    Addition("control", control.install, ({"kombu.pidbox": "_publish_reply"},)),
+    Addition("revokes", revokes.install, ({"celery.worker.consumer.mingle": "send_hello"},)),
+    Addition(
+        "refused-messages",
+        refused_messages.install,
+        (
+            _ON_MESSAGE,
+            _QUEUE_OF_MESSAGE,
+            {_CONSUMER: "on_unknown_task on_invalid_task on_decode_error on_unknown_message"},
+        ),
+    ),
+    Addition(
+        "cancel",
+        cancelled_tasks.install,
+        (
+            *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _JOBS),
+            {_CONSUMER: "apply_eta_task _limit_post_eta", _REQUEST: "_announce_revoked"},
+            {"celery.concurrency.asynpool": "outbound_buffer"},
+        ),
+    ),
+    Addition("event-details", events.install, (_ON_EVENT,)),
+    Addition("failed-tasks", failed_tasks.install, (_ON_EVENT, _RAW_MESSAGE)),
+    Addition(
+        "handover",
+        handover.install,
+        (
+            *(_QUEUE_OF_MESSAGE, _JOBS),
+            {"celery.worker.components": "_persistence", "billiard.pool": "_write_to"},
+            {"celery.events.dispatcher": "_outbound_buffer"},
+            {_REDIS: "_fanout_to_queue _in_poll _brpop_read"},
+        ),
+    ),
+    Addition(
+        "slots",
+        slots.install,
+        (
+            _JOBS,
+            {_CONSUMER: "_update_prefetch_count _maximum_prefetch_restored"},
+            {"celery.worker.autoscale": "_update_consumer_prefetch_count"},
+            {"celery.worker.worker": "_process_task", "billiard.pool": "_worker_active"},
+        ),
+    ),
+    Addition(
+        "heartbeat-reads", event_heartbeats.install, ({"celery.worker.loops": "_quick_drain"},)
+    ),
+    Addition(
+        "queues",
+        queues.install,
+        ({"celery.app.amqp": "_consume_from", _REDIS: "_in_listen _subscribe"},),
+    ),
+    Addition("release", release.install),
+    Addition("scheduled-runs", scheduled_runs.install, ({_REQUEST: "_on_ack"},)),
+    Addition("stacks", stacks.install),
+    Addition("fresh-memory", fresh_memory.install),
+    Addition(
+        "limits",
+        limiter.install,
+        (
+            *(_ON_MESSAGE, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
+            {_REQUEST: "_on_ack _on_reject", "amqp.channel": "_basic_publish"},
+            {"kombu.connection": "_default_channel", _REDIS: "_pool"},
+        ),
+    ),
+)
+
+#: Earlier versions of Celery lack these names, and the additions work there without them.
+_SINCE = {"_maximum_prefetch_restored": (5, 3)}
+
+
+def on_worker_init(sender: Any, **_: object) -> None:
+    """Install the additions in a worker that a branch has started."""
+    if MARK not in os.environ:
+        return
+    disabled = os.environ.get(DISABLED_VARIABLE, "").split(",")
+    points, missing = Points(), {}
+    for addition in ALL:
+        if addition.name in disabled:
+            missing[addition.name] = DISABLED
+        elif reason := lack_of(addition) or _install(addition, Hooks(sender, points)):
+            missing[addition.name] = reason
+    report = Hooks(sender, points)
+    report.add_step("worker", MissingAdditions, missing=missing)
+    report.apply()
+
+
+def lack_of(addition: Addition) -> str:
+    """Return why the installed Celery cannot have an addition; empty if it can."""
+    lacking = [
+        f"{module} has no {name}"
+        for module, name in needed_names(addition)
+        if name not in _names_in(module) and celery.VERSION[:2] >= _SINCE.get(name, (0, 0))
+    ]
+    return ", ".join(lacking)
+
+
+def needed_names(addition: Addition) -> Iterator[tuple[str, str]]:
+    """Yield the module and the name of everything that an addition needs."""
+    for group in addition.needs:
+        for module, names in group.items():
+            yield from ((module, name) for name in names.split())
+
+
+def _install(addition: Addition, hooks: Hooks) -> str:
+    """Install an addition; return why that failed, or an empty text."""
+    try:
+        addition.install(hooks)
+        hooks.apply()
+    except Exception as exc:  # noqa: BLE001 - the worker runs its tasks without the addition
+        return f"its installation raised {type(exc).__name__}: {exc}"
+    return ""
+
+
+@lru_cache(maxsize=None)  # noqa: UP033 - Python 3.8
+def _names_in(module: str) -> frozenset[str]:
+    """Return the names in a module's code. ``hasattr`` would miss the attributes of instances."""
+    try:
+        code = find_spec(module).loader.get_code(module)  # type: ignore[union-attr]
+    except (AttributeError, ImportError):
+        return frozenset()
+    names, unread = set(), [code]
+    while unread:
+        code = unread.pop()
+        names.update(code.co_names)
+        unread += [each for each in code.co_consts if isinstance(each, CodeType)]
+    return frozenset(names)
+
+
+class MissingAdditions(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Reports the additions that the worker lacks, with the reason for each."""
+
+    missing: Mapping[str, str]
+
+    def start(self, _worker: Any) -> None:
+        for name, reason in self.missing.items():
+            level = logging.INFO if reason == DISABLED else logging.WARNING
+            logger.log(
+                level, "Cyme's addition %s is missing (%s): %s", name, reason, ADDITIONS[name]
+            )
+
+    def info(self, _worker: Any) -> dict[str, Mapping[str, str]]:
+        return {MISSING_KEY: self.missing}

@@ -1,0 +1,187 @@
+"""The one place that changes Celery. Additions subscribe to its points, or extend its parts.
+
+Most changes use what Celery offers: signals, boot steps, remote control commands, and subclasses of
+the consumer, the pool and the autoscaler. ``wrap`` replaces a function, where nothing else reaches.
+
+==================  ===============================================================================
+point               when its subscribers run
+==================  ===============================================================================
+message received    the consumer has a message, and Celery has not looked at it
+before start        the pool is about to start a task (``gate``)
+event sent          a request sends an event, also in a worker that has events turned off
+task failed         a request has an exception, also for a retry
+==================  ===============================================================================
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from functools import partial, wraps
+from typing import Any
+
+from celery.concurrency import get_implementation
+from celery.utils.imports import symbol_by_name
+from celery.worker.control import Panel, inspect_command
+from celery.worker.request import Request
+
+from cyme.inside.worker.gate import Gate, GatedPool
+
+
+class Points:
+    """The subscribers of one worker's points, in the order of their additions."""
+
+    def __init__(self) -> None:
+        self.messages: list[Callable[[Any, Any], bool]] = []
+        self.gates: list[Gate] = []
+        self.events: dict[str, list[Callable[[Any, dict[str, Any]], bool | None]]] = {}
+        self.failures: list[Callable[[Any, Any], None]] = []
+
+
+class Hooks:
+    """Collects the changes of one addition. None of them takes effect before ``apply``.
+
+    Each method looks up what it will change, and raises if Celery lacks that.
+
+    Attributes:
+        worker: Celery's ``WorkController``, before it has created any of its parts.
+    """
+
+    def __init__(self, worker: Any, points: Points) -> None:
+        self.worker = worker
+        self.app = worker.app
+        self.points = points
+        self._changes: list[Callable[[], object]] = []
+
+    def apply(self) -> None:
+        for change in self._changes:
+            change()
+
+    # Points
+
+    def on_message(self, subscriber: Callable[[Any, Any], bool]) -> None:
+        """Call ``subscriber(consumer, message)``; True takes the message away from Celery."""
+        self._changes.append(partial(self._subscribe_to_messages, subscriber))
+
+    def before_start(self, gate: Gate) -> None:
+        self._changes.append(partial(self._add_gate, gate))
+
+    def on_event(
+        self, types: Iterable[str], subscriber: Callable[[Any, dict[str, Any]], bool | None]
+    ) -> None:
+        """Call ``subscriber(request, fields)``. It may change the fields; False drops the event."""
+        self._changes.append(partial(self._subscribe_to_events, types, subscriber))
+
+    def on_failure(self, subscriber: Callable[[Any, Any], None]) -> None:
+        """Call ``subscriber(request, exc_info)`` before Celery handles the exception."""
+        self._changes.append(partial(self._subscribe_to_failures, subscriber))
+
+    # Celery's own ways to extend a worker
+
+    def connect(self, signal: Any, receiver: Callable[..., object]) -> None:
+        self._changes.append(partial(signal.connect, receiver, weak=False))
+
+    def add_step(self, blueprint: str, step: type, **attributes: object) -> None:
+        """Add a boot step to ``worker`` or ``consumer``, with these attributes on its class."""
+        step = type(step)(step.__name__, (step,), {"__module__": step.__module__, **attributes})
+        self._changes.append(partial(self.app.steps[blueprint].add, step))
+
+    def add_command(self, name: str, answer: Callable[..., object]) -> None:
+        self._changes.append(partial(inspect_command(name=name, visible=False), answer))
+
+    def wrap_command(self, name: str, wrapper: Callable[..., object]) -> None:
+        """Answer a command of Celery with ``wrapper(original, state, **arguments)``."""
+        self._changes.append(partial(Panel.data.update, {name: partial(wrapper, Panel.data[name])}))
+
+    def extend_consumer(self, mixin: type, **attributes: object) -> None:
+        self._changes.append(partial(_extend, self.worker, "consumer_cls", mixin, **attributes))
+
+    def extend_autoscaler(self, mixin: type, **attributes: object) -> None:
+        self._changes.append(partial(_extend, self.worker, "autoscaler_cls", mixin, **attributes))
+
+    def extend_control(self, mixin: type) -> None:
+        """Extend the ``kombu.pidbox.Node`` that answers remote control."""
+        self._changes.append(partial(_extend, self.app.control.mailbox, "node_cls", mixin))
+
+    def after(self, change: Callable[[], object]) -> None:
+        """Change the worker's settings or queues, once the addition is known to be whole."""
+        self._changes.append(change)
+
+    # The last resort
+
+    def wrap(self, owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
+        """Replace a function of a class or module with ``wrapper(original, *arguments)``."""
+        getattr(owner, name)
+        self._changes.append(partial(_wrap, owner, name, wrapper))
+
+    # A point is connected to Celery for its first subscriber, so an unused one costs nothing.
+
+    def _subscribe_to_messages(self, subscriber: Any) -> None:
+        if not self.points.messages:
+            _extend(self.worker, "consumer_cls", _Receiving, subscribers=self.points.messages)
+        self.points.messages.append(subscriber)
+
+    def _add_gate(self, gate: Gate) -> None:
+        if not self.points.gates:
+            self.worker.pool_cls = get_implementation(self.worker.pool_cls)
+            _extend(self.worker, "pool_cls", GatedPool, gates=self.points.gates, worker=self.worker)
+        self.points.gates.append(gate)
+
+    def _subscribe_to_events(self, types: Iterable[str], subscriber: Any) -> None:
+        if not self.points.events:
+            _wrap(Request, "send_event", partial(_send_event, self.points))
+        for each in types:
+            self.points.events.setdefault(each, []).append(subscriber)
+
+    def _subscribe_to_failures(self, subscriber: Any) -> None:
+        if not self.points.failures:
+            _wrap(Request, "on_failure", partial(_on_failure, self.points))
+        self.points.failures.append(subscriber)
+
+
+def _extend(owner: Any, name: str, mixin: type, /, **attributes: object) -> None:
+    """Replace the class that an attribute names with a subclass, under the same name."""
+    base = symbol_by_name(getattr(owner, name))
+    namespace = {"__module__": base.__module__, **attributes}
+    setattr(owner, name, type(base)(base.__name__, (mixin, base), namespace))
+
+
+def _wrap(owner: Any, name: str, wrapper: Callable[..., Any]) -> None:
+    original = getattr(owner, name)
+
+    @wraps(original)
+    def wrapped(*args: Any, **kwargs: Any) -> Any:
+        return wrapper(original, *args, **kwargs)
+
+    setattr(owner, name, wrapped)
+
+
+class _Receiving:
+    """A mixin for Celery's ``Consumer``."""
+
+    subscribers: list[Callable[[Any, Any], bool]]
+
+    def create_task_handler(self, *args: Any, **kwargs: Any) -> Any:
+        handle = super().create_task_handler(*args, **kwargs)  # type: ignore[misc]
+
+        def on_message(message: Any) -> Any:
+            for takes in self.subscribers:
+                if takes(self, message):
+                    return None
+            return handle(message)
+
+        return on_message
+
+
+def _send_event(points: Points, send: Any, request: Any, type: str, **fields: Any) -> Any:  # noqa: A002 - Celery's name
+    for subscriber in points.events.get(type, ()):
+        if subscriber(request, fields) is False:
+            return None
+    return send(request, type, **fields)
+
+
+def _on_failure(
+    points: Points, handle: Any, request: Any, exc_info: Any, *args: Any, **kwargs: Any
+) -> Any:
+    for subscriber in points.failures:
+        subscriber(request, exc_info)
+    return handle(request, exc_info, *args, **kwargs)

@@ -1,0 +1,74 @@
+"""Makes a new worker know the revokes of its application, and no more than a plain worker does.
+
+* A starting worker asks its neighbours for their revoked ids (*mingle*). Celery ends the worker if
+  one of them answers in a format that the application does not accept, as another application on
+  the same broker may.
+* Celery counts the id of an expired task as revoked. A plain worker forgets that at its end. Under
+  Cyme, the state file (``--statedb``) would pass it on to the next worker.
+"""
+
+from __future__ import annotations
+
+import logging
+from typing import Any
+
+from celery import bootsteps, signals
+from celery.utils.collections import LimitedSet
+from celery.worker import state
+from celery.worker.consumer import Mingle
+
+from cyme.inside.worker.hooks import Hooks
+from cyme.worker_protocol.commands import ANSWER_IN
+
+logger = logging.getLogger(__name__)
+
+#: The neighbours have this long to answer, in seconds, as under Celery.
+ANSWER_S = 1.0
+
+
+def install(hooks: Hooks) -> None:
+    expired_ids = LimitedSet(maxlen=state.revoked.maxlen, expires=state.revoked.expires)
+
+    def on_revoked(request: Any, expired: bool = False, **_: object) -> None:
+        if expired:
+            expired_ids.add(request.id)
+
+    hooks.wrap(Mingle, "send_hello", _send_hello)
+    hooks.connect(signals.task_revoked, on_revoked)
+    hooks.add_step("worker", ForgetExpiredTasks, ids=expired_ids)
+
+
+def _send_hello(_original: Any, _step: Any, consumer: Any) -> dict[str, Any]:
+    """Return the answers of the neighbours by their names, as far as they can be read."""
+    control = consumer.app.control
+    arguments = {
+        "from_node": consumer.hostname,
+        "revoked": state.revoked.as_dict(),
+        ANSWER_IN: control.mailbox.serializer or "json",
+    }
+    answers: dict[str, Any] = {}
+    try:
+        control.broadcast(
+            "hello",
+            arguments,
+            connection=consumer.connection,
+            reply=True,
+            timeout=ANSWER_S,
+            callback=answers.update,
+        )
+    except consumer.connection_errors:
+        raise
+    except Exception as exc:  # noqa: BLE001 - the worker starts with what it has learnt
+        logger.warning("This worker may not know all tasks that were revoked: %r", exc)
+    answers.pop(consumer.hostname, None)
+    return answers
+
+
+class ForgetExpiredTasks(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Celery closes all steps before it writes the state file."""
+
+    ids: Any
+
+    def close(self, _worker: Any) -> None:
+        for uuid in list(self.ids):
+            state.revoked.discard(uuid)
