@@ -22,6 +22,7 @@ from cyme.models.fields import (
     URL_CHARS_MAX,
     Kind,
     Parameter,
+    choices_in,
 )
 from cyme.models.records import PARAMETERS
 from cyme.models.sizes import bytes_in, size_form
@@ -63,6 +64,10 @@ Name = Annotated[
     ),
 ]
 Names = Annotated[list[Name], Meta(description="names, as a list or separated by commas")]
+Choices = Annotated[  # the controller validates the words
+    list[str],
+    Meta(description="names, as a list or separated by commas", extra={"read": choices_in}),
+]
 Concurrency = Annotated[int, whole(1, CONCURRENCY_MAX)]
 Delay = Annotated[
     float, Meta(ge=0, le=DURATION_S_MAX, description="a number of seconds from 0 to a year")
@@ -171,6 +176,7 @@ _TYPES: Mapping[Kind, Any] = {
     Kind.BROKER: BrokerValue,
     Kind.NAME: Name,
     Kind.NAMES: Names,
+    Kind.CHOICES: Choices,
     Kind.ENV: Environment,
     Kind.LABELS: Labels,
     Kind.JSON_LIST: JsonList,

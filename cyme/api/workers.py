@@ -51,6 +51,7 @@ class BrokerReply(msgspec.Struct, frozen=True):
 _REPLY_TYPES: Mapping[Kind, Any] = {
     **SCALAR_TYPES,
     Kind.BROKER: BrokerReply,
+    Kind.CHOICES: Sequence[str],
     Kind.ENV: Mapping[str, str],
     Kind.LABELS: Mapping[str, str],
 }

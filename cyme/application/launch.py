@@ -42,6 +42,7 @@ from cyme.models.records import (
 from cyme.models.worker_options import read_arguments
 from cyme.models.worker_settings import read_settings
 from cyme.models.workers import Launch
+from cyme.worker_protocol.additions import DISABLED_VARIABLE
 
 #: Cyme's own Celery application, which also has the task that requests a queued URL.
 OWN_APP = "cyme.tasks"
@@ -58,7 +59,6 @@ _LOADING_OPTIONS = frozenset({"--config", "--include", "--loader"})
 _YIELDING = {
     "--loglevel": "loglevel",
     "-E": "task_events",
-    "--without-mingle": "without_mingle",
     "--without-gossip": "without_gossip",
     "--heartbeat-interval": "heartbeat_interval",
 }
@@ -388,7 +388,6 @@ def _features(
     features: dict[str, str | None] = {
         "--loglevel": defaults.loglevel,
         **({"-E": None} if tells_of_tasks else {}),
-        "--without-mingle": None,
         "--without-gossip": None,
         "--heartbeat-interval": f"{HEARTBEAT_INTERVAL_S}",
     }
@@ -415,6 +414,7 @@ def _environment(spec: WorkerSpec, defaults: WorkerDefaults) -> dict[str, str]:
         BACKEND_VARIABLE: results if _sets_backend(spec) else "",
         "CYME_RESULT_BACKEND": backend or RPC_BACKEND,
         "CYME_WEBHOOK_ALLOW": ",".join(defaults.webhook_allow),
+        DISABLED_VARIABLE: ",".join(spec.disabled_additions or ()),
     }
     return {**env_map(spec), **{name: value for name, value in ours.items() if value}}
 

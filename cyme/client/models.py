@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Generic, Self, TypedDict, TypeVar, overload
 
@@ -157,6 +157,7 @@ class WorkerOptions(TypedDict, total=False):
     restart_order: str | None
     max_memory: int | str | None
     preload: bool | None
+    disabled_additions: Sequence[str] | str | None
     hostname: str | None
     port: int | None
     userid: str | None
@@ -196,6 +197,7 @@ class RunsWorkers(Model):
     restart_order: Field[str | None] = Field("``start-first`` or ``stop-first``, if it is set.")
     max_memory: Field[int | None] = Field("The memory limit of a worker, in bytes.")
     preload: Field[bool | None] = Field("Whether workers are forked from a loaded application.")
+    disabled_additions: Field[tuple[str, ...]] = Field("Additions that workers leave out.", names)
     created_at: Field[datetime | None] = Field("When it was created.", moment)
     updated_at: Field[datetime | None] = Field("When it was changed.", moment)
     version: Field[int] = Field("How often it was changed.")

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from dataclasses import fields, replace
 from typing import TypeVar
 
+from cyme.models.fields import choices_in
 from cyme.models.labels import read_labels
 from cyme.models.records import (
     App,
@@ -50,6 +51,8 @@ def _normal(name: str, value: object) -> object:
             return None
         case "labels", str() | Mapping() | list() | tuple():
             return read_labels(value)
+        case "disabled_additions", list() | tuple():
+            return tuple(choices_in(value))
     return value
 
 

@@ -7,7 +7,8 @@ from that declaration.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import re
+from collections.abc import Iterable, Mapping
 from dataclasses import field, fields, replace
 from enum import StrEnum
 from functools import cache
@@ -28,6 +29,7 @@ class Kind(StrEnum):
 
     TEXT = "text"
     CHOICE = "choice"
+    CHOICES = "choices"  # any number of its choices, sorted
     FLAG = "flag"
     NUMBER = "number"  # an integer
     DURATION = "duration"  # in seconds; the command, fleet files and the page also read ``5m``
@@ -96,6 +98,12 @@ class Parameter:
     def limit(self) -> int | None:
         """The greatest value, or the most characters; None if there is no limit."""
         return self.most if self.most is not None else _MOST.get(self.kind)
+
+
+def choices_in(given: str | Iterable[str]) -> list[str]:
+    """Return the words of a list, sorted. A text may be ``a,b``, ``a b``, or JSON or YAML."""
+    text = given if isinstance(given, str) else ",".join(given)
+    return sorted(set(re.findall(r"""[^\s,\[\]"']+""", text.lower().replace("_", "-"))) - {"-"})
 
 
 def declared(default: Any, *parameters: Parameter) -> Any:

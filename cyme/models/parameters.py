@@ -16,7 +16,14 @@ from urllib.parse import parse_qsl, urlsplit
 from cyme.errors import Fault, InvalidRequest
 from cyme.models.access import Role
 from cyme.models.application import Application
-from cyme.models.fields import PATH_CHARS_MAX, TEXT_CHARS_MAX, URL_CHARS_MAX, Kind, Parameter
+from cyme.models.fields import (
+    PATH_CHARS_MAX,
+    TEXT_CHARS_MAX,
+    URL_CHARS_MAX,
+    Kind,
+    Parameter,
+    choices_in,
+)
 from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.pools import pool_named
@@ -337,12 +344,20 @@ def _check(parameter: Parameter, value: object) -> None:
     match parameter.kind:
         case Kind.CHOICE if value not in parameter.choices:
             raise _fault(f"must be one of {', '.join(parameter.choices)}")
+        case Kind.CHOICES:
+            _check_choices(parameter, value)
         case Kind.NUMBER | Kind.DURATION | Kind.SIZE:
             _check_number(parameter, value)
         case Kind.TEXT if isinstance(value, str):
             _check_length(value, parameter.limit or TEXT_CHARS_MAX)
     if check := _RULES.get(parameter.name) or _KINDS.get(parameter.kind):
         check(value)
+
+
+def _check_choices(parameter: Parameter, value: object) -> None:
+    words = choices_in([_text(each, TEXT_CHARS_MAX) for each in _items(value)])
+    if unknown := [repr(word) for word in words if word not in parameter.choices]:
+        raise _fault(f"has no {', '.join(unknown)}; choose from {', '.join(parameter.choices)}")
 
 
 def _check_number(parameter: Parameter, value: object) -> None:

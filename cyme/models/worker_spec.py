@@ -15,6 +15,7 @@ from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.pools import POOLS
+from cyme.worker_protocol.additions import ADDITIONS
 
 #: Names and values, sorted.
 Pairs = tuple[tuple[str, str], ...]
@@ -234,6 +235,19 @@ class WorkerSpec:
             "and share its memory.",
             usual="no",
             group=WORK,
+        ),
+    )
+    disabled_additions: tuple[str, ...] | None = declared(
+        None,
+        Parameter(
+            Kind.CHOICES,
+            "Disabled additions",
+            "The worker runs without these additions of Cyme to Celery, such as cancel, limits.",
+            choices=tuple(ADDITIONS),
+            usual="none",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
         ),
     )
 

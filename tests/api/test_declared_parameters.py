@@ -66,6 +66,20 @@ def test_the_restart_orders_are_the_declared_ones():
     assert PARAMETERS["app"]["restart_order"].choices == tuple(RestartOrder)
 
 
+@pytest.mark.parametrize(
+    "given",
+    ["limits,cancel", "limits cancel", "[limits, cancel]", '["limits", "cancel"]',
+     "- cancel\n- limits", ["limits", "cancel", "limits"]],
+)  # fmt: skip
+def test_an_administrator_disables_additions_by_a_list_in_any_notation(client, given):
+    body = {"disabled_additions": given}
+    assert client.put("/shop/", json=body).status_code in {401, 403}
+    client.put("/shop/", json=body, headers=ADMIN)
+    assert client.put("/shop/instances/w1/").json["disabled_additions"] == ["cancel", "limits"]
+    enabled = client.put("/shop/instances/w1/", json={"disabled_additions": []}, headers=ADMIN)
+    assert enabled.json["disabled_additions"] == []
+
+
 def test_a_request_may_give_a_size_with_a_unit():
     takes = Parameters(msgspec.defstruct("Sized", [("room", Annotated[int, size(1024, 2**40)])]))
     for given in ("1.5G", "1536 MiB", "1610612736", 1610612736):

@@ -42,7 +42,6 @@ def test_a_worker_is_started_as_cyme_starts_workers():
         ("--autoscale", "1,1"),
         ("--loglevel", "INFO"),
         ("-E", None),
-        ("--without-mingle", None),
         ("--without-gossip", None),
         ("--heartbeat-interval", "60"),
     )
@@ -58,6 +57,17 @@ def test_a_worker_is_started_as_cyme_starts_workers():
         "CYME_SETS_RESULT_BACKEND": "1",
     }
     assert launch.workdir is None
+
+
+def test_mingle_is_off_only_if_the_user_turns_it_off():
+    assert ("--without-mingle", None) in _launch(arguments="--without-mingle").options
+
+
+def test_disabled_additions_reach_the_worker_and_restart_it():
+    launch = _launch(disabled_additions=("cancel", "limits"))
+    assert launch.env["CYME_DISABLED_ADDITIONS"] == "cancel,limits"
+    assert launch.digest != _launch().digest
+    assert _launch(disabled_additions=()) == _launch()
 
 
 @pytest.mark.parametrize("spelling", ["-E", "--task-events", "--events"])

@@ -59,6 +59,7 @@ def _refusal(name, value):
         ("queues", ["a", "an application's/queue"]),
         ("queues", ()),
         ("restart_order", "stop-first"),
+        ("disabled_additions", ["cancel", "Event_Batches"]),
         *(("stop_timeout", seconds) for seconds in (0, 2.5, 365 * 86_400)),
     ],
 )
@@ -126,6 +127,7 @@ def test_takes_what_is_right(name, value):
             ("stop_timeout", value, "number of seconds from 0")
             for value in (-1, "30", True, float("nan"), 1e9)
         ),
+        ("disabled_additions", ["limit"], "has no 'limit'; choose from cancel, "),
         ("restart_order", "never", "one of start-first, stop-first"),
         ("max_concurency", 3, "did you mean max_concurrency?"),
     ],

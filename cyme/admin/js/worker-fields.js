@@ -53,6 +53,8 @@ export function textOf(field, value) {
       return value ? "true" : "false";
     case "size":
       return sizeText(value);
+    case "choices":
+      return value.join(", ") || "[]";
     case "names":
       return value.join(", ");
     case "broker":
@@ -114,6 +116,7 @@ export function readText(field, text, before) {
 const READERS = {
   text: (text) => ({ value: text }),
   choice: (text) => ({ value: text }),
+  choices: readChoices,
   flag: (text) => ({ value: text === "true" }),
   number: readNumber,
   duration: readDuration,
@@ -125,6 +128,11 @@ const READERS = {
   labels: readLabels,
   env: readEnv,
 };
+
+function readChoices(text, { choices }) {
+  const value = [...new Set(text.split(/[,\s[\]"']+/).filter(Boolean))].sort();
+  return value.every((each) => choices.includes(each)) ? { value } : { fault: `Choose from ${choices.join(", ")}.` };
+}
 
 function readDuration(text, { least = 0, most }) {
   const counts = DURATION.exec(/^[\d.]+$/.test(text) ? `${text}s` : text);

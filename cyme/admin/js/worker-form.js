@@ -16,7 +16,7 @@ const FLAGS = [
   ["true", "Yes"],
   ["false", "No"],
 ];
-const WIDE = new Set(["env", "text", "broker", "url", "names", "path"]);
+const WIDE = new Set(["env", "text", "broker", "url", "names", "choices", "path"]);
 const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
 
 const TITLES = {

@@ -29,7 +29,9 @@ from cyme.client.fleet.model import (
 )
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.decoding import decoded
+from cyme.models.fields import Kind, choices_in
 from cyme.models.pools import pool_name
+from cyme.models.records import parameters_of_kind
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 
@@ -38,6 +40,7 @@ _REFERENCE = re.compile(r"\$(?:(\$)|\{([A-Za-z_][A-Za-z0-9_]*)\}|([A-Za-z_][A-Za
 _UNWRITABLE = re.compile("[\0\ud800-\udfff]")  # surrogates stand for bytes that are not UTF-8
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
 
+_CHOICES = parameters_of_kind(Kind.CHOICES)
 _BROKER_FIELDS = ("hostname", "port", "userid", "password", "virtual_host")
 
 #: The parameters that may contain any JSON value.
@@ -204,6 +207,9 @@ class _Reader:
                 return self._variable(table, key, value["env"])
             case dict() if key == "broker":
                 return self._broker(table, value)
+            case str() if key in _CHOICES:
+                text = self._text(table, key, value)
+                return text and choices_in(text)
         return self._plain(table, key, value, wanted)
 
     def _plain(self, table: str, key: str, value: Any, wanted: type) -> Any:
@@ -223,7 +229,7 @@ class _Reader:
             text = self._text(table, key, value)
             return pool_name(text) if text and key == "pool" else text
         if wanted is list:
-            return sorted(set(value))
+            return choices_in(value) if key in _CHOICES else sorted(set(value))
         return float(value) if wanted is float else value
 
     def _broker(self, table: str, value: Mapping[str, Any]) -> str | None:

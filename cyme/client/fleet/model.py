@@ -20,7 +20,7 @@ Parameters = Mapping[str, Any]
 #: The type of a value in a file, for the kinds that are not strings.
 _TYPES: Mapping[Kind, type] = {
     **SCALAR_TYPES,
-    **dict.fromkeys((Kind.NAMES, Kind.JSON_LIST), list),
+    **dict.fromkeys((Kind.NAMES, Kind.CHOICES, Kind.JSON_LIST), list),
     **dict.fromkeys((Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT), dict),
 }
 

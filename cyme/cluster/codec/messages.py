@@ -169,7 +169,12 @@ STAMP = RowFormat(
 )
 #: The first release sent this many fields of a spec. A branch may omit the later ones.
 _FIRST_SPEC_FIELDS = 13
-_KINDS = {Kind.ENV: _pairs, Kind.LABELS: _pairs, Kind.DURATION: _duration}
+_KINDS = {
+    Kind.ENV: _pairs,
+    Kind.LABELS: _pairs,
+    Kind.DURATION: _duration,
+    Kind.CHOICES: listed(_short, PAIRS_MAX),
+}
 SPEC = _SpecRow(
     WorkerSpec,
     appended=len(WORKER_PARAMETERS) - _FIRST_SPEC_FIELDS,

@@ -197,4 +197,9 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "preload", "BOOLEAN"),
         AddColumn("cyme_instance", "preload", "BOOLEAN"),
     ),
+    # The additions to Celery that a worker leaves out.
+    (
+        AddColumn("cyme_app", "disabled_additions", "{text}"),
+        AddColumn("cyme_instance", "disabled_additions", "{text}"),
+    ),
 )

@@ -17,6 +17,7 @@ from typing import Any
 import msgspec
 
 from cyme.errors import InvalidRequest
+from cyme.models.fields import Kind
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.records import (
     App,
@@ -29,6 +30,7 @@ from cyme.models.records import (
     Schedule,
     Stamp,
     WorkerSpec,
+    parameters_of_kind,
 )
 from cyme.urls import parts_of
 
@@ -41,7 +43,10 @@ _LISTS: Mapping[type, str] = {
     Schedule: "earlier",
     Instance: "queues",
 }
-_NOT_PLAIN = frozenset({"stamp", "spec", "broker", "env", "labels", *_LISTS.values()})
+#: The parameters of workers that are JSON objects in their columns, and those that are JSON lists.
+_SPEC_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
+_SPEC_LISTS = parameters_of_kind(Kind.CHOICES)
+_NOT_PLAIN = frozenset({"stamp", "spec", "broker", *_SPEC_MAPS, *_SPEC_LISTS, *_LISTS.values()})
 _PLAIN: Mapping[type, Sequence[str]] = {
     kind: tuple(field.name for field in fields(kind) if field.name not in _NOT_PLAIN)
     for kind in (App, Queue, Schedule, Instance, Policy, WorkerSpec)
@@ -70,7 +75,8 @@ def row_of(record: Record) -> Row:
         spec = record.spec
         row |= _plain(spec)
         row["broker"] = broker_digest(spec.broker.url) if spec.broker else None
-        row["env"], row["labels"] = _text_of(spec.env), _text_of(spec.labels)
+        row |= {name: _text_of(dict, getattr(spec, name)) for name in _SPEC_MAPS}
+        row |= {name: _text_of(list, getattr(spec, name)) for name in _SPEC_LISTS}
     if name := _LISTS.get(type(record)):
         row[name] = json.dumps(getattr(record, name))
     if isinstance(record, Release):
@@ -91,8 +97,7 @@ def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Re
         digest = row["broker"]
         values["spec"] = WorkerSpec(
             broker=None if digest is None else brokers[digest],
-            env=_pairs_of(row["env"]),
-            labels=_pairs_of(row["labels"]),
+            **{name: _tuple_of(row[name]) for name in _SPEC_MAPS | _SPEC_LISTS},
             **{name: row[name] for name in _PLAIN[WorkerSpec]},
         )
     if name := _LISTS.get(kind):
@@ -113,12 +118,13 @@ def _plain(value: Record | WorkerSpec) -> Row:
     return {name: getattr(value, name) for name in _PLAIN[type(value)]}
 
 
-def _text_of(pairs: Sequence[tuple[str, str]] | None) -> str | None:
-    return None if pairs is None else json.dumps(dict(pairs))
+def _text_of(container: type, members: Sequence[object] | None) -> str | None:
+    return None if members is None else json.dumps(container(members))
 
 
-def _pairs_of(text: str | None) -> tuple[tuple[str, str], ...] | None:
-    return None if text is None else tuple(json.loads(text).items())
+def _tuple_of(text: str | None) -> Any:
+    """Return the members of a JSON list, or the pairs of a JSON object."""
+    return None if text is None else tuple(json.loads(text, object_pairs_hook=list))
 
 
 def _check(row: Row) -> None:

@@ -92,8 +92,8 @@ def _made(kind):
 
 
 _MADE["Pairs"] = _MADE["tuple[tuple[str, str], ...]"]
+_MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
 _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))
-_MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
 records = st.one_of(*map(_made, (App, Queue, Schedule, Instance, Release, Policy)))
