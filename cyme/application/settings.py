@@ -17,6 +17,7 @@ from cyme.masking import harmless_options
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec
 from cyme.urls import masked, masked_in
+from cyme.worker_protocol.additions import described
 
 _THIS_MACHINE = frozenset({None, "", "localhost", "127.0.0.1", "::1"})
 #: How a value is written on the command line of a worker.
@@ -123,6 +124,7 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
             "The workers cannot request queued URLs, because cyme.tasks does not load in their "
             "interpreter."
         )
+    found += [f"In its workers, {described(*each)}." for each in application.missing_additions]
     return found
 
 

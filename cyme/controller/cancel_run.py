@@ -320,7 +320,7 @@ class CancelRun:
         """Return the outcomes from workers that can report them; for a dry run, a forecast."""
         nodes = [node for node, its in self._holdings.items() if its.is_current]
         if not self._request.dry_run:
-            return self._ask_outcomes(nodes) if matches else {}
+            return self._ask_outcomes(nodes) if matches or self._request.uuid else {}
         forecast = {}
         for node in nodes:
             its = self._holdings[node]

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping
 from cyme.controller.cancel_report import Cancelled, combined, counted, remark, shortfall
 from cyme.controller.cancel_search import CancelRequest, Match
 from cyme.models.open_tasks import CancelOutcome, Holdings
+from cyme.worker_protocol.additions import described
 
 _WAY_OUT = "To end it, stop the instance with a stop_timeout."
 
@@ -22,13 +23,20 @@ def tally(
     reports = []
     # A task counts as running until a worker that listed it reports another outcome.
     running = {uuid: its.node for uuid, its in matches.items() if its.task.runs}
-    terminated, ended = set[str](), set[str]()
+    terminated, ended, out_of_reach = set[str](), set[str](), set[str]()
     for node, outcome in outcomes.items():
         for task in holdings[node].tasks:
             running.pop(task.uuid, None)
         running |= dict.fromkeys(matches.keys() & (outcome.running | outcome.ending), node)
         terminated |= matches.keys() & outcome.terminated
         ended |= matches.keys() & outcome.ended
+        if taken := outcome.out_of_reach & {*matches, request.uuid}:
+            out_of_reach |= taken
+            warning = (
+                f"Not cancelled: {counted(len(taken), 'task')} on {node}. The task's own Strategy "
+                "had taken the message, and Cyme cannot take it back."
+            )
+            reports.append(shortfall(warning, len(taken)))
         if not outcome.with_children.isdisjoint(matches):
             warning = (
                 f"Processes that {node} started during a terminated task are still running. A "
@@ -36,7 +44,7 @@ def tally(
             )
             reports.append(shortfall(warning))
     waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
-    waiting -= terminated | running.keys()
+    waiting -= terminated | out_of_reach | running.keys()
     # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
     unsafe = {node for node, its in holdings.items() if its.runs_revoked}
     waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
@@ -92,6 +100,8 @@ def caveats(
         yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
     elif prefetch is None:
         yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
+    if holdings is not None and holdings.why_not_current:
+        yield remark(f"In the worker {node}, {described('cancel', holdings.why_not_current)}.")
     if holdings is not None and not holdings.is_current:
         waiting = sum(not each.runs for each in holdings.tasks)
         may_run = f"The worker {node} may run up to {counted(waiting, 'task')} that it has reserved"

@@ -112,9 +112,14 @@ class Limits(UseCases):
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
         application = self._records.said(self._find.app(app).spec)
-        if application is None or not application.tasks or task in application.tasks:
-            return ""
-        return f"The application of {app} has no task named {task!r}."
+        if application is not None and application.tasks and task not in application.tasks:
+            return f"The application of {app} has no task named {task!r}."
+        if application is not None and task in application.own_strategies:
+            return (
+                f"{task} has its own Strategy. The limit applies only if that passes the messages "
+                "on to Celery's default strategy, which celery-batches does not."
+            )
+        return self._find.missing_addition("limits", [app])
 
     def usage(self, app: str, *, timeout_s: float) -> Sequence[LimitUsage]:
         """Return the figures of an app's limits, and of removed ones that tasks are left of.

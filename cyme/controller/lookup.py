@@ -23,8 +23,10 @@ from cyme.models.records import (
 )
 from cyme.models.releases import released
 from cyme.models.worker_options import suggestion
+from cyme.monitoring.diagnosis.words import listed
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
+from cyme.worker_protocol.additions import DISABLED, described
 
 #: Size of the cache of effective specs. Computing one is the main cost of reading an instance.
 EFFECTIVE_KEPT_MAX = 10_000
@@ -104,6 +106,24 @@ class Lookup:
         application = self._records.said(told_spec(instance, self._records.app(instance.app)))
         own = application.consumed if application is not None else ()
         return instance.queues or tuple(map(QueueName, own))
+
+    def missing_addition(self, addition: str, apps: Iterable[str]) -> str:
+        """Return a sentence that names the workers which lack an addition; empty if none do."""
+        lacking: dict[str, list[str]] = {}
+        for app in filter(None, map(self._records.app, apps)):
+            instances: list[Instance | None] = [*self._records.instances_of(app.name)]
+            for instance in instances or [None]:
+                spec = told_spec(instance, app)
+                reason = dict((self._records.said(spec) or Application()).missing_additions).get(
+                    addition, DISABLED if addition in (spec.disabled_additions or ()) else ""
+                )
+                name = f"the workers of {app.name}" if instance is None else instance.name
+                lacking.setdefault(reason, []).append(name)
+        return " ".join(
+            f"In {listed(names)}, {described(addition, reason)}."
+            for reason, names in lacking.items()
+            if reason
+        )
 
     def direct_or_declared(self, app: str, name: str) -> tuple[Queue, Instance | None]:
         """Return a queue of an app, and the instance if it is the direct queue of one."""

@@ -145,7 +145,8 @@ class TaskCancelling(UseCases):
         if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
             parts.append(self._keep([request.lasting_id], caller))
         done = combined(parts)
-        if request.uuid is not None and done.unread and not (done.count or done.running):
+        is_found = done.count or done.running or done.out_of_reach
+        if request.uuid is not None and done.unread and not is_found:
             # Searching for one id would mark every message of those queues as redelivered.
             warning = (
                 "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "

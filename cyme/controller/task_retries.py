@@ -114,8 +114,13 @@ class TaskRetries(UseCases):
             raise Conflict(f"The task {uuid!r} has not failed: it is {other_state}.")
         raise Conflict(
             f"The message of the task {uuid!r} was not kept, so it cannot run "
-            f"again{'' if failure is None else f': {failure.reason}'}. Send it as a new task."
+            f"again{'' if failure is None else f': {failure.reason}'}. Send it as a new task. "
+            f"{self._why_not_kept(wanted)}".strip()
         )
+
+    def _why_not_kept(self, wanted: TaskFilter) -> str:
+        apps = wanted.apps or [each.name for each in self._records.apps()]
+        return self._find.missing_addition("failed-tasks", apps)
 
     def retry_all(
         self, wanted: TaskFilter, *, rate: float, dry_run: bool, caller: Caller, timeout_s: float
@@ -276,6 +281,8 @@ class TaskRetries(UseCases):
             )
             if state is RetryState.DONE:
                 ended = replace(ended, not_kept=ended.matched - ended.kept)
+            if ended.not_kept:
+                ended = replace(ended, reason=f"{reason} {self._why_not_kept(wanted)}".strip())
             self._retries[retry.id] = ended
             del self._running[retry.id]
             if ended.sent:

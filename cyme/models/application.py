@@ -109,6 +109,9 @@ class Application:
     option_variables: tuple[str, ...] = ()
     included: tuple[str, ...] = ()  # the modules in ``CELERY_WORKER_INCLUDE``
     autoscale: tuple[int, ...] = ()  # the maximum and the minimum in ``CELERY_WORKER_AUTOSCALE``
+    own_strategies: tuple[str, ...] = ()  # the tasks that have a ``Strategy`` of their own
+    #: The additions to a worker that its Celery cannot have, each with the reason.
+    missing_additions: tuple[tuple[str, str], ...] = ()
 
     @property
     def broker(self) -> Broker | None:
@@ -161,6 +164,8 @@ def application_of(told: Mapping[str, Any]) -> Application:
         option_variables=tuple(told.get("option_variables", ())),
         included=tuple(told.get("included", ())),
         autoscale=tuple(told.get("autoscale") or ()),
+        own_strategies=tuple(told.get("own_strategies", ())),
+        missing_additions=tuple(sorted(told.get("missing_additions", {}).items())),
         has_own_tasks=told["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in told["files"]),
     )

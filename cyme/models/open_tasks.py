@@ -36,6 +36,8 @@ class Holdings:
     can_terminate: bool = True
     #: Whether its pool still starts a task that was revoked while it waited in the pool.
     runs_revoked: bool = False
+    #: Why it lacks Cyme's addition for cancels, if it reports that.
+    why_not_current: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -48,6 +50,7 @@ class CancelOutcome:
         terminated: Tasks that were ended, with all of their processes.
         ending: Tasks that were sent a signal and have not ended yet.
         with_children: Terminated tasks in greenlets, during which processes started that still run.
+        out_of_reach: Tasks that their own ``Strategy`` had taken. They may wait, run or be over.
     """
 
     running: frozenset[str] = frozenset()
@@ -55,3 +58,4 @@ class CancelOutcome:
     terminated: frozenset[str] = frozenset()
     ending: frozenset[str] = frozenset()
     with_children: frozenset[str] = frozenset()
+    out_of_reach: frozenset[str] = frozenset()

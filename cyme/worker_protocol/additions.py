@@ -27,3 +27,9 @@ ADDITIONS = {
     "slots": "the pool may stay below max_concurrency",
     "stacks": "cyme why shows no stack of a task in a greenlet",
 }
+
+
+def described(name: str, reason: str) -> str:
+    """Return a clause that names a missing addition, the reason and the effect."""
+    effect = ADDITIONS.get(name)  # a worker of a later Cyme may know others
+    return f"the addition {name} is missing ({reason}){f', so {effect}' if effect else ''}"

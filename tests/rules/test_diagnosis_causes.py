@@ -9,11 +9,13 @@ from cyme.models.inspection import StrayQueue
 from cyme.models.status import InstanceState
 from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.monitoring.diagnosis.alerting import conditions_of
 from cyme.monitoring.diagnosis.diagnose import diagnose
 from cyme.monitoring.diagnosis.doubled_runs import comes_every
 from cyme.monitoring.diagnosis.facts import BackendFault, DoubledSchedule, TroubledTask
 from cyme.monitoring.diagnosis.findings import Cause
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.worker_protocol.additions import DISABLED
 from tests.rules.test_diagnosis import NOW, active, down, facts, reserved, scheduled, unrun, worker
 
 UNKNOWN = "NotRegistered('bill')"
@@ -246,3 +248,51 @@ def test_a_task_that_was_never_sent_names_the_one_that_failed_before_it(is_usual
     found = diagnose(idle(not_run=(unrun(EXPIRED, uuid="x"), failed), task="t11"))
     assert found.state.startswith("It was never sent. mail has failed")
     assert [each.command for each in found.findings] == ([] if is_usual else ["cyme retry t9"])
+
+
+def countdowns(count, *others, in_s=900.0, more=(), **known):
+    """A worker with a prefetch count of 4, which Celery has raised for each countdown."""
+    tasks = [scheduled(in_s, str(number)) for number in range(count)]
+    blocked = worker("w1", *others, *tasks, said={"prefetch": 4 + count, "slots": 2})
+    queue = {"depth_before": 1, "per_minute": 5.0} | known.pop("queue", {})
+    return diagnose(facts(blocked, *more, depth=1, queue=queue, **known)).findings
+
+
+def test_countdowns_block_a_worker_without_global_qos():
+    (found,) = countdowns(4)
+    assert (found.cause, found.instances) == (Cause.PREFETCH_FULL, ("w1",))
+    assert "RabbitMQ gives it at most 4 messages" in found.evidence[1].text
+    assert countdowns(3, active(1.0))[0].cause is Cause.PREFETCH_FULL
+
+
+def test_countdowns_are_no_finding_while_the_worker_has_room_or_will_soon():
+    assert not countdowns(3)
+    assert not countdowns(3, active(1.0, is_acknowledged=True))
+    assert not countdowns(4, in_s=2.0)
+    assert not countdowns(4, driver="redis")
+    assert not countdowns(4, queue={"depth_before": 0})
+    assert not countdowns(4, more=[worker("w2", active(1.0))])
+
+
+def lacking(name, **missing):
+    return worker(name, said={"missing_additions": missing})
+
+
+def test_workers_that_lack_the_same_additions_are_one_finding():
+    missing = {"cancel": "celery has no _x", "later": "it is unknown here", "limits": DISABLED}
+    diagnosis = diagnose(idle(lacking("w1", **missing), lacking("w2", **missing), worker("w3")))
+    (found,) = diagnosis.findings
+    assert found.reason == "w1 and w2 run tasks without Cyme's addition cancel and later."
+    assert [each.text for each in found.evidence[:2]] == [
+        "the addition cancel is missing (celery has no _x), so a cancelled task may still run",
+        "the addition later is missing (it is unknown here)",
+    ]
+    assert found.command == "cyme set app shop disabled_additions=cancel,later,limits"
+    assert conditions_of([found]) == []
+    assert "disabled_additions" not in diagnosis.state
+
+
+def test_a_disabled_addition_is_named_and_is_no_finding():
+    diagnosis = diagnose(idle(lacking("w1", limits=DISABLED)))
+    assert not diagnosis.findings
+    assert "w1 runs without the addition limits (disabled_additions)." in diagnosis.summary

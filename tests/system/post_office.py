@@ -64,12 +64,12 @@ if os.path.exists("mended"):
 class PostOffice:
     """The app ``post`` with the instance ``w1``; ``app`` sends tasks as a web server does."""
 
-    def __init__(self, branch, place, broker, results, **settings):
-        (place / "post.py").write_text(POST)
+    def __init__(self, branch, place, broker, results, code="", env=None, **settings):
+        (place / "post.py").write_text(POST + code)
         (place / "runs").touch()
         self.branch, self.place, self.queue = branch, place, unique("post")
         self.env = {"POST_BROKER": broker, "POST_RESULTS": results, "POST_QUEUE": self.queue}
-        self.env["C_FORCE_ROOT"] = "1"
+        self.env |= {"C_FORCE_ROOT": "1", **(env or {})}
         self.app = Celery(broker=broker, backend=results, set_as_current=False)
         self.app.conf.task_default_queue = self.queue
         self.app.conf.broker_transport_options = {"confirm_publish": True}

@@ -77,6 +77,7 @@ def run_application(branch, python, project, redis_url):
     branch.put(f"/{app}/", **parameters, env={"SHOP": app}, result_backend=redis_url)
     said = branch.get(f"/{app}/application/")
     assert (said["error"], said["tasks"]) == ("", ["once", "where"])
+    assert "is missing" not in json.dumps(said), "every supported Celery has all additions"
     branch.put(f"/{app}/instances/{app}/")
     branch.running(app, app)
 

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from cyme.brokers.connection.moments import moment_of
 from cyme.models.inspection import TASKS_MAX, HeldTask, Holding, WorkerAnswer
 from cyme.models.workers import RunningTasks
+from cyme.worker_protocol.additions import MISSING_KEY
 from cyme.worker_protocol.commands import REQUESTED_LIMITS_KEY
 
 #: The questions, with their arguments. ``safe`` leaves out the arguments of tasks.
@@ -44,6 +45,7 @@ def answer_of(told: Mapping[str, object]) -> WorkerAnswer:
         registered=tuple(known),
         rate_limits={name: limit for name, limit in known.items() if limit},
         visibility_timeout_s=_number(stats, "broker", "transport_options", "visibility_timeout"),
+        missing_additions=missing_additions(stats),
     )
 
 
@@ -67,6 +69,13 @@ def limits(stats: object) -> tuple[int, int] | None:
         case {"min": int(minimum), "max": int(maximum)}:
             return minimum, maximum
     return None
+
+
+def missing_additions(stats: object) -> dict[str, str]:
+    """Return the additions that a worker lacks, with the reasons, from its answer to ``stats``."""
+    missing = stats.get(MISSING_KEY) if isinstance(stats, Mapping) else None
+    pairs = missing.items() if isinstance(missing, Mapping) else ()
+    return {str(name): str(reason) for name, reason in pairs}
 
 
 def slots(stats: object) -> int | None:

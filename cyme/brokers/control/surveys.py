@@ -13,7 +13,7 @@ from uuid import uuid4
 from cyme.brokers.connection.calls import HANG_S, answering
 from cyme.brokers.connection.connections import LEAVE_S, connection_to
 from cyme.brokers.connection.serializers import Serialize, by_stock_serializer, serializer_for
-from cyme.brokers.control.answers import queue_names, slots
+from cyme.brokers.control.answers import missing_additions, queue_names, slots
 from cyme.brokers.control.mailbox import Mailbox, PendingCommand
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
@@ -152,6 +152,7 @@ def _celery_holdings(
         is_current=False,
         can_terminate=not is_threads,
         runs_revoked=is_threads and bool(_items(reserved)),
+        why_not_current=missing_additions(stats).get("cancel", ""),
     )
 
 

@@ -376,8 +376,10 @@ def _cancelled_by_id(uuid: str, result: Info, *, terminate: bool) -> str:
         )
     if count:
         return f"The task {uuid} is {'ended' if result.get('terminated') else 'cancelled'}."
-    if result.get("missed"):
-        return f"The task {uuid} was not cancelled."
+    if result.get("missed") or result.get("out_of_reach"):
+        return (
+            f"The task {uuid} {'was not cancelled' if result.get('missed') else 'may still run'}."
+        )
     return (
         f"No waiting task was found for {uuid}. Workers discard the task or the group of that id "
         "if they receive it."

@@ -18,6 +18,8 @@ from cyme.inside.loading import Loaded, load
 from cyme.inside.programs.lifecycle import lifecycle_hooks
 from cyme.inside.programs.loaded_files import LoadedFiles
 from cyme.inside.programs.zone_names import name_of_zone
+from cyme.inside.strategies import has_own_strategy
+from cyme.worker_protocol.additions import ADDITIONS
 
 #: The placeholder for the name in the declaration of a missing queue.
 ANY_QUEUE = "<queue>"
@@ -253,6 +255,7 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
         "said": [name for name in ASKED if is_set(conf, name)],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
+        "own_strategies": sorted(name for name, its in app.tasks.items() if has_own_strategy(its)),
         **queues_of(app, options),
         **variables_of(options),
     }
@@ -265,6 +268,15 @@ def has_own_tasks() -> bool:
         traceback.print_exc()
         return False
     return True
+
+
+def missing_additions() -> dict[str, str]:
+    """Return the additions that this Celery cannot have, each with the reason."""
+    try:
+        from cyme.inside.worker.additions import ALL, lack_of  # noqa: PLC0415 - it needs Celery
+    except Exception as exc:  # noqa: BLE001 - its failure must not fail the application
+        return dict.fromkeys(ADDITIONS, f"importing it raises {type(exc).__name__}: {exc}")
+    return {each.name: lack for each in ALL if (lack := lack_of(each))}
 
 
 def failure(exc: BaseException) -> dict[str, Any]:
@@ -316,6 +328,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
         **said,
         "celery": celery.__version__,
         "has_own_tasks": has_own_tasks(),
+        "missing_additions": missing_additions(),
         "files": files.moments(),
     }
 

@@ -35,7 +35,7 @@ from cyme.inside.worker import (
 )
 from cyme.inside.worker.hooks import Hooks, Points
 from cyme.inside.worker.limits import limiter
-from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
+from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE, MISSING_KEY, described
 
 logger = logging.getLogger(__name__)
 
@@ -125,7 +125,7 @@ ALL = (
         "limits",
         limiter.install,
         (
-            *(_ON_MESSAGE, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
+            *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
             {_REQUEST: "_on_ack _on_reject", "amqp.channel": "_basic_publish"},
             {"kombu.connection": "_default_channel", _REDIS: "_pool"},
         ),
@@ -184,7 +184,7 @@ def _names_in(module: str) -> frozenset[str]:
     """Return the names in a module's code. ``hasattr`` would miss the attributes of instances."""
     try:
         code = find_spec(module).loader.get_code(module)  # type: ignore[union-attr]
-    except (AttributeError, ImportError):
+    except (AttributeError, ImportError, ValueError):
         return frozenset()
     names, unread = set(), [code]
     while unread:
@@ -202,9 +202,7 @@ class MissingAdditions(bootsteps.StartStopStep):  # type: ignore[misc]
     def start(self, _worker: Any) -> None:
         for name, reason in self.missing.items():
             level = logging.INFO if reason == DISABLED else logging.WARNING
-            logger.log(
-                level, "Cyme's addition %s is missing (%s): %s", name, reason, ADDITIONS[name]
-            )
+            logger.log(level, "Cyme: %s", described(name, reason))
 
     def info(self, _worker: Any) -> dict[str, Mapping[str, str]]:
         return {MISSING_KEY: self.missing}

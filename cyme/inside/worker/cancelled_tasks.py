@@ -23,7 +23,6 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from celery import signals
 from celery.utils.collections import LimitedSet
 from celery.worker import state
 from celery.worker.request import Request
@@ -50,7 +49,7 @@ SENT_MAX = 50_000
 #: For more ids than this, each result is stored when its task is discarded.
 MARKED_MAX = 200
 
-#: The worker remembers this many tasks that it has begun, and as many that it gave to a Strategy.
+#: The worker remembers this many tasks that it has begun.
 BEGUN_MAX = 10_000
 
 #: The worker discards this many held tasks at a time, with a pause in seconds between.
@@ -66,7 +65,6 @@ def install(hooks: Hooks) -> None:
     hooks.on_event(["task-started"], cancellations.on_started)
     hooks.on_event(["task-succeeded"], cancellations.terminations.on_success)
     hooks.on_event(["task-revoked"], cancellations.on_revoked)
-    hooks.connect(signals.task_received, cancellations.on_received)
     hooks.extend_consumer(DiscardedAtEta)
     hooks.wrap_command("revoke", cancellations.revoke)
     hooks.add_command(OUTCOME_COMMAND, lambda _panel, since_s: cancellations.outcome(since_s))
@@ -117,8 +115,6 @@ class Cancellations(Gate):
         self.held = HeldRequests()
         self.terminations = Terminations()
         self._begun: deque[tuple[float, tuple[str, ...]]] = deque(maxlen=BEGUN_MAX)
-        #: The ids of the tasks that their own Strategy has taken, each with those of its groups.
-        self._out_of_reach: dict[str, tuple[str, ...]] = {}
         self._deciding = threading.Lock()
 
     def on_message(self, consumer: Any, message: Any) -> bool:
@@ -136,13 +132,8 @@ class Cancellations(Gate):
                 _discard_message(consumer, task, message)
             return is_own
         if is_own:
-            self._out_of_reach[ids[0]] = ids
-            if len(self._out_of_reach) > BEGUN_MAX:
-                del self._out_of_reach[next(iter(self._out_of_reach))]
+            self.held.of_strategies.add(ids, message)
         return False
-
-    def on_received(self, request: Any, **_: object) -> None:
-        self._out_of_reach.pop(request.id, None)  # its Strategy has passed it on to Celery's
 
     def admit(self, request: Any) -> bool:
         request.pool = self._worker.pool
@@ -195,7 +186,7 @@ class Cancellations(Gate):
         return {
             "running": sorted(running),
             "ended": sorted(began - running),
-            "out_of_reach": [ids[0] for ids in self._out_of_reach.values() if are_cancelled(ids)],
+            "out_of_reach": [ids[0] for ids in self.held.of_strategies.ids() if are_cancelled(ids)],
             **self.terminations.outcome(),
         }
 

@@ -48,9 +48,9 @@ def chain_options(message: Any) -> list[Mapping[str, Any]]:
 
 
 def fields_of(message: Any) -> Mapping[str, Any]:
-    """Return the name, the id and the group of a task: in Celery's first protocol, its body."""
+    """Return a task's name, id and group; Celery's first protocol has them in the body."""
     headers: Mapping[str, Any] = message.headers or {}
-    return headers if "task" in headers else workflow_of(message)
+    return headers if "task" in headers and "id" in headers else {**workflow_of(message), **headers}
 
 
 def groups_of(message: Any) -> list[str]:

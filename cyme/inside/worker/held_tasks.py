@@ -11,8 +11,9 @@ from weakref import WeakSet
 from celery import bootsteps, signals
 from celery.worker import state
 
-from cyme.inside.worker.deliveries import groups_of, queue_of
+from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of
 from cyme.inside.worker.hooks import Hooks
+from cyme.inside.worker.strategy_tasks import StrategyTasks
 from cyme.inside.worker.termination import can_terminate
 from cyme.worker_protocol.commands import HELD_COMMAND
 
@@ -29,6 +30,7 @@ class HeldRequests:
 
     def __init__(self) -> None:
         self.consumer: Any = None
+        self.of_strategies = StrategyTasks()
         self._requests: WeakSet[Any] = WeakSet()
 
     def install(self, hooks: Hooks) -> None:
@@ -44,6 +46,7 @@ class HeldRequests:
 
     def _on_received(self, request: Any, **_: object) -> None:
         self._requests.add(request)
+        self.of_strategies.discard(request.id)
 
     def waits(self, request: Any) -> bool:
         """Return whether a request waits for a slot, a rate limit or its ETA."""
@@ -57,19 +60,22 @@ class HeldRequests:
 
     def _described(self) -> dict[str, object]:
         running, waiting = self.running(), self.waiting()
-        requests = (*running, *waiting)
+        tasks = [(each.name, each.message, has_begun(each)) for each in (*running, *waiting)]
+        tasks += [
+            (fields_of(each)["task"], each, False) for each in self.of_strategies.unacknowledged()
+        ]
         return {
             "tasks": [
                 {
-                    "id": str(each.id),
-                    "name": each.name,
-                    "queue": queue_of(self.consumer, each.message),
-                    "groups": groups_of(each.message),
-                    "runs": has_begun(each),
+                    "id": str(fields_of(message).get("id")),
+                    "name": name,
+                    "queue": queue_of(self.consumer, message),
+                    "groups": groups_of(message),
+                    "runs": runs,
                 }
-                for each in requests[:TASKS_MAX]
+                for name, message, runs in tasks[:TASKS_MAX]
             ],
-            "unlisted": max(0, len(requests) - TASKS_MAX) + self._unread(waiting),
+            "unlisted": max(0, len(tasks) - TASKS_MAX) + self._unread(waiting),
             "can_terminate": self.consumer is not None and can_terminate(self.consumer.pool),
         }
 

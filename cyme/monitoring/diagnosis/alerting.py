@@ -37,7 +37,8 @@ def conditions_of(findings: Iterable[Finding]) -> list[Condition]:
     """Return the conditions of findings. If several have one key, the first gives the reason."""
     found: dict[AlertKey, Condition] = {}
     for each in findings:
-        if each.cause not in _OBSERVED:
+        # A missing addition stops no task, so it wakes nobody.
+        if each.cause not in {*_OBSERVED, Cause.ADDITION_MISSING}:
             kind = _KINDS.get(each.cause, AlertKind.QUEUE_STUCK)
             key = AlertKey(kind, _subject(kind, each), each.app or None)
             found.setdefault(key, Condition(key, each.reason.removesuffix(".")))

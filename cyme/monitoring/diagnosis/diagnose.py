@@ -15,6 +15,7 @@ from dataclasses import replace
 from typing import Final
 
 from cyme.models.inspection import HeldTask, Holding
+from cyme.monitoring.diagnosis.additions import additions_disabled, additions_missing
 from cyme.monitoring.diagnosis.brokers import (
     backend_down,
     broker_trouble,
@@ -115,13 +116,15 @@ def diagnose(facts: Facts) -> Diagnosis:
     found = (*down, *_of_workers(facts, queues.findings), *_of_names(facts))
     gaps = (*facts.gaps, *unread(facts.queues))
     idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
-    state = " ".join(f"{each.instance} is {each.state}." for each in idle)
+    states = (f"{each.instance} is {each.state}." for each in idle)
+    state = " ".join((*states, *additions_disabled(facts)))
     whole = together([Diagnosis(findings=found, unknown=gaps, state=state), queues])
     return _of_task(facts, whole) if facts.task else whole
 
 
 def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
     yield from map(backend_down, facts.backends)
+    yield from additions_missing(facts)
     for each in facts.unmanaged:
         if found := unmanaged_worker(facts, each):
             yield found

@@ -51,6 +51,7 @@ class Cause(StrEnum):
     BEAT_DOUBLED = "beat-doubled"
     MEMORY_GROWING = "memory-growing"
     SCALING_LIMITED = "scaling-limited"
+    ADDITION_MISSING = "addition-missing"
     BRANCH_FENCED = "branch-fenced"
     CLOCK_DIFFERS = "clock-differs"
     ALERT_UNDELIVERED = "alert-undelivered"

@@ -106,13 +106,34 @@ def prefetch_full(case: Case) -> Verdict:
         held = [each for each in limited(worker, answer) if case.came_by(each)]
         if sum(_interval_s(answer.rate_limits[each.name]) for each in held) >= LIMITED_S:
             return _full_of_limited(case, worker, answer.rate_limits, held)
+        if _is_window_fixed_and_full(case, answer):
+            return _full_of_etas(case, worker, answer, is_fixed=True)
         if not case.waits:
             continue
         if answer.prefetch and answer.scheduled >= answer.prefetch:
-            return _full_of_etas(case, worker, answer)
+            return _full_of_etas(case, worker, answer, is_fixed=False)
         if held or (answer.rate_limits and not worker.is_heard and _idles(worker)):
             return _full_of_limited(case, worker, answer.rate_limits, held)
     return "no worker is full of tasks that wait for their ETA or a rate limit"
+
+
+def _is_window_fixed_and_full(case: Case, answer: WorkerAnswer) -> bool:
+    """Return whether RabbitMQ delivers nothing although the worker has raised its prefetch count.
+
+    Celery raises the count for each task with an ETA. Without global QoS, a consumer keeps the
+    count that it began with.
+    """
+    window = (answer.prefetch or 0) - answer.scheduled
+    if case.facts.driver != "amqp" or window <= 0 or answer.reserved:
+        return False
+    etas = [each.eta for each in answer.tasks if each.eta is not None]
+    if min(etas, default=0.0) < case.facts.now + PATIENCE_S:
+        return False
+    # Another worker may take the messages, and a message may have arrived a moment ago.
+    depth, before = case.queue.depth or 0, case.queue.depth_before
+    if not (before and depth >= before and (case.waits or len(case.consuming) == 1)):
+        return False
+    return answer.scheduled + sum(not each.is_acknowledged for each in answer.active) >= window
 
 
 def _interval_s(limit: str) -> float:
@@ -122,9 +143,12 @@ def _interval_s(limit: str) -> float:
     return _UNITS_S[found["unit"]] / rate if found and rate else 0.0
 
 
-def _full_of_etas(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> Finding:
+def _full_of_etas(
+    case: Case, worker: WorkerFacts, answer: WorkerAnswer, *, is_fixed: bool
+) -> Finding:
     etas = [each.eta for each in answer.tasks if each.eta is not None]
     soonest = f", the first in {duration(min(etas) - case.facts.now)}" if etas else ""
+    most = counted((answer.prefetch or 0) - is_fixed * answer.scheduled, "message")
     return Finding(
         cause=Cause.PREFETCH_FULL,
         reason=(
@@ -133,12 +157,19 @@ def _full_of_etas(case: Case, worker: WorkerFacts, answer: WorkerAnswer) -> Find
         evidence=case.evidence(
             f"{worker.instance} has reserved {counted(answer.scheduled, 'task')} with an ETA or "
             f"countdown{soonest}",
-            f"it reserves at most {counted(answer.prefetch or 0, 'message')}",
+            f"without global QoS, RabbitMQ gives it at most {most} of a queue"
+            if is_fixed
+            else f"it reserves at most {most}",
         ),
         remedy=case.one_more(worker),
-        advice=(
-            "Send tasks with an ETA to a queue that has its own workers, or raise "
-            "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for such tasks."
+        advice="Send tasks with an ETA to a queue that has its own workers, or raise "
+        + (
+            "worker_prefetch_multiplier. Celery has no global QoS with quorum queues, with "
+            "RabbitMQ 4.3, or with Kombu 5.7 on RabbitMQ 4. Quorum queues with a topic exchange "
+            "get Celery's delayed delivery, which keeps such tasks at the broker."
+            if is_fixed
+            else "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for such "
+            "tasks."
         ),
         instances=(worker.instance,),
     )
