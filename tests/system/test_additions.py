@@ -1,6 +1,7 @@
 """Commands name what Cyme cannot do for a worker or a task, and a project's own parts decide."""
 
 import pytest
+from celery import Celery
 
 from cyme.cli.exits import Exit
 from tests.inside import later_celery
@@ -118,3 +119,15 @@ def test_a_neighbour_that_answers_in_pickle_does_not_stop_a_start(open_post, roo
         assert post.branch.running("post", "w2")["restarts"] == 0
     log = post.branch.workers_directory / "w2" / "worker.log"
     assert "may not know all tasks that were revoked: ContentDisallowed" in log.read_text()
+
+
+def test_a_command_of_another_application_is_no_failed_task(open_post):
+    post = open_post()
+    other = Celery(broker=post.env["POST_BROKER"], set_as_current=False)
+    other.conf.task_serializer = "pickle"
+    with other:
+        other.control.broadcast("ping")
+    log = post.branch.workers_directory / "w1" / "worker.log"
+    eventually(lambda: "Can't decode message body" in log.read_text(), 30)
+    refused = post.send("mail", "pickled", serializer="pickle")
+    assert [each["uuid"] for each in eventually(lambda: post.tasks("state=FAILURE"))] == [refused]

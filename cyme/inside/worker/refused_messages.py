@@ -33,6 +33,8 @@ def install(hooks: Hooks) -> None:
 class ReportedRefusals:
     """A mixin for Celery's ``Consumer``, with the handlers by which it discards messages."""
 
+    task_consumer: Any
+
     def on_unknown_task(self, body: Any, message: Any, exc: Exception) -> Any:
         _refuse(self, message, None)  # Celery reports this failure itself
         return super().on_unknown_task(body, message, exc)  # type: ignore[misc]
@@ -42,7 +44,9 @@ class ReportedRefusals:
         return super().on_invalid_task(body, message, exc)  # type: ignore[misc]
 
     def on_decode_error(self, message: Any, exc: Exception) -> Any:
-        _refuse(self, message, _described(exc, "DecodeError"))
+        # Remote control has this handler too, and gets the commands of other applications.
+        if message.channel is getattr(self.task_consumer, "channel", None):
+            _refuse(self, message, _described(exc, "DecodeError"))
         return super().on_decode_error(message, exc)  # type: ignore[misc]
 
     def on_unknown_message(self, body: Any, message: Any) -> Any:
