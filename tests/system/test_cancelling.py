@@ -157,3 +157,17 @@ def test_hundreds_of_tasks_that_wait_for_a_slot_of_a_grown_pool_are_discarded(op
     block(post, "d")
     assert post.runs("mail") == []
     assert post.branch.instance("post", "w1")["restarts"] == 0
+
+
+def test_hundreds_of_prefetched_tasks_are_discarded_without_exhausting_the_stack(open_post):
+    post = open_post("redis", extra_config="worker_prefetch_multiplier=900")
+    block(post)
+    for number in range(800):
+        post.send("mail", number)
+    eventually(lambda: len(post.tasks("state=RECEIVED")) == 500, 30)
+    assert post.cyme("cancel -a post --name post.mail --yes") == "800 tasks are cancelled."
+    log = post.branch.workers_directory / "w1" / "worker.log"
+    eventually(lambda: log.read_text().count("Discarding revoked task") == 800, 30)
+    release(post)
+    assert post.runs("mail") == []
+    assert "RecursionError" not in log.read_text()

@@ -21,6 +21,7 @@ import threading
 import time
 from collections import deque
 from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any
 
 from celery.utils.collections import LimitedSet
@@ -29,7 +30,7 @@ from celery.worker.request import Request
 
 from cyme.inside.strategies import has_own_strategy
 from cyme.inside.worker.deliveries import fields_of, groups_of, queue_of, workflow_of
-from cyme.inside.worker.gate import Gate, free_process
+from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.held_tasks import HeldRequests, take_from_pool
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.termination import Terminations
@@ -143,7 +144,6 @@ class Cancellations(Gate):
                 request.begun_at = time.monotonic()
         if not may_run:
             self._discard(request)
-            state.task_ready(request)  # Celery may have reserved it again since it was discarded
         return may_run
 
     def on_started(self, request: Any, _fields: object) -> None:
@@ -200,6 +200,8 @@ class Cancellations(Gate):
             if hasattr(request, "begun_at") or getattr(request, "is_discarded", False):
                 return False
             request.is_discarded = True
+        # It may still wait for a slot, where Celery would pass over it by recursion.
+        request.execute_using_pool = partial(_pass_over, request)
         _revoke(request)
         return True
 
@@ -215,7 +217,7 @@ class Cancellations(Gate):
                 # Celery raised the prefetch count for it, and would lower it only at its ETA.
                 consumer.qos.decrement_eventually()
             if had_slot:
-                free_process(self._worker)
+                self._worker.pool.offer_process()
         if len(requests) > DISCARDED_AT_A_TIME:
             rest = requests[DISCARDED_AT_A_TIME:]
             consumer.timer.call_after(PAUSE_S, self._discard_held, (consumer, rest))
@@ -245,6 +247,11 @@ def _waits_for_eta(request: Any) -> bool:
 def _ids_of(message: Any) -> tuple[str, ...]:
     """Return the id of a task, and then those of its groups."""
     return (str(fields_of(message).get("id")), *groups_of(message))
+
+
+def _pass_over(request: Any, pool: Any, **_: object) -> None:
+    state.task_ready(request)  # Celery may have reserved it again since it was discarded
+    pool.offer_process()
 
 
 def _revoke(request: Any) -> None:

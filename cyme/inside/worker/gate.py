@@ -33,24 +33,37 @@ class Gate:
         """Note that Celery has dealt with the end of a task."""
 
 
-def free_process(worker: Any) -> None:
-    """Offer the process that a task has not used to the next task."""
-    if worker.semaphore is not None and worker.pool.uses_semaphore:
-        # Not at once: the next task may be refused too, and hundreds would exhaust the stack.
-        worker.hub.call_soon(worker.semaphore.release)
-
-
 class GatedPool:
     """A mixin for Celery's pools."""
 
     gates: Sequence[Gate]
     worker: Any
     is_green: bool
+    uses_semaphore: bool
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         modules = {each.__module__ for each in type(self).__mro__}
         self._queues_tasks = self.is_green or _THREAD_POOL in modules
+        self._unused_processes = 0
+
+    def offer_process(self) -> None:
+        """Offer the process that a task has not used to the next task.
+
+        That task may not use it either. A loop serves those, because hundreds of them would exhaust
+        the stack.
+        """
+        if self.worker.semaphore is None or not self.uses_semaphore:
+            return
+        self._unused_processes += 1
+        if self._unused_processes > 1:
+            return
+        try:
+            while self._unused_processes:
+                self.worker.semaphore.release()
+                self._unused_processes -= 1
+        finally:
+            self._unused_processes = 0
 
     def apply_async(self, target: Any, *args: Any, **options: Any) -> Any:
         apply = super().apply_async  # type: ignore[misc]
@@ -63,7 +76,7 @@ class GatedPool:
             options["callback"] = partial(job.report, options["callback"])
             return apply(partial(job.run, target), *args, **options)
         if not job.admit():
-            free_process(self.worker)
+            self.offer_process()
             return None
         for name in ("callback", "error_callback"):
             if options.get(name):
