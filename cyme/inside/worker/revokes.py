@@ -4,12 +4,14 @@
   one of them answers in a format that the application does not accept, as another application on
   the same broker may.
 * Celery counts the id of an expired task as revoked. A plain worker forgets that at its end. Under
-  Cyme, the state file (``--statedb``) would pass it on to the next worker.
+  Cyme, the state file (``--statedb``) would pass it on to the next worker. So workers also name
+  the expired ids to each other, and leave them out of that file.
 """
 
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Any
 
 from celery import bootsteps, signals
@@ -25,6 +27,9 @@ logger = logging.getLogger(__name__)
 #: The neighbours have this long to answer, in seconds, as under Celery.
 ANSWER_S = 1.0
 
+#: In the command ``hello`` and its answer. Workers without Cyme ignore it.
+EXPIRED = "cyme_expired"
+
 
 def install(hooks: Hooks) -> None:
     expired_ids = LimitedSet(maxlen=state.revoked.maxlen, expires=state.revoked.expires)
@@ -33,17 +38,19 @@ def install(hooks: Hooks) -> None:
         if expired:
             expired_ids.add(request.id)
 
-    hooks.wrap(Mingle, "send_hello", _send_hello)
+    hooks.wrap(Mingle, "send_hello", partial(_send_hello, expired_ids))
+    hooks.wrap_command("hello", partial(_answer_hello, expired_ids))
     hooks.connect(signals.task_revoked, on_revoked)
     hooks.add_step("worker", ForgetExpiredTasks, ids=expired_ids)
 
 
-def _send_hello(_original: Any, _step: Any, consumer: Any) -> dict[str, Any]:
+def _send_hello(expired_ids: Any, _original: Any, _step: Any, consumer: Any) -> dict[str, Any]:
     """Return the answers of the neighbours by their names, as far as they can be read."""
     control = consumer.app.control
     arguments = {
         "from_node": consumer.hostname,
         "revoked": state.revoked.as_dict(),
+        EXPIRED: list(expired_ids),
         ANSWER_IN: control.mailbox.serializer or "json",
     }
     answers: dict[str, Any] = {}
@@ -61,7 +68,19 @@ def _send_hello(_original: Any, _step: Any, consumer: Any) -> dict[str, Any]:
     except Exception as exc:  # noqa: BLE001 - the worker starts with what it has learnt
         logger.warning("This worker may not know all tasks that were revoked: %r", exc)
     answers.pop(consumer.hostname, None)
+    for each in answers.values():
+        expired_ids.update(each.get(EXPIRED) if isinstance(each, dict) else None)
     return answers
+
+
+def _answer_hello(expired_ids: Any, hello: Any, panel: Any, **arguments: Any) -> Any:
+    theirs = arguments.pop(EXPIRED, None)
+    answer = hello(panel, **arguments)
+    if answer is None:  # the worker has received its own command
+        return None
+    answer[EXPIRED] = list(expired_ids)
+    expired_ids.update(theirs)
+    return answer
 
 
 class ForgetExpiredTasks(bootsteps.StartStopStep):  # type: ignore[misc]
