@@ -233,21 +233,17 @@ def direct_queue_of(instance: Instance) -> Queue:
 def consumed_queues(
     instance: Instance, queues: Sequence[Queue], application: Application | None
 ) -> Sequence[Queue]:
-    """Return the queues that an instance consumes from, beside its direct one.
+    """Return the queues that an instance consumes from, in order, beside its direct one.
 
     If the instance sets no ``queues``, these are the application's default queues.
     """
     if application is None:
         return queues
-    known = {queue.name for queue in queues}
-    named = instance.queues or application.consumed
+    known: dict[str, Queue] = {queue.name: queue for queue in queues}
     return [
-        *queues,
-        *(
-            Queue(app=instance.app, name=QueueName(name), stamp=EPOCH_STAMP)
-            for name in named
-            if name not in known and application.declares(name)
-        ),
+        known.get(name) or Queue(app=instance.app, name=QueueName(name), stamp=EPOCH_STAMP)
+        for name in dict.fromkeys([*(instance.queues or application.consumed), *known])
+        if name in known or application.declares(name)
     ]
 
 
@@ -296,6 +292,7 @@ def launch_of(
     }
     env = _environment(spec, defaults)
     node = node_name(instance.name, defaults.branch)
+    # No other worker can take a task of the direct queue, so it must not wait behind a backlog.
     consumed = [direct_queue_of(instance), *queues]
     named = [queue.name for queue in consumed if _is_named(queue, application)]
     cancelled, limits = defaults.cancelled_tasks, defaults.limits
@@ -330,7 +327,7 @@ def launch_of(
         env={
             **_with_broker(env, spec, application),
             **(SETS_BACKEND if _sets_backend(spec) else {}),
-            **_declarations([queue for queue in consumed if queue.name not in named]),
+            **_declarations(consumed, named),
             **({} if defaults.failed_tasks else {"CYME_KEEP_FAILED_TASKS": "0"}),
             **({} if cancelled is None else {"CYME_CANCELLED_TASKS": cancelled}),
             **({} if limits is None else {"CYME_LIMITS": f"{limits}/{instance.app}.json"}),
@@ -434,12 +431,19 @@ def _with_broker(
     return {**env, **{_BY_DIRECTION[name]: broker for name in named}, **SETS_BROKER}
 
 
-def _declarations(queues: Sequence[Queue]) -> Mapping[str, str]:
-    """Return the variable with the queue declarations that ``-Q`` cannot express."""
+def _declarations(queues: Sequence[Queue], named: Sequence[str]) -> Mapping[str, str]:
+    """Return the variable with the queues that ``-Q`` cannot name.
+
+    A queue that precedes one of ``-Q`` has its position among all queues.
+    """
     fields = ("name", "exchange", "exchange_type", "routing_key")
+    last_named = max((at for at, queue in enumerate(queues) if queue.name in named), default=0)
     declared = [
-        {**{field: getattr(queue, field) for field in fields}, "options": _options(queue)}
-        for queue in queues
+        {name: getattr(queue, name) for name in fields}
+        | {"options": _options(queue)}
+        | ({"position": position} if position < last_named else {})
+        for position, queue in enumerate(queues)
+        if queue.name not in named
     ]
     return {"CYME_QUEUES": json.dumps(declared)} if declared else {}
 

@@ -15,15 +15,14 @@ class Consumers(UseCases):
     """The queues of instances. Every instance also always consumes from its direct queue."""
 
     def of(self, app: str | None, instance: str) -> list[str]:
-        """Return the queues that an instance consumes from, without the direct one, sorted."""
+        """Return the queues that an instance consumes from, without the direct one, in order."""
         return list(self._find.instance(instance, app).queues)
 
     def all(self) -> dict[str, list[str]]:
         """Return the queues of each instance, or those of its application if it names none."""
         self._controller.applications.learn_unknown()
         return {
-            each.name: sorted(each.queues or self._find.queues_consumed(each))
-            for each in self._records.instances()
+            each.name: list(self._find.queues_consumed(each)) for each in self._records.instances()
         }
 
     def add(
@@ -72,7 +71,7 @@ class Consumers(UseCases):
                     "already. Cancel one first, or use another instance."
                 )
             # An instance that names queues consumes only from those, so keep its current ones.
-            queues = tuple(sorted({*self._find.queues_consumed(record), name}))
+            queues = tuple(dict.fromkeys([*self._find.queues_consumed(record), name]))
             after = self._writes.next_version(record, queues=queues)
             self._writes.commit([after], deadline)
             kind, action = "instance.consumer-added", f"consumer of {queue!r} added"

@@ -285,7 +285,7 @@ def queues_after(
     if "queues" not in changes:
         return before
     names = cast("list[str] | None", changes["queues"])
-    return tuple(sorted({QueueName(name) for name in names or ()}))
+    return tuple(dict.fromkeys(map(QueueName, names or ())))
 
 
 def queue_missing(app: str) -> InvalidRequest:

@@ -218,7 +218,7 @@ def _queues(command: CeleryCommand, notes: list[str]) -> list[str]:
         for each in queues
         if not is_declarable(each)
     ]
-    return sorted(queues)
+    return queues
 
 
 def is_declarable(queue: str) -> bool:

@@ -218,18 +218,20 @@ def inherited(env: Mapping[str, str]) -> dict[str, str]:
 def twin_queues(
     command: CeleryCommand, application: Application, active: Sequence[str] | None
 ) -> list[str]:
-    """Return the queues of a twin; none if its application chooses the same ones.
+    """Return the queues of a twin in order; none if its application chooses the same ones.
 
     Args:
         active: The queues that the old worker consumes from, None if they are not known. Remote
             control may have changed them since its start.
     """
-    named = set(command.queues or application.consumed) - set(command.excluded_queues)
+    given = command.queues or application.consumed
+    named = [each for each in given if each not in command.excluded_queues]
     if active is not None:
         broadcasts = {each.name for each in application.queues if each.is_broadcast}
-        named = (named & broadcasts) | {each for each in active if not _OWN_QUEUE.fullmatch(each)}
-    is_default = not command.queues and named == set(application.consumed)
-    return [] if is_default else sorted(named)
+        shared = [each for each in active if not _OWN_QUEUE.fullmatch(each)]
+        named = list(dict.fromkeys([*shared, *(each for each in named if each in broadcasts)]))
+    is_default = not command.queues and set(named) == set(application.consumed)
+    return [] if is_default else named
 
 
 def node_name_of(given: str, hostname: str) -> str:

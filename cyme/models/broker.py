@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from ast import literal_eval
 from dataclasses import field
 from urllib.parse import parse_qsl, quote, unquote
 
@@ -79,6 +80,12 @@ class Broker:
     @property
     def is_amqp(self) -> bool:
         return self.scheme in {"amqp", "amqps", "pyamqp"}
+
+    @property
+    def ranks_queues(self) -> bool:
+        """Whether a worker prefers the queues that it began to consume from first."""
+        strategy = literal_eval(self.options.transport).get("queue_order_strategy")
+        return not self.is_amqp and strategy not in (None, "round_robin", "sorted")
 
     @property
     def hostname(self) -> str | None:

@@ -129,7 +129,7 @@ class Instance:
     stamp: Stamp = EPOCH_STAMP
     version: int = 1
     spec: WorkerSpec
-    #: Names of the queues to consume from, sorted, without the direct queue.
+    #: Names of the queues to consume from, in the user's order, without the direct queue.
     queues: tuple[QueueName, ...] = declared(
         (),
         Parameter(

@@ -142,3 +142,4 @@ class Report:
     slots: int | None = None
     #: For a late answer, the seconds since the poll that it answers; otherwise 0.
     late_s: float = 0.0
+    order: tuple[str, ...] = ()  # ``queues`` in the order in which it began to consume from them

@@ -70,6 +70,13 @@ def follow_record(
         why_not = "it was deleted"
     pool, strategy = pool_of(spec), restart_strategy(told, application)
     limits = spec.min_concurrency or 1, spec.max_concurrency or 1
+    broker = spec.broker or default_broker
+    managed.queues = {
+        queue.name: queue if application is None else application.declared(queue)
+        for queue in (direct, *queues)
+    }
+    # Broadcasts arrive by a subscription, which has no rank.
+    ranked = (name for name, queue in managed.queues.items() if queue.exchange_type != "fanout")
     digest_before = managed.desired.digest
     managed.unscaled = DesiredState(
         runs=not why_not,
@@ -79,6 +86,7 @@ def follow_record(
         digest=launch.digest if launch is not None else "",
         source=source if launch is None or fallback is not None else None,
         queues=declared,
+        order=tuple(ranked) if broker.ranks_queues else (),
         limits=limits if pool.can_autoscale else None,
         answers_when_busy=pool.answers_when_busy,
         runs_greenlets=pool.runs_greenlets,
@@ -94,12 +102,8 @@ def follow_record(
     if is_changed or (source, fallback) != (managed.source, managed.fallback):
         managed.learn_at, managed.loaded_at, managed.load_error = 0.0, -inf, ""
     managed.fallback = fallback
-    managed.record, managed.broker = record, spec.broker or default_broker
+    managed.record, managed.broker = record, broker
     managed.source, managed.application, managed.launch = source, application, launch
-    managed.queues = {
-        queue.name: queue if application is None else application.declared(queue)
-        for queue in (direct, *queues)
-    }
 
 
 def _scaled(desired: DesiredState, mark: Mark, direct: Queue) -> DesiredState:

@@ -43,7 +43,7 @@ def test_creates_changes_and_deletes(cli, branch):
         assert shown(branch, "/instances/w1/")[member] == value
     cli("create queue mail -a shop")
     cli("create consumer w1 mail")
-    assert shown(branch, "/shop/instances/w1/queues/") == ["mail", "orders"]
+    assert shown(branch, "/shop/instances/w1/queues/") == ["orders", "mail"]
     cli("delete consumer w1 mail")
     assert "add --force to" in cli("delete queue orders -a shop", code=5).err
     cli("delete instance w1")

@@ -114,7 +114,7 @@ def test_an_instance_that_is_given_a_queue_keeps_those_of_its_application(house)
     house.code.there["shop"] = Application(queues=(orders,), consumed=("orders",))
     admin.instances.put("shop", "w1", {})
     admin.consumers.add("shop", "w1", "mails")
-    assert admin.consumers.of("shop", "w1") == ["mails", "orders"]
+    assert admin.consumers.of("shop", "w1") == ["orders", "mails"]
 
 
 def test_queues_that_an_application_declares_are_known_without_a_record(house):

@@ -124,6 +124,8 @@ def test_a_twin_inherits_no_variable_of_a_login_or_a_manager():
         ("worker", ["a", "added", "bcast.1"], ["a", "added", "all"]),
         ("worker -X b", None, ["a", "all"]),
         ("worker -Q b", ["b"], ["b"]),
+        ("worker -Q b,a", None, ["b", "a"]),
+        ("worker -Q a,b", ["b", "a"], ["b", "a"]),
     ],
 )
 def test_a_twin_consumes_what_the_old_worker_consumes_now(line, active, queues):

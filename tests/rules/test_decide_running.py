@@ -28,7 +28,7 @@ GREEN = replace(SOLO, runs_greenlets=True)
 
 
 def consumes(*queues):
-    return Report(queues=frozenset(queues), limits=(1, 1))
+    return Report(queues=frozenset(queues), order=queues, limits=(1, 1))
 
 
 # --- queues and limits ---------------------------------------------------------------------------
@@ -49,6 +49,27 @@ def consumes(*queues):
 def test_a_worker_is_told_what_it_lacks(report, desired, actions):
     walk = Walk(desired, decide.adopted(PROCESS, DESIRED, 0.0, {"dq.w", "old"}))
     assert walk.hear(report) == actions
+
+
+@pytest.mark.parametrize(
+    ("actual", "cancelled", "added"),
+    [("cba", "", ""), ("cxbya", "", ""), ("cb", "", "a"), ("ba", "ab", "cba"), ("abc", "ab", "ba")],
+)
+def test_ranked_queues_are_added_again_from_the_first_that_is_out_of_order(
+    actual, cancelled, added
+):
+    desired = replace(wants(c="", b="", a=""), order=("dq.w", *"cba"))
+    walk = Walk(desired, decide.adopted(PROCESS, desired, 0.0, desired.queues))
+    actions = walk.hear(consumes("dq.w", *actual))
+    assert actions == (*map(CancelConsumer, cancelled), *map(AddConsumer, added))
+    walk.commanded()
+    assert walk.see(sees()) == ()
+
+
+def test_the_order_of_queues_without_a_rank_changes_no_worker():
+    walk = running(wants(b="", a=""))
+    walk.commanded()
+    assert walk.hear(consumes("a", "b", "dq.w")) == ()
 
 
 def test_a_worker_is_told_once_and_believed_after_that():

@@ -108,6 +108,27 @@ def test_arguments_of_the_user_override_the_defaults_of_cyme():
     assert dict(launch.config)["task_acks_late"] == "(bool)true"
 
 
+def test_queues_keep_their_order_on_both_ways_to_the_worker():
+    queues = records.queue("z"), records.queue("t", exchange_type="topic"), records.queue("a")
+    launch = _launch(None, *queues)
+    assert dict(launch.options)["-Q"] == "dq.w1,z,a"
+    assert [each["position"] for each in json.loads(launch.env["CYME_QUEUES"])] == [2]
+    assert _launch(None, *reversed(queues)).digest == launch.digest
+
+
+@pytest.mark.parametrize(
+    ("url", "strategy", "is_ranked"),
+    [
+        ("redis://r", "priority", True),
+        ("redis://r", "sorted", False),
+        ("amqp://r", "priority", False),
+    ],
+)
+def test_only_redis_ranks_queues_by_their_order(url, strategy, is_ranked):
+    options = BrokerOptions(transport=repr({"queue_order_strategy": strategy}))
+    assert Broker(url, options).ranks_queues is is_ranked
+
+
 def test_plain_queues_are_named_and_others_are_handed_over():
     topic = records.queue("t", exchange_type="topic", routing_key="a.#", options='{"expires": 5}')
     fanout = records.queue("f", exchange_type="fanout")

@@ -199,7 +199,7 @@ function readBroker(text, field, before) {
 
 /** An application may use any queue names, so only the branch can check them. */
 function readNames(text) {
-  return { value: [...new Set(text.split(/[,\s]+/).filter(Boolean))].sort() };
+  return { value: [...new Set(text.split(/[,\s]+/).filter(Boolean))] };
 }
 
 function readLabels(text) {

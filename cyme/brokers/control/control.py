@@ -75,12 +75,14 @@ class CeleryControl:
         for poll in self._polls:  # an answer that came late proves that its worker lives
             late_s = time.monotonic() - poll.asked_at
             for node in poll.answers.keys() & asked:
-                told = frozenset(queue_names(poll.answers[node]))
-                reports[node] = Report(queues=told, late_s=late_s)
+                order = queue_names(poll.answers[node])
+                reports[node] = Report(queues=frozenset(order), order=order, late_s=late_s)
             poll.answers = {}
         for node, answer in queues.answers.items():
-            told, known = frozenset(queue_names(answer)), stats.answers.get(node)
-            reports[node] = Report(queues=told, limits=limits(known), slots=slots(known))
+            order, known = queue_names(answer), stats.answers.get(node)
+            reports[node] = Report(
+                queues=frozenset(order), order=order, limits=limits(known), slots=slots(known)
+            )
         queues.answers = {}
         self._polls.append(queues)
         return reports

@@ -72,6 +72,8 @@ _OF_PROCESSES = (
 _TOLD_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
 )
+#: Parameters that are rarely set, and are shown only then.
+_RARE = frozenset({"disabled_additions"})
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: Labels for the members whose names in the API do not explain them.
@@ -130,7 +132,8 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     advice = _advice(kind, row)
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(row.get("app"))))
-    yield from _members(session, {**first, **row}, leave_out={kind.key, *_TOLD_BELOW})
+    unset = (name for name in _RARE if row.get(name) is None)
+    yield from _members(session, {**first, **row}, leave_out={kind.key, *_TOLD_BELOW, *unset})
     if kind is kinds.INSTANCES:
         yield from _figures(session, row)
         yield from _running(session, row)

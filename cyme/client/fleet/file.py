@@ -229,7 +229,7 @@ class _Reader:
             text = self._text(table, key, value)
             return pool_name(text) if text and key == "pool" else text
         if wanted is list:
-            return choices_in(value) if key in _CHOICES else sorted(set(value))
+            return choices_in(value) if key in _CHOICES else list(dict.fromkeys(value))
         return float(value) if wanted is float else value
 
     def _broker(self, table: str, value: Mapping[str, Any]) -> str | None:

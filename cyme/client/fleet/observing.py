@@ -119,7 +119,7 @@ def instance_parameters(info: Info) -> Parameters:
     if (info.get("scaling") or {}).get("stopped_until"):
         found.pop("is_enabled", None)  # the stop ends by itself
     if info.get("queues"):
-        found["queues"] = sorted(info["queues"])
+        found["queues"] = list(info["queues"])
     if info.get("pinned"):
         found["branch"] = str(info["branch"])
     return found

@@ -47,7 +47,7 @@ def is_same(name: str, old: Any, new: Any) -> bool:
     if name in MAPS and isinstance(old, Mapping) and isinstance(new, Mapping):
         return old.keys() == new.keys() and all(is_same(name, old[key], new[key]) for key in old)
     if name == "queues":
-        return set(old or ()) == set(new or ())
+        return list(old or ()) == list(new or ())
     return _canonical(old) == _canonical(new)
 
 

@@ -50,6 +50,9 @@ def consume_declared(app: Any) -> None:
     for declaration in declarations:
         try:
             queues.select_add(declared_queue(declaration))
+            consumed = queues.consume_from
+            for later in list(consumed)[declaration.get("position", -1) : -1]:
+                consumed[later] = consumed.pop(later)
         except Exception:  # whatever is wrong with one queue, the others work
             logger.exception("the queue %r cannot be declared and is left out", declaration)
     _take_as_they_are(app, queues.consume_from.values())

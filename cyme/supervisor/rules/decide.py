@@ -164,6 +164,7 @@ def withheld(before: Memory, memory: Memory) -> Memory:
         before,
         told_at=memory.told_at,
         queues=memory.queues,
+        order=memory.order,
         quarantined=memory.quarantined,
     )
 

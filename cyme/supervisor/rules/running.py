@@ -7,7 +7,9 @@ laws.
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
+from itertools import dropwhile
 from math import inf
 
 from cyme.models.status import IN_TURN, InstanceState
@@ -123,6 +125,7 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
         silent_since=None,
         missed=0,
         queues=report.queues,
+        order=report.order,
         # Drop the queues that the worker has left on request.
         told={
             queue: digest or case.desired.queues.get(queue, "")  # unknown when it was adopted
@@ -237,12 +240,17 @@ def _mend(case: Situation, memory: Memory) -> Decision:
         return Decision(memory)
     if memory.queues is not None:
         may_have = memory.allowed(case.desired.queues)
-        missing = sorted(may_have.keys() - memory.queues)
+        missing = [queue for queue in may_have if queue not in memory.queues]
         # Queues that Cyme did not add are the application's choice, and stay.
         surplus = sorted((memory.queues & memory.told.keys()) - case.desired.queues.keys())
         if case.desired.source is not None and not case.desired.digest:
             surplus = []  # the queues of its application are not known
-        actions += [*map(AddConsumer, missing), *map(CancelConsumer, surplus)]
+        ranked = [queue for queue in case.desired.order if queue in may_have]
+        misplaced = _misplaced(ranked, memory.order)
+        added = [queue for queue in may_have if queue in missing or queue in misplaced]
+        # The last queues go first, so that no queue outranks a higher one meanwhile.
+        actions += map(CancelConsumer, reversed(misplaced))
+        actions += [*map(AddConsumer, added), *map(CancelConsumer, surplus)]
         events += [
             PendingEvent("instance.consume", f"asked the worker to consume from {queue!r}")
             for queue in missing
@@ -251,10 +259,15 @@ def _mend(case: Situation, memory: Memory) -> Decision:
             PendingEvent("instance.cancel", f"asked the worker to stop consuming from {queue!r}")
             for queue in surplus
         ]
+        if misplaced:
+            reason = f"asked the worker to consume in the order {', '.join(ranked)}"
+            events.append(PendingEvent("instance.consume", reason))
         if actions:
+            kept = [queue for queue in memory.order if queue not in (*added, *surplus)]
             memory = replace(
                 memory,
                 queues=(memory.queues | set(missing)) - set(surplus),
+                order=(*kept, *added),
                 told={**memory.told, **{queue: may_have[queue] for queue in missing}},
                 added=(missing[-1], case.now) if missing else memory.added,
             )
@@ -267,6 +280,13 @@ def _mend(case: Situation, memory: Memory) -> Decision:
     if actions:
         memory = replace(memory, told_at=inf)
     return Decision(memory, tuple(actions), tuple(events))
+
+
+def _misplaced(wanted: Sequence[str], actual: Sequence[str]) -> list[str]:
+    """Return the queues that a worker must leave and add again, as it adds each queue last."""
+    remaining = iter(actual)
+    rest = dropwhile(lambda queue: queue in remaining, wanted)  # each search goes on from the last
+    return [queue for queue in rest if queue in actual]
 
 
 # --- reporting -----------------------------------------------------------------------------------

@@ -74,6 +74,7 @@ class DesiredState:
     #: Its queues, each with a digest of its declaration. The digest distinguishes a corrected
     #: declaration from a quarantined one.
     queues: Mapping[str, str] = field(default_factory=dict)
+    order: tuple[str, ...] = ()  # the queues whose order is their priority, the highest first
     limits: tuple[int, int] | None = None  # of concurrency; None if its pool cannot autoscale
     answers_when_busy: bool = True  # whether its pool leaves the main process free to answer
     runs_greenlets: bool = False
@@ -183,6 +184,7 @@ class Memory:
     leaving: tuple[Leaving, ...] = ()  # the oldest first
     is_replacing: bool = False  # whether no worker has answered since the last of those left
     queues: frozenset[str] | None = None  # that it consumes from, if known
+    order: tuple[str, ...] = ()  # of ``queues``, while those are known
     limits: tuple[int, int] | None = None  # of its concurrency, if known
     told: Mapping[str, str] = field(default_factory=dict)  # the declarations that it was given
     #: When it was last started or sent a command; infinite during a command. Answers to earlier

@@ -96,7 +96,7 @@ def test_reads_apps_queues_and_instances_with_their_variables(tmp_path):
         "odd": {"options": {"a": None}},
     }
     assert shop.instances == {
-        "w1": {"queues": ["odd", "orders"], "branch": "b1"},
+        "w1": {"queues": ["orders", "odd"], "branch": "b1"},
         "w.2": {"broker": "amqp://guest:p%40ss@h:5672/v%2F1"},
     }
     assert "p@ss" not in repr(fleet)

@@ -148,7 +148,7 @@ def test_an_instance_goes_from_one_app_before_it_comes_in_another():
         ("env", None, {}, False),
         ("arguments", "--x=redis://:********@h/", "--x=redis://:pw@h/", True),
         ("arguments", "--x=********", "--x=pw", False),
-        ("queues", ["a", "b"], ["b", "a"], True),
+        ("queues", ["a", "b"], ["b", "a"], False),
         ("queues", None, [], True),
         ("options", {"a": True}, {"a": 1}, False),
         ("options", {"a": 1, "b": 2}, {"b": 2, "a": 1}, True),
