@@ -23,10 +23,9 @@ from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
 from cyme.models.fields import SCALAR_TYPES, Kind
-from cyme.models.records import App, Broker, Instance, WorkerSpec, env_map
+from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState, change_in
-from cyme.models.worker_spec import WORKER_PARAMETERS
 from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
 _BROKERS_CACHED_MAX = 512
@@ -62,7 +61,7 @@ WorkerReply: Any = msgspec.defstruct(
         ("name", str),
         *(
             (name, _REPLY_TYPES.get(each.kind, str) | None)
-            for name, each in WORKER_PARAMETERS.items()
+            for name, each in PARAMETERS["app"].items()
         ),
     ],
     frozen=True,
@@ -104,13 +103,16 @@ class MarkReply(msgspec.Struct, frozen=True, kw_only=True):
 class InstanceReply(WorkerReply, frozen=True, kw_only=True):  # type: ignore[misc, call-arg]
     """An instance: its effective parameters, including inherited defaults, and its status.
 
-    ``own`` names the parameters that are set on the instance itself.
+    ``own`` names the parameters that are set on the instance itself. ``env`` has all its
+    variables: those of its app that ``unset_env`` does not name, and ``own_env``.
     """
 
     app: str
     branch: str
     queues: Sequence[str]
     own: Sequence[str]
+    own_env: Mapping[str, str] | None
+    unset_env: Sequence[str] | None
     pinned: bool
     scaling: MarkReply | None
     state: InstanceState
@@ -137,12 +139,14 @@ def instance_reply(
     instance: Instance, spec: WorkerSpec, fresh: FreshStatus, mark: Mark, clearance: Clearance
 ) -> InstanceReply:
     """Return the reply for an instance; ``spec`` is its effective spec."""
-    status = fresh.status
+    status, unset = fresh.status, instance.spec.unset_variables
     return reply(
         InstanceReply,
         instance,
         branch=instance.owner,
-        own=_named_in(instance.spec),
+        own=[*_named_in(instance.spec), *(["unset_env"] if unset else [])],
+        own_env=_env_shown(instance.spec, clearance),
+        unset_env=unset or None,
         scaling=None if mark.is_blank else mark,
         state=status.state,
         reason=status.reason,
@@ -156,22 +160,27 @@ def instance_reply(
 
 
 def _named_in(spec: WorkerSpec) -> Sequence[str]:
-    return [name for name in WORKER_PARAMETERS if getattr(spec, name) is not None]
+    return [name for name in PARAMETERS["app"] if getattr(spec, name) is not None]
 
 
 def spec_shown(spec: WorkerSpec, clearance: Clearance) -> dict[str, Any]:
     sees_all = clearance is Clearance.ALL
-    shown = {name: getattr(spec, name) for name in WORKER_PARAMETERS}
+    shown = {name: getattr(spec, name) for name in PARAMETERS["app"]}
     shown["broker"] = _broker_reply(spec.broker.url, clearance) if spec.broker else None
     shown["result_backend"] = masked(spec.result_backend) if spec.result_backend else None
     if not sees_all:
         shown["arguments"] = masked_in(spec.arguments or "") or None
         shown["extra_config"] = masked_in(spec.extra_config or "") or None
-    if spec.env is not None:
-        shown["env"] = {name: value if sees_all else MASK for name, value in spec.env}
+    shown["env"] = _env_shown(spec, clearance)
     if spec.labels is not None:
         shown["labels"] = dict(spec.labels)
     return shown
+
+
+def _env_shown(spec: WorkerSpec, clearance: Clearance) -> Mapping[str, str] | None:
+    if spec.env is None:
+        return None
+    return {name: value if clearance is Clearance.ALL else MASK for name, value in spec.env}
 
 
 @functools.lru_cache(_BROKERS_CACHED_MAX)

@@ -92,7 +92,15 @@ def _set_member(
 ) -> None:
     if name not in _MAPS:
         raise BadUsage(f"{name} has no members; only {', '.join(sorted(_MAPS))} have members.")
-    members = found.setdefault(name, dict(before.get(name) or {}))
+    known = before.get(f"own_{name}", before.get(name)) or {}
+    if value is None and member in (before.get(name) or {}) and member not in known:
+        # The instance has this variable from its app.
+        unset = found.setdefault("unset_env", list(before["unset_env"] or ()))
+        if not isinstance(unset, list):
+            raise BadUsage(f"{name}.{member}= and unset_env both unset variables; give one.")
+        unset.append(member)
+        return
+    members = found.setdefault(name, dict(known))
     if not isinstance(members, dict):
         raise BadUsage(f"{name} is given twice.")
     if value is None:

@@ -18,6 +18,7 @@ from cyme.client.models import (
     RunsWorkers,
     WorkerChanges,
     WorkerOptions,
+    mapping,
     moment,
     name_of,
     names,
@@ -50,12 +51,14 @@ class InstanceOptions(WorkerOptions, Placement, total=False):
     """The parameters of an instance that ``add`` takes by name only."""
 
     extra_config: str | None
+    unset_env: Sequence[str] | None
 
 
 class InstanceChanges(WorkerChanges, Placement, total=False):
     """All parameters of an instance."""
 
     queues: Sequence[str] | None
+    unset_env: Sequence[str] | None
 
 
 class Instance(RunsWorkers):
@@ -70,6 +73,8 @@ class Instance(RunsWorkers):
     min_concurrency: Field[int]
     max_concurrency: Field[int]
     is_enabled: Field[bool] = Field("Whether its worker should run.", bool)
+    own_env: Field[Mapping[str, str]] = Field("The variables that it adds to its app's.", mapping)
+    unset_env: Field[tuple[str, ...]] = Field("The variables of its app that it lacks.", names)
     branch: Field[str] = Field("The branch that owns it.")
     state: Field[str] = Field("``running``, ``stopped``, ``starting``, ...")
     reason: Field[str] = Field("Why it is in that state.")
@@ -117,7 +122,7 @@ class Instance(RunsWorkers):
     def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
 
-        ``since`` is a moment, or a number of seconds ago.
+        ``since`` is a mapping, moment, or a number of seconds ago.
         """
         query = {"lines": lines, "since": since}
         return self._calls.ask("GET", self._verb("log"), query=query).body.decode(errors="replace")

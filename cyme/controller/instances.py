@@ -368,6 +368,8 @@ def _differences(before: Instance | None, after: Instance) -> list[str]:
     """Return the names of the parameters that differ."""
     start = before or replace(after, spec=WorkerSpec(), queues=(), pinned=False)
     changed = what_changed(start.spec, after.spec)
+    if "env" in changed and not (start.spec.unset_env or after.spec.unset_env):
+        changed = [name for name in changed if name != "unset_env"]  # it only follows ``env``
     if after.queues != start.queues:
         changed.append("queues")
     # Pinning a pinned instance again while it is away from its home changes only the home.

@@ -16,7 +16,7 @@ from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
-from cyme.models.changes import spec_with, what_changed
+from cyme.models.changes import instance_spec_with, spec_with, what_changed
 from cyme.models.declarations import checked_declaration
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.parameters import check_changes, check_spec, role_needed
@@ -66,6 +66,8 @@ class Judge:
         check_changes(changes)
         if "queues" in changes:
             raise InvalidRequest.of("queues", "an app consumes from no queues; its instances do")
+        if "unset_env" in changes:
+            raise InvalidRequest.of("unset_env", "is for instances; leave variables out of env")
         after = replace(before, spec=self.app_spec(before.spec, changes))
         if after != before:
             self.check_fits(after)
@@ -110,7 +112,8 @@ class Judge:
     ) -> Proposal[Instance]:
         check_name("instance", before.name)
         check_changes(changes)
-        spec, queues = spec_with(before.spec, changes), queues_after(changes, before.queues)
+        spec = instance_spec_with(before.spec, changes)
+        queues = queues_after(changes, before.queues)
         after = replace(before, spec=spec, queues=queues)
         if after != before:
             self._check_together(after, app)

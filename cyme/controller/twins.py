@@ -24,6 +24,7 @@ from cyme.models.parameters import check_changes
 from cyme.models.pools import pool_named
 from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
+from cyme.models.variables import unset_for
 from cyme.models.worker_options import own_without_beat
 
 #: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
@@ -91,6 +92,8 @@ class Twins(UseCases):
             for name, value in given.items()
             if name.endswith("concurrency") or spec_with(its, {name: value}) != its
         }
+        if "env" in own:
+            own |= unset_for(dict(its.env or ()), own["env"])
         name = app.name if app else wish.app or self._new_app_name(worker)
         adoption = self._adoption(worker, name, wish, {**given, "queues": ",".join(queues)}, told)
         declared = {each.name for each in application.queues}

@@ -17,6 +17,7 @@ from cyme.importing.workers import Process, is_declarable, processes_of
 from cyme.masking import is_secret_name, masked_text, secrets_of
 from cyme.models.command_lines import WORKER, app_name, free_name, instance_name
 from cyme.models.names import RESERVED_APP_NAMES
+from cyme.models.variables import unset_for
 from cyme.urls import MASK, secrets_in
 
 INSTANCES_MAX: Final = 10_000
@@ -135,6 +136,8 @@ def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Va
         own = {
             name: value for name, value in worker.parameters.items() if shared.get(name) != value
         }
+        if "env" in own:
+            own |= unset_for(shared.get("env", {}), own["env"])
         count = worker.service.replicas
         base = instance_name(worker.name, app)
         for number in range(1, count + 1):

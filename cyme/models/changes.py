@@ -40,19 +40,29 @@ def spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
     return replace(spec, **normal)  # type: ignore[arg-type]  # checked by cyme.models.parameters
 
 
+def instance_spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
+    """Like ``spec_with``, for an instance. A change of ``env`` alone unsets no variable."""
+    after = spec_with(spec, changes)
+    unset = (after.unset_env or ()) if "unset_env" in changes else (spec.unset_env or ())
+    if spec.env is not None and after.env is not None:
+        is_same = "unset_env" not in changes or unset == spec.unset_variables
+        return replace(after, unset_env=spec.unset_env if is_same else unset)
+    return replace(after, unset_env=unset if unset or after.env is not None else None)
+
+
 def _normal(name: str, value: object) -> object:
     """Return the stored form of a value, so that equivalent values compare equal."""
     match name, value:
-        case "env", Mapping():
-            return tuple(sorted(value.items()))
-        case "env", list() | tuple():
-            return tuple(sorted((key, text) for key, text in value))
+        case "env", Mapping() | list() | tuple():
+            return tuple(sorted(dict(value).items()))
         case (("arguments" | "extra_config" | "labels"), str()) if not value.strip():
             return None
         case "labels", str() | Mapping() | list() | tuple():
             return read_labels(value)
         case "disabled_additions", list() | tuple():
             return tuple(choices_in(value))
+        case "unset_env", list() | tuple():
+            return tuple(dict.fromkeys(value))
     return value
 
 

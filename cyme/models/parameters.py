@@ -73,6 +73,7 @@ SAFE_URL_OPTIONS = frozenset({
 })  # fmt: skip
 
 _VARIABLE = re.compile(r"[A-Za-z_][A-Za-z0-9_]*\Z")
+_VARIABLE_PATTERN = re.compile(r"[A-Za-z_*][A-Za-z0-9_*]*\Z")
 #: Celery imports a module by any name, such as ``celery-worker``.
 _DOTTED = r"\w[\w-]*(\.\w[\w-]*)*"
 _SYMBOL = re.compile(rf"{_DOTTED}(:[A-Za-z_]\w*(\.[A-Za-z_]\w*)*)?\Z")
@@ -308,6 +309,15 @@ def _check_env(value: object) -> None:
             raise _fault(f"{name} cannot be set here: the prefix CYME_ is reserved for Cyme")
 
 
+def _check_unset_env(value: object) -> None:
+    names = [_text(each, TEXT_CHARS_MAX) for each in _items(value)]
+    if len(names) > ENV_VARIABLES_MAX:
+        raise _fault(f"has {len(names)} names; at most {ENV_VARIABLES_MAX} are allowed")
+    for name in names:
+        if _VARIABLE_PATTERN.match(name) is None:
+            raise _fault(f"{name!r} is not the name of a variable, or a pattern such as AWS_*")
+
+
 def _pairs(value: object) -> list[tuple[str, str]]:
     """Return the environment as pairs, from a map or from pairs."""
     items = list(value.items() if isinstance(value, Mapping) else _items(value))
@@ -385,6 +395,7 @@ _RULES: Mapping[str, Callable[[object], object]] = {
     "arguments": partial(_check_read, read_arguments),
     "extra_config": partial(_check_read, read_settings),
     "celery_app": _check_celery_app,
+    "unset_env": _check_unset_env,
 }
 
 _CHECKS: Mapping[str, Callable[[object], object]] = {

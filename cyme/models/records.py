@@ -312,7 +312,7 @@ class Policy:
 
 #: The parameters of each kind of record, by name.
 PARAMETERS: Mapping[str, Mapping[str, Parameter]] = {
-    "app": parameters_of(WorkerSpec),
+    "app": {name: each for name, each in parameters_of(WorkerSpec).items() if name != "unset_env"},
     "instance": {**parameters_of(WorkerSpec), **parameters_of(Instance)},
     "queue": parameters_of(Queue),
     "schedule": parameters_of(Schedule),

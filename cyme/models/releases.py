@@ -182,11 +182,8 @@ def affects(release: Release, own: WorkerSpec) -> bool:
     """Return whether a release changes the worker of an instance with these own settings."""
     if release.before.code != release.after.code:
         return True
-    before, after = release.before.spec, release.after.spec
-    return any(
-        getattr(before, name) != getattr(after, name) and getattr(own, name) is None
-        for name in (*LIMITS, *STARTED_WITH)
-    )
+    before, after = own.over(release.before.spec), own.over(release.after.spec)
+    return restarts_workers(before, after) or _limits(before) != _limits(after)
 
 
 def is_paced(release: Release, instance: str) -> bool:

@@ -15,6 +15,7 @@ from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.pools import POOLS
+from cyme.models.variables import ALL_VARIABLES, merged_env
 from cyme.worker_protocol.additions import ADDITIONS
 
 #: Names and values, sorted.
@@ -28,7 +29,11 @@ GROUPS = WORK, CONNECTIONS, CELERY, PLACE, CODE = "Work", "Connections", "Celery
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerSpec:
-    """How a worker is run. A field that is None takes the app's value, or else the default."""
+    """How a worker is run. A field that is None takes the app's value, or else the default.
+
+    ``env`` adds to the app's variables only if ``unset_env`` is not None. Up to Cyme 0.2 it
+    replaced them, and the records of those versions keep that meaning wherever they come from.
+    """
 
     broker: Broker | None = declared(
         None,
@@ -250,6 +255,25 @@ class WorkerSpec:
             role=Role.ADMIN,
         ),
     )
+    unset_env: tuple[str, ...] | None = declared(
+        None,
+        Parameter(
+            Kind.NAMES,
+            "Unset variables",
+            "The worker does not get these variables of its app, such as DEBUG, AWS_*. With * it "
+            "gets none; leave this empty to add the instance's environment to the app's.",
+            group=CODE,
+            effect=Effect.RESTART,
+            role=Role.ADMIN,
+        ),
+    )
+
+    @property
+    def unset_variables(self) -> tuple[str, ...]:
+        """The patterns for the variables of its app that an instance with this spec lacks."""
+        if self.unset_env is None:
+            return () if self.env is None else ALL_VARIABLES
+        return self.unset_env
 
     @property
     def secrets(self) -> frozenset[str]:
@@ -264,6 +288,9 @@ class WorkerSpec:
             for name in self.__dataclass_fields__
             if (value := getattr(self, name)) is not None
         }
+        if given.pop("unset_env", None) is not None and defaults.env:
+            variables = merged_env(env_map(defaults), env_map(self), self.unset_variables)
+            given["env"] = tuple(sorted(variables.items()))
         return replace(defaults, **given) if given else defaults
 
 

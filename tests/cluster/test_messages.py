@@ -96,7 +96,7 @@ ORDER = {
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
-        " max_memory preload disabled_additions"
+        " max_memory preload disabled_additions unset_env"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -236,6 +236,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     app = records.app()
     appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
     appended |= {"max_memory": 2**33, "preload": True, "disabled_additions": ("limits",)}
+    appended |= {"unset_env": ("DEBUG",)}
     spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]
@@ -250,7 +251,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
         (BEAT, (), 3),
         (items(STATUS_UPDATE), (1, 0, 1), 1),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 6),
+        (items(records.app()), SPEC_PATH, 7),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

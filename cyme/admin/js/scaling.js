@@ -15,6 +15,7 @@ import { plural, shortly } from "./format.js";
 import { roleRefusal } from "./instance-actions.js";
 import { badge, iconButton } from "./parts.js";
 import { toast } from "./toast.js";
+import { editedValue } from "./worker-fields.js";
 
 /** A word of a command line, with its quotes. */
 const WORD = /(?:[^ "'\\]|\\.|'[^']*'|"(?:[^"\\]|\\.)*")+/g;
@@ -71,7 +72,7 @@ export async function copyInstance(context, row, until = "") {
     api.get(api.path(row.app)),
     row.name ? api.get(api.path(row.app, "instances", row.name)) : row,
   ]);
-  const { is_enabled: _, ...settings } = Object.fromEntries(model.own.map((name) => [name, model[name]]));
+  const { is_enabled: _, ...settings } = Object.fromEntries(model.own.map((name) => [name, editedValue(model, name)]));
   // Two beats would send each periodic task twice. The copy would also inherit a beat from its app.
   const ofApp = app.arguments ?? "";
   const options = settings.arguments ?? ofApp;

@@ -1,6 +1,6 @@
 /* The effects of a change of an app or an instance, by field and by worker. */
 
-import { canGrow, fieldsOf, maskedUrl, shownValue, textOf } from "./worker-fields.js";
+import { canGrow, editedValue, fieldsOf, maskedUrl, shownValue, textOf } from "./worker-fields.js";
 
 const EFFECTS = {
   restart: "restarts workers",
@@ -36,10 +36,15 @@ function isOwn(field, row) {
   return row.own === undefined || field.kind === "names" || row.own.includes(field.name);
 }
 
+/** Whether a change of its app's field reaches an instance. */
+function inherits(field, row) {
+  return field.kind === "env" && row.own_env !== undefined ? !row.unset_env?.includes("*") : !isOwn(field, row);
+}
+
 function isDifferent(field, before, after) {
   const isEmpty = after === null || after === undefined;
   if (before.own !== undefined && field.kind !== "names" && isOwn(field, before) === isEmpty) return true;
-  return !isSame(field, before[field.name], after);
+  return !isSame(field, editedValue(before, field.name), after);
 }
 
 function isSame(field, was, after) {
@@ -57,7 +62,7 @@ function effectOf(field, pool, before, value) {
 }
 
 function shownPair(field, before, after, app) {
-  const was = before[field.name];
+  const was = editedValue(before, field.name);
   if (field.kind === "env") return envPair(was ?? {}, after ?? {});
   const from = isOwn(field, before) ? shownValue(field, was) : `${shownValue(field, was)} (from the app)`;
   if (after === null && before.own !== undefined) {
@@ -73,8 +78,9 @@ export function changesBetween(noun, before, now) {
   const changes = {};
   for (const field of fieldsOf(noun)) {
     const [was, is] = [isOwn(field, before), isOwn(field, now)];
-    if (was === is && (!is || isSame(field, before[field.name], now[field.name]))) continue;
-    changes[field.name] = is ? now[field.name] : null;
+    const value = editedValue(now, field.name);
+    if (was === is && (!is || isSame(field, editedValue(before, field.name), value))) continue;
+    changes[field.name] = is ? value : null;
   }
   return changes;
 }
@@ -104,7 +110,7 @@ export function consequences(diffs, instances, { ofApp }) {
   const found = { restarting: [], starting: [], stopping: [], adjusting: [], waiting: [] };
   const telling = diffs.filter((diff) => diff.effect !== "none");
   for (const instance of instances) {
-    const touching = ofApp ? telling.filter((diff) => !isOwn(diff.field, instance)) : telling;
+    const touching = ofApp ? telling.filter((diff) => inherits(diff.field, instance)) : telling;
     found[fate(touching, instance)]?.push(instance.name);
   }
   return found;

@@ -30,6 +30,11 @@ export function fieldsOf(noun) {
   return shown.toSorted((a, b) => Number(b.name === "queues") - Number(a.name === "queues"));
 }
 
+/** The value that a form edits. The environment of an instance is the part that it adds to its app's. */
+export function editedValue(row, name) {
+  return name === "env" && row.own_env !== undefined ? row.own_env : row[name];
+}
+
 /** Whether a pool's limits can change while it runs. */
 export function canGrow(pool) {
   return GROWING_POOLS.includes(pool || "prefork");
@@ -88,6 +93,7 @@ export function shownValue(field, value) {
         .map(([key]) => `${key}=${MASK}`)
         .join("\n") || "none"
     );
+  if (field.name === "unset_env" && value.includes("*")) return "* (it gets no variable of its app)";
   if (field.kind === "flag") return value ? "yes" : "no";
   if (field.kind === "duration") return `${value} s`;
   if (field.isSecret) return maskedUrl(textOf(field, value));

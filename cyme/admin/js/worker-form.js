@@ -10,7 +10,7 @@
 import { field } from "./dialog.js";
 import { h } from "./dom.js";
 import { GROUPS } from "./parameters.js";
-import { fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
+import { editedValue, fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
 
 const FLAGS = [
   ["true", "Yes"],
@@ -97,7 +97,7 @@ export class WorkerForm {
         ["", this.#noun === "app" ? `Default: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
         ...(spec.choices ?? FLAGS),
       ],
-      placeholder: kind === "names" ? queues.slice(0, 3).join(", ") : usual,
+      placeholder: { queues: queues.slice(0, 3).join(", "), unset_env: "none" }[name] ?? usual,
       attributes: { autocapitalize: "none", inputmode: kind === "number" && "numeric" },
     });
     made.input.classList.toggle("is-secret", kind === "env" && text !== "");
@@ -111,7 +111,7 @@ export class WorkerForm {
   #text(spec) {
     const { own } = this.#before;
     if (own !== undefined && spec.kind !== "names" && !own.includes(spec.name)) return "";
-    return textOf(spec, this.#before[spec.name]);
+    return textOf(spec, editedValue(this.#before, spec.name));
   }
 
   /** Returns the value that applies if the field is empty. */

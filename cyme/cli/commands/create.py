@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from cyme.cli import actions, kinds, waiting
+from cyme.cli import actions, inheritance, kinds, waiting
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept, on_branch, option
@@ -15,6 +16,7 @@ from cyme.cli.session import Session, present
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
+from cyme.client.errors import NotFound
 
 _CREATED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES, kinds.CONSUMERS)
 
@@ -54,7 +56,8 @@ def create(
     if not names_and_type:
         raise BadUsage("Name the type to create. Use: cyme create TYPE NAME.")
     kind, names = kinds.split_types(names_and_type, _CREATED)
-    members = parameters_in(parameters) | present({"queues": queues, "branch": branch})
+    inherited = _app_labels(session, parameters) if kind is kinds.INSTANCES else {}
+    members = parameters_in(parameters, inherited) | present({"queues": queues, "branch": branch})
     if kind is not kinds.INSTANCES and (queues or branch or session.given.wait):
         raise BadUsage("--queues, --branch and --wait are for instances.")
     things: Sequence[str | None] = names or (None,)
@@ -75,9 +78,18 @@ def create(
             written.append(actions.create(session, kind, name, members, may_exist=exist_ok))
 
     code = actions.each_of(session, things, make)
+    inheritance.warn_of_replaced(session, kind, written[-1:], members)
     if session.given.wait:
         made = [str(each["name"]) for each in written]
         waiting.wait_for(session, made, waiting.is_running, "running")
         written = [session.get("instances", name) for name in made]
     print_written(session, kind, written[0] if len(things) == len(written) == 1 else written)
     return code
+
+
+def _app_labels(session: Session, parameters: Sequence[str]) -> Row:
+    """Return the labels that a word such as ``labels.gpu=yes`` adds to, as it does in ``set``."""
+    if any(word.startswith("labels.") for word in parameters):
+        with suppress(NotFound):  # the app is created with its first instance
+            return {"labels": session.get(session.need_app())["labels"]}
+    return {}

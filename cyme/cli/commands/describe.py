@@ -7,7 +7,7 @@ from contextlib import suppress
 from datetime import UTC, datetime, tzinfo
 from typing import Any
 
-from cyme.cli import application, earlier_workers, kinds, scaling
+from cyme.cli import application, earlier_workers, inheritance, kinds, scaling
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage
 from cyme.cli.options import OUTPUT, command
@@ -73,7 +73,7 @@ _TOLD_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
 )
 #: Parameters that are rarely set, and are shown only then.
-_RARE = frozenset({"disabled_additions"})
+_RARE = frozenset({"disabled_additions", "own_env", "unset_env"})
 #: Timestamps, which are shown with their age.
 _MOMENTS = frozenset({"created_at", "updated_at", "as_of", "since", "at"})
 #: Labels for the members whose names in the API do not explain them.
@@ -128,6 +128,8 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     yield session.painted(f"{kind.singular} {one_line(str(row[kind.key]))}", Paint.BOLD)
     if kind is kinds.INSTANCES and row.get("scaling"):
         row = {**row, "scaling": scaling.mark_text(row["scaling"])}
+    if hint := inheritance.env_hint(row):
+        row = {**row, "unset_env": f"* ({hint})"}
     first = {name: row[name] for name in _FIRST if row.get(name)}
     advice = _advice(kind, row)
     if advice:

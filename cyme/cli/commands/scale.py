@@ -261,7 +261,7 @@ def _own(model: Row | None) -> dict[str, Any]:
     """Return the parameters that are set on the instance itself, and its queues."""
     if model is None:
         return {}
-    members = {name: model[name] for name in model["own"]}
+    members = {name: model.get(f"own_{name}", model[name]) for name in model["own"]}
     members.pop("is_enabled", None)  # a new instance should run
     if model.get("queues"):
         members["queues"] = list(model["queues"])

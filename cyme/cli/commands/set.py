@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 
-from cyme.cli import actions, kinds, releases
+from cyme.cli import actions, inheritance, kinds, releases
 from cyme.cli.completing import typed_words
 from cyme.cli.exits import BadUsage, Exit
 from cyme.cli.options import AT_A_TIME, NOWAIT, OUTPUT, command, option, wait_timeout
@@ -28,6 +28,7 @@ _CHANGED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES)
     cyme set instance w1 pool=                  use the app's value again
     cyme set instance w1 pinned=false           it may move to other branches
     cyme set app shop env.DEBUG=1
+    cyme set instance w1 unset_env=DEBUG        it does not get this variable of its app
     cyme set app shop workdir=/srv/shop-42 --rolling
     cyme set queue orders -a shop routing_key=orders.#
     cyme set schedule nightly -a shop cron='30 4 * * mon-fri'
@@ -59,13 +60,15 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         print_written(session, kind, actions.change(session, kind, app, name, members))
         if kind is kinds.APPS:
             _tell_of_release(session, name)
-            _tell_of_own(session, name, members)
+            inheritance.warn_of_overrides(session, row, members)
+        inheritance.warn_of_replaced(session, kind, [row], members)
 
     return actions.each_of(session, names, change)
 
 
 def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
-    members = parameters_in(parameters, row_of(session, kinds.APPS, app))
+    before = row_of(session, kinds.APPS, app)
+    members = parameters_in(parameters, before)
     if None in members.values():
         raise BadUsage("--rolling cannot reset a parameter; use 'cyme deploy' for that.")
     others = sorted(set(members) - releases.ROLLED)
@@ -74,24 +77,10 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
         raise BadUsage(f"--rolling does not apply to {', '.join(others)}, only to {rolled}.")
     releases.roll_out(session, app, members)
     print_written(session, kinds.APPS, row_of(session, kinds.APPS, app))
-    _tell_of_own(session, app, members)
+    inheritance.warn_of_overrides(session, before, members)
     return Exit.OK
 
 
 def _tell_of_release(session: Session, app: str) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
         session.say(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")
-
-
-def _tell_of_own(session: Session, app: str, members: Iterable[str]) -> None:
-    """Warn of instances that override a changed parameter of their app."""
-    if session.given.nowait:
-        return
-    rows = session.get(app, "instances", details=True)
-    for member in members:
-        names = [str(row["name"]) for row in rows if member in row["own"]]
-        if names:
-            session.warn(
-                f"This does not apply to {', '.join(names)}, where {member} is set on the "
-                f"instance; 'cyme set instance {' '.join(names)} {member}=' resets it."
-            )

@@ -2,7 +2,8 @@
 
 A missing parameter has its default. The exceptions keep the value that the cluster has chosen: the
 broker of an app, the time zone of a schedule, the branch of an instance, and whether the instance
-is pinned. An observed instance has a branch here only if it is pinned.
+is pinned. So does ``unset_env = ["*"]`` beside ``env``. An observed instance has a branch here only
+if it is pinned.
 """
 
 from __future__ import annotations

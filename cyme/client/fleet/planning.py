@@ -31,6 +31,7 @@ from cyme.client.fleet.values import MAPS, is_same
 from cyme.models.fields import Effect
 from cyme.models.pools import POOLS
 from cyme.models.records import PARAMETERS
+from cyme.models.variables import ALL_VARIABLES, env_of_instance
 
 #: The parameters of each kind, and those that the cluster chooses by default. If a file leaves one
 #: of the latter out, it keeps its value.
@@ -156,6 +157,8 @@ def _changes(
         fields = tuple(each for key in given for each in _fields(key, None, given[key]))
         yield Change(Action.CREATE, kind, app, name, fields, given)
         return
+    if tuple(now.get("unset_env", ())) == ALL_VARIABLES and "env" in wanted:
+        chosen |= {"unset_env"}  # an instance of Cyme 0.2 keeps its variables under its old file
     differing = [
         key
         for key in known
@@ -232,6 +235,7 @@ def _differ(old: Mapping[str, Any], new: Mapping[str, Any]) -> bool:
 def _run_with(app: FleetApp, name: str) -> Mapping[str, Any]:
     """Return the settings that an instance's worker starts with; empty if it is disabled."""
     given = {**app.parameters, **app.instances[name]}
+    given["env"] = env_of_instance(app.parameters, app.instances[name])
     if not given.get("is_enabled", True):
         return {}
     found = {key: given.get(key) or None for key in STARTED_WITH}

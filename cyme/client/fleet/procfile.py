@@ -10,6 +10,7 @@ from typing import Any
 
 from cyme.client.fleet.exporting import Exported
 from cyme.models.pools import pool_named
+from cyme.models.variables import env_of_instance
 
 _REFERENCE = re.compile(r"(\$\$|\$\{\w+\})")
 #: Celery reads these variables, and a command line would show their passwords.
@@ -21,7 +22,7 @@ def as_procfile(exported: Exported) -> Exported:
     lines = []
     for name, app in tomllib.loads(exported.text)["apps"].items():
         for instance, own in app.get("instances", {}).items():
-            parameters = {**app, "queues": [], **own}
+            parameters = {**app, "queues": [], **own, "env": env_of_instance(app, own)}
             is_off = not (parameters.get("is_enabled", True) and "celery_app" in parameters)
             command = _command(parameters, _worker(instance, parameters))
             lines.append(f"{'# ' * is_off}{instance.replace('.', '-')}: {command}")

@@ -46,7 +46,7 @@ def is_same(name: str, old: Any, new: Any) -> bool:
         return _is_same_text(name, old, new)
     if name in MAPS and isinstance(old, Mapping) and isinstance(new, Mapping):
         return old.keys() == new.keys() and all(is_same(name, old[key], new[key]) for key in old)
-    if name == "queues":
+    if name in {"queues", "unset_env"}:
         return list(old or ()) == list(new or ())
     return _canonical(old) == _canonical(new)
 

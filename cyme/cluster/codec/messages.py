@@ -174,6 +174,7 @@ _KINDS = {
     Kind.LABELS: _pairs,
     Kind.DURATION: _duration,
     Kind.CHOICES: listed(_short, PAIRS_MAX),
+    Kind.NAMES: listed(_field, PAIRS_MAX),
 }
 SPEC = _SpecRow(
     WorkerSpec,

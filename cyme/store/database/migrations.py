@@ -197,9 +197,11 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "preload", "BOOLEAN"),
         AddColumn("cyme_instance", "preload", "BOOLEAN"),
     ),
-    # The additions to Celery that a worker leaves out.
+    # The additions to Celery that a worker leaves out, and the variables of its app that it lacks.
     (
         AddColumn("cyme_app", "disabled_additions", "{text}"),
         AddColumn("cyme_instance", "disabled_additions", "{text}"),
+        AddColumn("cyme_app", "unset_env", "{text}"),
+        AddColumn("cyme_instance", "unset_env", "{text}"),
     ),
 )
