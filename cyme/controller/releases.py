@@ -85,6 +85,7 @@ class Releases(UseCases):
         timeout_s: float,
     ) -> Release:
         deadline = self._deadlines.after(timeout_s)
+        check_changes(changes)  # the calling branch may know more parameters
         self._owners.merge([app])
         places = self._places(app.name, changes)
         with self._writes.holding_app(app.name, deadline, alone=True):
@@ -315,5 +316,7 @@ class Releases(UseCases):
 
 
 def _allow(caller: Caller, before: Revision, after: Revision) -> None:
+    if before.spec.unknown != after.spec.unknown:
+        require(caller, Role.ADMIN, "change parameters that this branch does not know")
     names = what_changed(before.spec, after.spec)
     allow_change(caller, {name: getattr(after.spec, name) for name in names})

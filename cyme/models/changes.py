@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import fields, replace
+from dataclasses import replace
 from typing import TypeVar
 
 from cyme.models.fields import choices_in
@@ -19,6 +19,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.unknown import known_fields
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 #: The values that a tombstone has for the fields that may contain secrets.
@@ -27,6 +28,7 @@ _EMPTIED: Mapping[str, object] = {
     "queues": (),
     "arguments": "[[], {}]",
     "message": None,
+    "unknown": None,
     "content": "{}",
     "before": Revision(spec=WorkerSpec()),
     "after": Revision(spec=WorkerSpec()),
@@ -35,7 +37,7 @@ _EMPTIED: Mapping[str, object] = {
 
 def spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
     """Return a spec with validated changes applied. Names that are not its fields are ignored."""
-    known = {field.name for field in fields(WorkerSpec)}
+    known = known_fields(WorkerSpec)
     normal = {name: _normal(name, value) for name, value in changes.items() if name in known}
     return replace(spec, **normal)  # type: ignore[arg-type]  # checked by cyme.models.parameters
 
@@ -67,8 +69,8 @@ def _normal(name: str, value: object) -> object:
 
 
 def what_changed(before: WorkerSpec, after: WorkerSpec) -> list[str]:
-    """Return the names of the fields in which two specs differ, sorted."""
-    names = (field.name for field in fields(WorkerSpec))
+    """Return the names of the known fields in which two specs differ, sorted."""
+    names = known_fields(WorkerSpec)
     return sorted(name for name in names if getattr(before, name) != getattr(after, name))
 
 

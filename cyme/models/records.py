@@ -27,6 +27,7 @@ from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.names import node_name
+from cyme.models.unknown import UnknownFields, known_fields, unknown_fields
 from cyme.models.worker_spec import DEFAULT_SPEC as DEFAULT_SPEC
 from cyme.models.worker_spec import WORK
 from cyme.models.worker_spec import WorkerSpec as WorkerSpec
@@ -77,6 +78,7 @@ class App:
     paused_queues: tuple[QueueName, ...] = ()
     #: Whether its schedules follow the beat schedule of its application.
     follows_beat: bool = False
+    unknown: UnknownFields | None = unknown_fields()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -100,6 +102,7 @@ class Queue:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
+    unknown: UnknownFields | None = unknown_fields()
 
     @property
     def is_plain(self) -> bool:
@@ -144,6 +147,7 @@ class Instance:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
+    unknown: UnknownFields | None = unknown_fields()
 
     @property
     def node(self) -> str:
@@ -215,6 +219,7 @@ class Schedule:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
+    unknown: UnknownFields | None = unknown_fields()
 
 
 class ReleaseState(StrEnum):
@@ -249,6 +254,7 @@ class Revision:
     code: int = 0
     #: Pairs of directories. Where a symbolic link leads to the first, workers use the second.
     links: tuple[tuple[str, str], ...] = ()
+    unknown: UnknownFields | None = unknown_fields()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -285,6 +291,7 @@ class Release:
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
+    unknown: UnknownFields | None = unknown_fields()
 
     @property
     def number(self) -> int:
@@ -330,6 +337,11 @@ Record = App | Queue | Schedule | Instance | Release | Policy
 #: The parameters that Cyme 0.2 added. Branches compare by this list, so later versions keep it.
 _LATER_PARAMETERS = ("restart_order", "max_memory", "preload")
 
+#: How many fields of each class Cyme 0.2 knows. It drops the others; later versions keep them.
+_FIELDS_OF_0_2: Mapping[type, int] = {
+    WorkerSpec: 18, App: 9, Queue: 11, Instance: 14, Schedule: 24, Revision: 3, Release: 29,
+}  # fmt: skip
+
 
 def merged(mine: Record | None, theirs: Record) -> Record:
     """Merge two records with the same key. Returns ``mine`` itself if nothing is new.
@@ -356,15 +368,32 @@ def has_later_parameters(record: object) -> bool:
     )
 
 
-def _write_order(record: Record) -> tuple[Stamp, bool, bool]:
+def has_extra_fields(value: object) -> bool:
+    """Return whether a record sets a field, known here or not, that Cyme 0.2 drops."""
+    count = _FIELDS_OF_0_2.get(type(value))
+    if count is None:
+        return False
+    extra = (*known_fields(type(value))[count:], "unknown")
+    parts = (getattr(value, name, None) for name in ("spec", "before", "after"))
+    return any(getattr(value, name) is not None for name in extra) or any(
+        map(has_extra_fields, parts)
+    )
+
+
+def _completeness(record: Record) -> tuple[bool, bool]:
+    """Rank the copies of one version of a record, from which older branches have dropped fields."""
+    return has_extra_fields(record), has_later_parameters(record)
+
+
+def _write_order(record: Record) -> tuple[Stamp, bool, tuple[bool, bool]]:
     # Two contents have one stamp after a directory was copied, or if one copy is incomplete.
-    return record.stamp, record.deleted, has_later_parameters(record)
+    return record.stamp, record.deleted, _completeness(record)
 
 
-def _progress(release: Release) -> tuple[float, bool, int, int, Stamp]:
+def _progress(release: Release) -> tuple[float, bool, int, int, Stamp, bool]:
     # Two branches may start different releases under one number. The later start wins as a whole.
-    rank = _RANKS[release.state]
-    return release.created_at, release.deleted, rank, release.version, release.stamp
+    rank, is_whole = _RANKS[release.state], has_extra_fields(release)
+    return release.created_at, release.deleted, rank, release.version, release.stamp, is_whole
 
 
 def _merged_instance(mine: Instance, theirs: Instance) -> Instance:
@@ -377,8 +406,8 @@ def _merged_instance(mine: Instance, theirs: Instance) -> Instance:
     return replace(content, home=ruled.home, owner=ruled.owner, epoch=ruled.epoch)
 
 
-def _content_order(instance: Instance) -> tuple[bool, Stamp, bool]:
-    return instance.deleted, instance.stamp, has_later_parameters(instance)
+def _content_order(instance: Instance) -> tuple[bool, Stamp, tuple[bool, bool]]:
+    return instance.deleted, instance.stamp, _completeness(instance)
 
 
 def _rule_order(instance: Instance) -> tuple[int, BranchId, BranchId]:

@@ -53,6 +53,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.unknown import with_same_change
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
 #: The settings that a worker applies only when it restarts.
@@ -274,7 +275,9 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
             "of the earlier code. Restore the files and deploy again."
         )
     names = what_changed(undone.before.spec, undone.after.spec)
-    spec = replace(running.spec, **_values(undone.before.spec, names))
+    old, new = undone.after.spec, undone.before.spec
+    unknown = with_same_change(running.spec.unknown, old.unknown, new.unknown)
+    spec = replace(running.spec, **_values(new, names), unknown=unknown)
     earlier = {new: old for old, new in moved_links(undone)}
     # A link may have moved on since, to code that was rejected. That code stays avoided.
     links = earlier | {new: earlier.get(old, old) for new, old in running.links}
@@ -358,8 +361,10 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
         names = [
             name for name in what_changed(old, new) if getattr(app.spec, name) == getattr(old, name)
         ]
-        if names:
-            app = _with_spec(app, replace(app.spec, **_values(new, names)), writer)
+        unknown = with_same_change(app.spec.unknown, old.unknown, new.unknown)
+        spec = replace(app.spec, **_values(new, names), unknown=unknown)
+        if spec != app.spec:
+            app = _with_spec(app, spec, writer)
             records.append(app)
         step = replace(step, app_stamp=app.stamp)
     return [*records, next_version(step, writer.stamp, writer.now)]

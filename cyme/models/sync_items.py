@@ -107,10 +107,13 @@ BUCKETS = 64
 NEWER_BUCKETS = 64
 NEWER_KINDS = frozenset({"schedule"})
 
-#: The last buckets, for releases and policies, because some branches know only schedules.
+#: The next buckets, for releases and policies, because some branches know only schedules.
 RELEASE_BUCKETS = 64
 RELEASE_KINDS = frozenset({"release", "policy"})
-ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS
+
+#: The last buckets, for a second entry of the records with fields that Cyme 0.2 drops.
+EXTRA_BUCKETS = 64
+ALL_BUCKETS = BUCKETS + NEWER_BUCKETS + RELEASE_BUCKETS + EXTRA_BUCKETS
 
 
 @lru_cache(maxsize=65_536)
@@ -124,6 +127,10 @@ def bucket_of(key: Key) -> int:
 
 def release_bucket_of(key: Key) -> int:
     return BUCKETS + NEWER_BUCKETS + _hash64(repr(key)) % RELEASE_BUCKETS
+
+
+def extra_bucket_of(key: Key) -> int:
+    return ALL_BUCKETS - EXTRA_BUCKETS + _hash64(repr(key)) % EXTRA_BUCKETS
 
 
 def _hash64(text: str) -> int:

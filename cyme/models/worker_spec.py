@@ -15,6 +15,7 @@ from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.pools import POOLS
+from cyme.models.unknown import UnknownFields, unknown_fields
 from cyme.models.variables import ALL_VARIABLES, merged_env
 from cyme.worker_protocol.additions import ADDITIONS
 
@@ -267,6 +268,7 @@ class WorkerSpec:
             role=Role.ADMIN,
         ),
     )
+    unknown: UnknownFields | None = unknown_fields()
 
     @property
     def unset_variables(self) -> tuple[str, ...]:

@@ -1,9 +1,10 @@
 import dataclasses
 from contextlib import suppress
 
+import msgpack
 import pytest
 
-from cyme.cluster.codec import messages
+from cyme.cluster.codec import calls, messages
 from cyme.cluster.codec.rows import converted
 from cyme.cluster.codec.wire import pack, unpack
 from cyme.cluster.protocol.messages import (
@@ -52,7 +53,7 @@ from tests.rules import records
 from tests.rules.cluster import known
 
 ORDER = {
-    "Heartbeat": "sender head digest lag_ms wall_ms newer_digest release_digest",
+    "Heartbeat": "sender head digest lag_ms wall_ms newer_digest release_digest extra_digest",
     "Gossip": "sender number gossip_items",
     "Hello": "sender profile checked",
     "Welcome": "sender admitted statements",
@@ -60,8 +61,8 @@ ORDER = {
     "Pong": "sender number about",
     "PingRequest": "sender number about",
     "Missed": "sender first last",
-    "Digest": "sender digest ages_s newer_digest release_digest",
-    "Buckets": "sender digests newer_digests release_digests",
+    "Digest": "sender digest ages_s newer_digest release_digest extra_digest",
+    "Buckets": "sender digests newer_digests release_digests extra_digests",
     "Summaries": "sender buckets summaries",
     "Items": "sender items wanted",
     "Call": "sender id method arguments budget_s hops target target_boot",
@@ -245,10 +246,48 @@ def test_an_older_branch_leaves_out_what_was_appended():
     assert unpack(frames_of(sent, plain), cluster=TAG, published=False) == items(app)
 
 
+def extended(message, path, *more):
+    """Return the body of a message as a later version writes it, with more fields in one row."""
+    row = plain = body(message)
+    for place in path:
+        row = row[place]
+    return changed(plain, path, [*row, *more])
+
+
+@pytest.mark.parametrize(
+    ("record", "path"),
+    [
+        *((each, ()) for each in (records.app(), records.queue("q"), known.instance("w"))),
+        *((each, ()) for each in (known.schedule("s"), known.release())),
+        (records.app(), (1,)),
+        (known.instance("w"), (8,)),
+        (known.release(), (5,)),
+        (known.release(), (5, 0)),
+    ],
+)
+def test_the_fields_of_a_later_version_are_passed_on_in_their_places(record, path):
+    sent, path = items(record), (*APP_PATH, *path)
+    later = extended(sent, path, None, [["a", b"\xff"]], False, {"x": 1.5})
+    received = unpack(frames_of(sent, later), cluster=TAG, published=False)
+    assert body(received) == later
+    (kept,) = received.items
+    assert calls.decode(calls.encode(kept), type(kept)) == kept
+    assert unpack(frames_of(sent, extended(sent, path, None)), cluster=TAG, published=False) == sent
+
+
+@pytest.mark.parametrize(
+    "value", ["x" * 70_000, [0] * 10_001, {1: 2}, msgpack.ExtType(1, b"x")], ids=type
+)
+def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
+    sent = items(records.app())
+    with pytest.raises(ProtocolError, match="unknown field"):
+        unpack(frames_of(sent, extended(sent, SPEC_PATH, value)), cluster=TAG, published=False)
+
+
 @pytest.mark.parametrize(
     ("message", "path", "appended"),
     [
-        (BEAT, (), 3),
+        (BEAT, (), 4),
         (items(STATUS_UPDATE), (1, 0, 1), 1),
         (items(STATEMENT), (1, 0, 1, 5), 0),
         (items(records.app()), SPEC_PATH, 7),

@@ -260,3 +260,15 @@ def test_a_rollback_undoes_the_open_release_or_else_the_last_one_that_is_done():
     assert releases.undoable([deploy(number=45), reverted, done]).number == 45
     assert releases.undoable([reverted, done]) is done
     assert releases.undoable([reverted]) is None
+
+
+def test_a_release_of_a_later_version_declares_and_undoes_only_its_own_unknown_parameters():
+    old = replace(OLD, unknown=((30, b"a"), (31, b"x")))
+    new = replace(OLD, unknown=((30, b"b"), (31, b"x"), (32, b"n")))
+    release = deploy(new, app=replace(APP, spec=old))
+    changed_since = replace(APP, spec=replace(OLD, unknown=((30, b"a"), (31, b"y"))))
+    step = replace(release, is_declared=True, state=ReleaseState.DONE)
+    app, done = releases.stepping(changed_since, release, step, WRITER)
+    assert app.spec.unknown == ((30, b"b"), (31, b"y"), (32, b"n"))
+    _, back = releases.rolled_back(releases.current(app, done), done, 44)
+    assert back.spec == changed_since.spec

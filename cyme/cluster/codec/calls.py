@@ -42,17 +42,21 @@ from cyme.cluster.codec.messages import (
     plain,
 )
 from cyme.cluster.codec.rows import (
+    DEPTH_MAX,
     DURATION_S_MAX,
+    ELEMENTS_MAX,
     WHOLE_MAX,
     RowFormat,
     converted,
+    count_elements,
+    decoded,
     listed,
     pair,
     real,
     text,
     whole,
 )
-from cyme.cluster.codec.wire import DEPTH_MAX, ELEMENTS_MAX, count_elements, packed
+from cyme.cluster.codec.wire import packed
 from cyme.errors import (
     CymeError,
     Fault,
@@ -309,7 +313,7 @@ def _map(key: object, type_: object) -> _Read:
 
 
 def _record(row: RowFormat[object]) -> _Read:
-    return _tagged(row.cls, lambda value: converted(value, row.type))
+    return _tagged(row.cls, lambda value: decoded(packed(value), row.type))
 
 
 #: For each type, a factory that takes the type's arguments and returns its reader.

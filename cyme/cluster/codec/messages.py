@@ -88,6 +88,7 @@ from cyme.models.status import ChangeState, InstanceState
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
+    EXTRA_BUCKETS,
     NEWER_BUCKETS,
     PIDS_MAX,
     RELEASE_BUCKETS,
@@ -365,7 +366,12 @@ def _without_end(*fields: Sequence[object]) -> Sequence[object]:
 #: The format of each message, by the byte that identifies its kind.
 MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"b": RowFormat(
-        Heartbeat, appended=3, digest=_bits, newer_digest=_bits | None, release_digest=_bits | None
+        Heartbeat,
+        appended=4,
+        digest=_bits,
+        newer_digest=_bits | None,
+        release_digest=_bits | None,
+        extra_digest=_bits | None,
     ),
     b"r": _GossipRow(),
     b"h": RowFormat(Hello),
@@ -376,18 +382,20 @@ MESSAGES: Mapping[bytes, RowFormat[Message]] = {
     b"m": RowFormat(Missed),
     b"d": RowFormat(
         Digest,
-        appended=2,
+        appended=3,
         digest=_bits,
         ages_s=listed(pair(_branch, _duration), STATEMENTS_MAX),
         newer_digest=_bits | None,
         release_digest=_bits | None,
+        extra_digest=_bits | None,
     ),
     b"u": RowFormat(
         Buckets,
-        appended=2,
+        appended=3,
         digests=listed(_bits, BUCKETS, BUCKETS),
         newer_digests=listed(_bits, NEWER_BUCKETS),
         release_digests=listed(_bits, RELEASE_BUCKETS),
+        extra_digests=listed(_bits, EXTRA_BUCKETS),
     ),
     b"s": RowFormat(
         Summaries,

@@ -22,6 +22,10 @@ from typing import get_args
 import msgpack
 
 from cyme.cluster.codec.messages import MESSAGES, SENDER_ALONE, plain
+from cyme.cluster.codec.rows import DEPTH_MAX as DEPTH_MAX  # noqa: PLC0414
+from cyme.cluster.codec.rows import ELEMENTS_MAX as ELEMENTS_MAX  # noqa: PLC0414
+from cyme.cluster.codec.rows import MEMBERS_MAX as MEMBERS_MAX  # noqa: PLC0414
+from cyme.cluster.codec.rows import count_elements as count_elements  # noqa: PLC0414
 from cyme.cluster.codec.rows import decoded
 from cyme.cluster.protocol.messages import Directed, Message, Published
 from cyme.errors import ProtocolError, TooLarge
@@ -36,12 +40,6 @@ FRAMES_MAX = 8
 
 MAGIC = b"CY1"
 TAG_BYTES = 8
-
-#: The limits of a structure in every version: the nesting depth of arrays and maps, the members of
-#: one array or map, and the total number of elements.
-DEPTH_MAX = 32
-MEMBERS_MAX = 10_000
-ELEMENTS_MAX = 100_000
 
 #: An element counts as at least this many bytes, so that a message that is filled by the sizes of
 #: its items also stays within ``ELEMENTS_MAX``.
@@ -100,8 +98,6 @@ def size_of(item: Item) -> int:
     return max(len(data), ELEMENT_BYTES * count_elements(msgpack.unpackb(data)))
 
 
-_CONTAINERS = (list, tuple, dict)
-
 _KINDS = {row.cls: kind for kind, row in MESSAGES.items()}
 _PUBLISHED = {kind: row for kind, row in MESSAGES.items() if row.cls in get_args(Published)}
 _DIRECTED = {kind: row for kind, row in MESSAGES.items() if row.cls in get_args(Directed)}
@@ -117,22 +113,3 @@ def packed(value: object, default: Callable[[object], object] | None = None) -> 
     # refuse it, and a question mark is better than a lost message.
     data: bytes = msgpack.packb(value, default=default, unicode_errors="replace", buf_size=4096)
     return data
-
-
-def count_elements(value: object, depth: int = 0) -> int:
-    """Return the number of elements in a plain value, including itself and all nested ones.
-
-    Raises:
-        TooLarge: A list or map has too many members, or is nested too deeply.
-    """
-    if not isinstance(value, _CONTAINERS):
-        return 1
-    if depth == DEPTH_MAX or len(value) > MEMBERS_MAX:
-        raise TooLarge("A list or map has too many items, or is nested too deeply.")
-    members = value.values() if isinstance(value, dict) else value
-    keys = len(value) if isinstance(value, dict) else 0
-    count = 1 + keys + len(members)
-    for member in members:
-        if isinstance(member, _CONTAINERS):
-            count += count_elements(member, depth + 1) - 1
-    return count

@@ -8,7 +8,9 @@ their own buckets and digest, so those branches never see a difference that they
 
 Cyme 0.1 stores an app or an instance without the parameters that it does not know, under the same
 tag. So a record with such parameters has a second entry, in the buckets that 0.1 does not compare.
-After its upgrade a branch lacks that entry, and receives the whole record.
+After its upgrade a branch lacks that entry, and receives the whole record. Cyme 0.2 does the same
+with the fields after its own, so those give a record an entry in buckets that 0.2 does not compare.
+Later versions keep all fields, and need no further buckets.
 
 Laws:
 
@@ -28,16 +30,18 @@ from hashlib import blake2b
 
 from cyme.cluster.protocol.messages import Digest, Heartbeat
 from cyme.models.member import Statement
-from cyme.models.records import Instance, has_later_parameters
+from cyme.models.records import Instance, has_extra_fields, has_later_parameters
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
+    EXTRA_BUCKETS,
     NEWER_BUCKETS,
     REASON_CHARS_MAX,
     Item,
     Key,
     StatusUpdate,
     bucket_of,
+    extra_bucket_of,
     key_of,
     release_bucket_of,
     tag_of,
@@ -106,12 +110,18 @@ class ItemTable:
         """The digest of releases and policies."""
         return _digest_of(self.release_digests())
 
+    @property
+    def extra_digest(self) -> int:
+        """The digest of the records with fields that Cyme 0.2 drops."""
+        return _digest_of(self.extra_digests())
+
     def is_known_to(self, other: Heartbeat | Digest) -> bool:
         """Return whether a message's sender has the same items, of the kinds that it knows."""
         return (
             other.digest == self.digest
             and other.newer_digest in {None, self.newer_digest}
             and other.release_digest in {None, self.release_digest}
+            and other.extra_digest in {None, self.extra_digest}
         )
 
     def digests(self) -> tuple[int, ...]:
@@ -121,7 +131,10 @@ class ItemTable:
         return tuple(self._digests[BUCKETS : BUCKETS + NEWER_BUCKETS])
 
     def release_digests(self) -> tuple[int, ...]:
-        return tuple(self._digests[BUCKETS + NEWER_BUCKETS :])
+        return tuple(self._digests[BUCKETS + NEWER_BUCKETS : -EXTRA_BUCKETS])
+
+    def extra_digests(self) -> tuple[int, ...]:
+        return tuple(self._digests[-EXTRA_BUCKETS:])
 
     def summaries(self, buckets: Iterable[int]) -> list[tuple[Key, int]]:
         return [(key, tag) for bucket in buckets for key, (_, tag) in self._buckets[bucket].items()]
@@ -129,9 +142,12 @@ class ItemTable:
 
 def _entries(key: Key, item: Item, tag: int) -> list[tuple[int, int]]:
     """Return the buckets that contain an item, each with the item's tag there."""
+    entries = [(bucket_of(key), tag)]
     if has_later_parameters(item):
-        return [(bucket_of(key), tag), (release_bucket_of(key), tag ^ 1)]
-    return [(bucket_of(key), tag)]
+        entries.append((release_bucket_of(key), tag ^ 1))
+    if has_extra_fields(item):
+        entries.append((extra_bucket_of(key), tag ^ 2))
+    return entries
 
 
 @lru_cache(maxsize=64)  # the digest is read far more often than it changes

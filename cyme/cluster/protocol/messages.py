@@ -56,6 +56,7 @@ class Heartbeat:
         wall_ms: The time of its clock, milliseconds since 1970 UTC; 0 from older branches.
         newer_digest: As in ``Digest``.
         release_digest: As in ``Digest``.
+        extra_digest: As in ``Digest``.
     """
 
     sender: Sender
@@ -65,6 +66,7 @@ class Heartbeat:
     wall_ms: int = 0
     newer_digest: int | None = None
     release_digest: int | None = None
+    extra_digest: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -151,7 +153,8 @@ class Digest:
 
     ``ages_s`` gives the seconds since each branch was last heard of. ``newer_digest`` covers the
     kinds of items that older branches do not know, and is None from such a branch.
-    ``release_digest`` does the same for releases and policies.
+    ``release_digest`` does the same for releases and policies, and ``extra_digest`` for the records
+    with fields that Cyme 0.2 drops.
     """
 
     sender: Sender
@@ -159,6 +162,7 @@ class Digest:
     ages_s: tuple[tuple[BranchId, float], ...] = ()
     newer_digest: int | None = None
     release_digest: int | None = None
+    extra_digest: int | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -166,13 +170,15 @@ class Buckets:
     """The digests of the sender's buckets; answered by ``Summaries`` of those that differ.
 
     ``newer_digests`` cover the kinds of items that older branches do not know, and are empty from
-    such a branch. ``release_digests`` do the same for releases and policies.
+    such a branch. ``release_digests`` do the same for releases and policies, and ``extra_digests``
+    for the records with fields that Cyme 0.2 drops.
     """
 
     sender: Sender
     digests: tuple[int, ...]
     newer_digests: tuple[int, ...] = ()
     release_digests: tuple[int, ...] = ()
+    extra_digests: tuple[int, ...] = ()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -168,6 +168,7 @@ class Node:
             lag_ms=int(self.lag_s * 1000),
             newer_digest=self.cluster.table.newer_digest,
             release_digest=self.cluster.table.release_digest,
+            extra_digest=self.cluster.table.extra_digest,
         )
 
     def _check_lateness(self, now: float) -> None:

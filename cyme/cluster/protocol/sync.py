@@ -105,6 +105,7 @@ class Sync:
                 ages_s=told,
                 newer_digest=table.newer_digest,
                 release_digest=table.release_digest,
+                extra_digest=table.extra_digest,
             ),
         )
 
@@ -120,6 +121,7 @@ class Sync:
                     digests=table.digests(),
                     newer_digests=table.newer_digests(),
                     release_digests=table.release_digests(),
+                    extra_digests=table.extra_digests(),
                 ),
             )
         ]
@@ -127,8 +129,10 @@ class Sync:
     def on_buckets(self, link: Link, message: Buckets) -> list[Action]:
         if len(message.digests) != BUCKETS:
             return []
-        mine = self._table.digests() + self._table.newer_digests() + self._table.release_digests()
+        table = self._table
+        mine = table.digests() + table.newer_digests() + table.release_digests()
         theirs = message.digests + message.newer_digests + message.release_digests
+        mine, theirs = mine + table.extra_digests(), theirs + message.extra_digests
         differing = [
             bucket
             for bucket, (one, other) in enumerate(zip(mine, theirs, strict=False))

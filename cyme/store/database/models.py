@@ -93,6 +93,12 @@ class RecordTable(BaseTable):
     deleted = BooleanField()
 
 
+class ExtensibleTable(RecordTable):
+    """A record that keeps the fields of later versions (``cyme.models.unknown``)."""
+
+    unknown_fields = TextField(null=True)  # a JSON list of positions and Base64 values
+
+
 _SCALAR_COLUMNS = {bool: BooleanField, int: BigIntegerField, float: DoubleField}
 
 #: The column type for each kind of parameter that is not text. Maps are stored as JSON text.
@@ -104,11 +110,12 @@ _COLUMNS: Mapping[Kind, Callable[..., Field]] = {
 #: The columns of a ``WorkerSpec``; null means that a parameter is not set.
 Specified: Any = type(
     "Specified",
-    (RecordTable,),
+    (ExtensibleTable,),
     {
         name: _COLUMNS.get(each.kind, TextField)(null=True)
         for name, each in WORKER_PARAMETERS.items()
-    },
+    }
+    | {"unknown_parameters": TextField(null=True)},
 )
 
 
@@ -135,7 +142,7 @@ class InstanceTable(Specified):  # type: ignore[misc]
         table_name = "cyme_instance"
 
 
-class QueueTable(RecordTable):
+class QueueTable(ExtensibleTable):
     app = CharField(max_length=NAME_CHARS_MAX)
     name = CharField(max_length=NAME_CHARS_MAX)
     exchange = TextField(null=True)
@@ -148,7 +155,7 @@ class QueueTable(RecordTable):
         primary_key = CompositeKey("app", "name")
 
 
-class ScheduleTable(RecordTable):
+class ScheduleTable(ExtensibleTable):
     app = CharField(max_length=NAME_CHARS_MAX)
     name = CharField(max_length=NAME_CHARS_MAX)
     task = TextField()

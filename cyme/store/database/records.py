@@ -11,8 +11,9 @@ import hashlib
 import json
 import math
 from collections.abc import Mapping, Sequence
-from dataclasses import fields
-from typing import Any
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, TypeVar, get_type_hints
 
 import msgspec
 
@@ -32,10 +33,13 @@ from cyme.models.records import (
     WorkerSpec,
     parameters_of_kind,
 )
+from cyme.models.unknown import UnknownFields, known_fields
 from cyme.urls import parts_of
 
 #: A value for each field of a model. The driver decides the types on reading, hence Any.
 Row = dict[str, Any]
+
+T = TypeVar("T")
 
 #: Lists, which are JSON in their columns.
 _LISTS: Mapping[type, str] = {
@@ -48,7 +52,7 @@ _SPEC_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
 _SPEC_LISTS = parameters_of_kind(Kind.CHOICES, Kind.NAMES) - {"queues"}
 _NOT_PLAIN = frozenset({"stamp", "spec", "broker", *_SPEC_MAPS, *_SPEC_LISTS, *_LISTS.values()})
 _PLAIN: Mapping[type, Sequence[str]] = {
-    kind: tuple(field.name for field in fields(kind) if field.name not in _NOT_PLAIN)
+    kind: tuple(name for name in known_fields(kind) if name not in _NOT_PLAIN)
     for kind in (App, Queue, Schedule, Instance, Policy, WorkerSpec)
 } | {Release: ("app", "name", "version", "created_at", "updated_at", "deleted")}
 
@@ -77,6 +81,9 @@ def row_of(record: Record) -> Row:
         row["broker"] = broker_digest(spec.broker.url) if spec.broker else None
         row |= {name: _text_of(dict, getattr(spec, name)) for name in _SPEC_MAPS}
         row |= {name: _text_of(list, getattr(spec, name)) for name in _SPEC_LISTS}
+        row["unknown_parameters"] = _unknown_text(spec.unknown)
+    if isinstance(record, App | Instance | Queue | Schedule):
+        row["unknown_fields"] = _unknown_text(record.unknown)
     if name := _LISTS.get(type(record)):
         row[name] = json.dumps(getattr(record, name))
     if isinstance(record, Release):
@@ -92,17 +99,33 @@ def record_of(kind: type[Record], row: Row, brokers: Mapping[str, Broker]) -> Re
     values["stamp"] = Stamp(row["stamp_ms"], row["stamp_counter"], row["stamp_origin"])
     if kind is Release:
         content = json.loads(row["content"]) | msgspec.to_builtins(values)
-        return msgspec.convert(content | {"deleted": bool(row["deleted"])}, Release)
+        return _upgraded(msgspec.convert(content | {"deleted": bool(row["deleted"])}, Release))
     if kind in (App, Instance):
         digest = row["broker"]
         values["spec"] = WorkerSpec(
             broker=None if digest is None else brokers[digest],
+            unknown=_unknown_of(row["unknown_parameters"]),
             **{name: _tuple_of(row[name]) for name in _SPEC_MAPS | _SPEC_LISTS},
             **{name: row[name] for name in _PLAIN[WorkerSpec]},
         )
     if name := _LISTS.get(kind):
         values[name] = tuple(json.loads(row[name] or "[]"))
-    return kind(**values)
+    if unknown := _unknown_of(row.get("unknown_fields")):
+        values["unknown"] = unknown
+    return _upgraded(kind(**values))
+
+
+def _upgraded(value: T) -> T:
+    """Return a record, or a part of one, with the fields that were unknown when it was stored."""
+    parts = ((name, getattr(value, name, None)) for name in ("spec", "before", "after"))
+    changes = {name: new for name, old in parts if old and (new := _upgraded(old)) is not old}
+    if unknown := getattr(value, "unknown", None):
+        names, hints = known_fields(type(value)), get_type_hints(type(value))
+        changes["unknown"] = tuple(pair for pair in unknown if pair[0] >= len(names)) or None
+        for name, data in ((names[at], data) for at, data in unknown if at < len(names)):
+            with suppress(msgspec.ValidationError):  # its writer had another field there
+                changes[name] = msgspec.msgpack.decode(data, type=hints[name])
+    return replace(value, **changes) if changes else value  # type: ignore[type-var]
 
 
 def broker_row(broker: Broker) -> Row:
@@ -125,6 +148,14 @@ def _text_of(container: type, members: Sequence[object] | None) -> str | None:
 def _tuple_of(text: str | None) -> Any:
     """Return the members of a JSON list, or the pairs of a JSON object."""
     return None if text is None else tuple(json.loads(text, object_pairs_hook=list))
+
+
+def _unknown_text(unknown: UnknownFields | None) -> str | None:
+    return msgspec.json.encode(unknown).decode() if unknown else None
+
+
+def _unknown_of(text: str | None) -> UnknownFields | None:
+    return msgspec.json.decode(text, type=UnknownFields) if text else None
 
 
 def _check(row: Row) -> None:

@@ -169,6 +169,7 @@ def test_what_was_heard_of_branches_lately_is_told_at_the_beginning():
             ages_s=tuple(ages[:STATEMENTS_MAX]),
             newer_digest=a.table.newer_digest,
             release_digest=a.table.release_digest,
+            extra_digest=a.table.extra_digest,
         ),
     )
 
@@ -305,3 +306,30 @@ def test_an_upgraded_branch_receives_the_parameters_that_it_had_dropped(stored, 
     assert a.table.release_digest == upgraded.table.release_digest
     a.take_in([replace(stored, stamp=replace(stored.stamp, time_ms=9))])
     assert a.table.release_digest == ItemTable().release_digest
+
+
+LATER = ((40, b"\x01"),)
+
+
+def _with_spec(record, **parameters):
+    return replace(record, spec=replace(record.spec, **parameters))
+
+
+@pytest.mark.parametrize(
+    ("stored", "completed"),
+    [
+        (_with_spec(known.instance("w"), preload=True), lambda it: _with_spec(it, unset_env=())),
+        (known.app("shop"), lambda it: _with_spec(it, unknown=LATER)),
+        (known.schedule("s"), lambda it: replace(it, unknown=LATER)),
+        (known.release(), lambda it: replace(it, after=_with_spec(it.after, unknown=LATER))),
+    ],
+)
+@pytest.mark.parametrize("begins", [0, 1])
+def test_a_copy_that_came_through_cyme_0_2_is_completed(stored, completed, begins):
+    whole = completed(stored)
+    a, b = branches = [Branch("a", [whole]), Branch("b", [stored])]
+    of_0_2 = replace(b.sync.begin("tcp://a:1").message, extra_digest=None)
+    assert a.table.is_known_to(of_0_2), "0.2 cannot repair a difference, so it sees none"
+    Network(branches).exchange(branches[begins], branches[1 - begins])
+    assert a.known() == b.known() == {key_of(whole): whole}
+    assert a.table.extra_digest == b.table.extra_digest

@@ -8,6 +8,7 @@ from hypothesis import given
 from cyme.models.sync_items import (
     ALL_BUCKETS,
     BUCKETS,
+    EXTRA_BUCKETS,
     NEWER_BUCKETS,
     Item,
     bucket_of,
@@ -97,4 +98,4 @@ def test_every_key_has_its_bucket_and_every_bucket_its_keys():
     found = [bucket_of(("schedule", "shop", f"s{number}")) for number in range(1000)]
     assert set(found) == set(range(BUCKETS, BUCKETS + NEWER_BUCKETS))
     found = [bucket_of(("release", "shop", f"{number}")) for number in range(1000)]
-    assert set(found) == set(range(BUCKETS + NEWER_BUCKETS, ALL_BUCKETS))
+    assert set(found) == set(range(BUCKETS + NEWER_BUCKETS, ALL_BUCKETS - EXTRA_BUCKETS))

@@ -93,6 +93,7 @@ def _made(kind):
 
 _MADE["Pairs"] = _MADE["tuple[tuple[str, str], ...]"]
 _MADE["tuple[str, ...]"] = _MADE["tuple[QueueName, ...]"]
+_MADE["UnknownFields"] = st.tuples(st.tuples(st.integers(100, 130), st.binary(max_size=9)))
 _MADE["WorkerSpec"] = _made(WorkerSpec)
 _MADE["Revision"] = _made(Revision)
 _MADE["ReleaseKind"], _MADE["ReleaseState"] = map(st.sampled_from, (ReleaseKind, ReleaseState))
