@@ -67,3 +67,15 @@ def mysql_url():
 
     with servers.mysql_database() as url:
         yield url
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_service_of_this_machine():
+    """Keep the command away from whatever listens on port 8000; its fallback is a closed port."""
+    import socket
+
+    with socket.socket() as closed, pytest.MonkeyPatch.context() as monkeypatch:
+        closed.bind(("127.0.0.1", 0))
+        url = f"http://127.0.0.1:{closed.getsockname()[1]}"
+        monkeypatch.setattr("cyme.cli.discovery.DEFAULT_URL", url)
+        yield

@@ -1,11 +1,13 @@
 """Chooses the branch that a command talks to, and records the reason.
 
 The order is: ``--url`` or ``CYME_URL``; the context in ``--context`` or ``CYME_CONTEXT``, or the
-current context; a branch of this user that runs on this machine. The command never guesses an
-address, because any program of any user may listen there.
+current context; a branch of this user that runs on this machine; a Cyme on port 8000 of this
+machine, such as a service of another user.
 
 A token is sent only to its own URLs: ``CYME_TOKEN`` to the chosen URLs, a context's token to the
-context's URLs, and the administrator's token in a branch's directory to that branch.
+context's URLs, and the administrator's token in a branch's directory to that branch. Any program of
+any user may listen on port 8000, so it never gets a stored token. Until it has answered as a Cyme,
+it gets only a ping.
 """
 
 from __future__ import annotations
@@ -18,10 +20,14 @@ from typing import TYPE_CHECKING
 from cyme.cli.contexts import Context, read_config
 from cyme.cli.environment import variable, whole
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
-from cyme.client.addresses import LOOPBACK, address_of, may_be_token
+from cyme.client.addresses import DEFAULT_URL, LOOPBACK, address_of, may_be_token
+from cyme.errors import CymeError
 
 if TYPE_CHECKING:
     from cyme.branch.registry import RunningBranch
+
+#: The time that a program on port 8000 has to answer as a Cyme, in seconds.
+PING_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +48,7 @@ class Chosen:
             raise CommandFailed(
                 f"There is no branch to talk to: {self.why}. Start one with 'cyme-branch'. For a "
                 "branch with its own --state-dir, give the same --state-dir or set CYME_STATE_DIR. "
-                "For any other branch, give --url (such as --url :8000) or set CYME_URL.",
+                "For any other branch, give --url (such as --url :8001) or set CYME_URL.",
                 Exit.UNREACHABLE,
             )
         return self.urls
@@ -69,6 +75,9 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     if text is None:
         nearby, why = _nearby(state_dir)
         urls = tuple(nearby)
+        if not urls and state_dir is None:  # --state-dir asks for a particular branch
+            urls = (DEFAULT_URL,) if _is_cyme(DEFAULT_URL) else ()
+            why += f", and {'a' if urls else 'no'} Cyme answers at {DEFAULT_URL}"
     elif source in {"--url", "CYME_URL"}:
         urls, why = _urls(text.split(","), source), f"{source} names it"
     else:
@@ -79,7 +88,9 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
         tokens: Mapping[str, str] = dict.fromkeys(urls, token)
         token_from = "CYME_TOKEN" if variable("CYME_TOKEN") else f"the context {name!r}"
     else:
-        tokens, token_from = _tokens_of(nearby or _on_this_machine(urls, state_dir))
+        tokens, token_from = _tokens_of(
+            nearby if text is None else _on_this_machine(urls, state_dir)
+        )
     if not all(map(may_be_token, tokens.values())):
         raise BadUsage(f"The token from {token_from} contains invalid characters.")
     ca, app = variable("CYME_CA") or kept.ca, variable("CYME_APP") or kept.app
@@ -105,6 +116,16 @@ def _nearby(state_dir: str | None) -> tuple[Mapping[str, RunningBranch], str]:
     which = f", the first of {len(running)}" if len(running) > 1 else ""
     same = {url: branch for url, branch in running.items() if branch.cluster == first.cluster}
     return same, f"the branch {first.id!r} runs on this machine{which}"
+
+
+def _is_cyme(url: str) -> bool:
+    from cyme.client.client import Client  # noqa: PLC0415 - only without a local branch
+
+    try:
+        with Client(url, timeout_s=PING_S, retries=0) as client:
+            return bool(client.calls.value("GET", "/ping/") == {"ok": "pong"})
+    except CymeError:
+        return False
 
 
 def _on_this_machine(urls: Sequence[str], state_dir: str | None) -> Mapping[str, RunningBranch]:

@@ -12,6 +12,7 @@ import pytest
 
 from cyme.branch import registry
 from cyme.branch.registry import RunningBranch, start_mark
+from cyme.cli import discovery
 from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import Exit, told
 from cyme.errors import _REMEDIES, CymeError, Remedy
@@ -39,15 +40,44 @@ def register(tmp_path, url, *, id_="b1", token=ADMIN_TOKEN, cluster="default"):
     registry.register(tmp_path / "state", running)
 
 
-def test_guesses_no_address_and_says_how_to_name_a_branch(cli, monkeypatch):
-    monkeypatch.setattr(socket.socket, "connect", lambda *given: pytest.fail(f"dialled {given}"))
-    monkeypatch.setenv("CYME_TOKEN", ADMIN_TOKEN)
+def test_says_how_to_name_a_branch_if_it_finds_none(cli):
     assert shown(cli)["urls"] == []
     ran = cli("status", code=Exit.UNREACHABLE)
     assert "no branch of this user runs with the state directory" in ran.err
     assert "give the same --state-dir" in ran.err
     assert "no branch of this user" in cli("--url", "", "status", code=Exit.UNREACHABLE).err
     assert "There is no URL in --url" in cli("--url", ",", "status", code=Exit.USAGE).err
+
+
+def test_reaches_a_service_on_the_usual_port_without_a_stored_token(cli, branch, monkeypatch):
+    with served(branch.app) as url:
+        monkeypatch.setattr(discovery, "DEFAULT_URL", url)
+        write_config(
+            Config().with_context("prod", Context(urls=(url,), token=ADMIN_TOKEN), use=False)
+        )
+        cli("create app shop")
+        assert "'local' has operator" in cli("set app shop workdir=/srv", code=None).err
+        cli("--state-dir elsewhere get apps", code=Exit.UNREACHABLE)
+        monkeypatch.setenv("CYME_TOKEN", ADMIN_TOKEN)
+        cli("set app shop workdir=/srv")
+
+
+@pytest.mark.parametrize("reply", [b"<html>", b'{"ok": true}', b""])
+def test_another_program_on_the_usual_port_gets_only_a_ping(cli, monkeypatch, reply):
+    requests = []
+
+    def other(environ, start_response):
+        requests.append((environ["PATH_INFO"], environ.get("HTTP_AUTHORIZATION")))
+        start_response(
+            "200 OK" if reply else "404 Not Found", [("Content-Length", f"{len(reply)}")]
+        )
+        return [reply]
+
+    monkeypatch.setenv("CYME_TOKEN", ADMIN_TOKEN)
+    with served(other) as url:
+        monkeypatch.setattr(discovery, "DEFAULT_URL", url)
+        assert f"no Cyme answers at {url}" in cli("create app shop", code=Exit.UNREACHABLE).err
+    assert requests == [("/ping/", None)]
 
 
 def test_says_in_one_line_that_a_branch_cannot_be_reached(cli):
