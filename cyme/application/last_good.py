@@ -32,6 +32,7 @@ _CODE = (
     "result_backend",
     "arguments",
     "extra_config",
+    "operator_urls",
 )
 
 

@@ -39,10 +39,12 @@ from cyme.models.records import (
     WorkerSpec,
     env_map,
 )
+from cyme.models.trust import unconfirmed
 from cyme.models.worker_options import read_arguments
 from cyme.models.worker_settings import read_settings
 from cyme.models.workers import Launch
 from cyme.worker_protocol.additions import DISABLED_VARIABLE
+from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE
 
 #: Cyme's own Celery application, which also has the task that requests a queued URL.
 OWN_APP = "cyme.tasks"
@@ -197,6 +199,8 @@ def source_of(told: WorkerSpec, python: str) -> ApplicationSource | None:
         env = {**env, BROKER_VARIABLE: told.broker.url, **SETS_BROKER}
     if told.result_backend is not None:
         env = {**env, BACKEND_VARIABLE: told.result_backend, **SETS_BACKEND}
+    if names := unconfirmed(told):
+        env = {**env, UNCONFIRMED_VARIABLE: " and ".join(names)}
     settings = settings_told(told.extra_config or "")
     return ApplicationSource(
         celery_app=told.celery_app,

@@ -5,7 +5,7 @@ This module also chooses the branch that sends an application's tasks and reads 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from itertools import chain
@@ -28,17 +28,22 @@ from cyme.errors import (
 )
 from cyme.greenlets.gather import for_all
 from cyme.lazy_dataclasses import dataclass
+from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
+from cyme.models.trust import CONNECTIONS
 
 #: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0
 
 #: The search for a queue waits this long for an application to load, in seconds.
 QUEUE_S = 5.0
+
+#: A change of a broker by an operator waits this long for that, in seconds.
+SERIALIZERS_S = 15.0
 
 T = TypeVar("T")
 
@@ -199,6 +204,25 @@ class Applications(UseCases):
         record = self._records.app(app)
         if record is not None and any(self._records.queue(app, name) is None for name in queues):
             self.insist_on(record, timeout_s)
+
+    def learn_serializers(
+        self, app: str, instance: str | None, changes: Collection[str], role: Role
+    ) -> None:
+        """Learn the applications whose URLs an operator changes, because they may accept pickle."""
+        record, learning = self._records.app(app), self._parts.learning
+        is_needed = role < Role.ADMIN and any(name in changes for name in CONNECTIONS)
+        if record is None or learning is None or not is_needed:
+            return
+        instances = self._records.instances_of(app)
+        users = (None, *instances) if instance is None else [self._records.instance(instance)]
+        deadline = self._deadlines.after(SERIALIZERS_S)
+        with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
+            for user in users:
+                spec = told_spec(user, record)
+                if spec.celery_app is None or self._records.said(spec) is not None:
+                    continue
+                if not self._ask_others(record, user, instances if user is None else [user]):
+                    self.load_here(spec, self._deadlines.left_s(deadline))
 
     def learn_queue(self, app: str, name: str) -> None:
         """Learn an app's application before a queue is looked up, as it may declare the queue.

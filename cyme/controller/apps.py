@@ -50,10 +50,11 @@ class Apps(UseCases):
         """
         require(caller, Role.OPERATOR, "create or change apps")
         deadline = self._deadlines.after(timeout_s)
+        self._controller.applications.learn_serializers(name, None, changes, caller.role)
         with self._writes.holding_app(name, deadline, alone=True):
             before = self._records.app(name)
             check_match("app", before, if_match)
-            proposal = self._controller.judge.app(before or self._new_app(name), changes)
+            proposal = self._controller.judge.app(before or self._new_app(name), changes, caller)
             if proposal.record == before:
                 return Written(proposal.record, created=False, changed=False)
             proposal.allow(caller)
@@ -68,7 +69,7 @@ class Apps(UseCases):
             if before is None:
                 self._writes.record("app.created", caller, "created", app=name)
             else:
-                action = f"{', '.join(changed)} changed"
+                action = f"{', '.join(changed)} changed" if changed else "URLs confirmed"
                 self._writes.record("app.changed", caller, action, app=name, changed=changed)
         return Written(after, created=before is None, changed=True)
 

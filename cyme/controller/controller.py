@@ -160,7 +160,8 @@ class Controller:
 
     def dry_run(self, caller: Caller) -> Trial:
         broker, now = self.parts.default_broker, self.parts.clock.wall()
-        return Trial(self._records, broker, self.branches.get, caller, now)
+        learn = self.applications.learn_serializers
+        return Trial(self._records, broker, self.branches.get, caller, now, learn=learn)
 
     def tell_session(self, kind: str, caller: Caller, reason: str) -> None:
         """Record the start or end of a session on the page (``session.began``, ``.ended``)."""

@@ -154,6 +154,7 @@ class Instances(UseCases):
         app = home.name
         is_new_app = self._records.app(app) is None
         self._controller.applications.insist_on_queues(app, queues_after(changes), timeout_s)
+        self._controller.applications.learn_serializers(app, name, changes, caller.role)
         with self._writes.holding("instance", app, name, deadline, creates_app=is_new_app):
             known = self._records.app(app)
             if known is None and not is_new_app:
@@ -165,7 +166,7 @@ class Instances(UseCases):
             created = before is None
             belongs_to = known if known is not None else self._not_outdated(home)
             start = self._pinned(before or self.new_instance(app, name), pinned)
-            proposal = self._controller.judge.instance(start, belongs_to, changes)
+            proposal = self._controller.judge.instance(start, belongs_to, changes, caller)
             if proposal.record == before:
                 return Written(proposal.record, created=False, changed=False)
             proposal.allow(caller)
@@ -384,4 +385,4 @@ def _action(after: Instance, changed: Sequence[str]) -> str:
     actions = [f"{', '.join(others)} changed"] if others else []
     if "pinned" in changed:
         actions.append(f"pinned to branch {after.owner!r}" if after.pinned else "pin removed")
-    return " and ".join(actions)
+    return " and ".join(actions) or "URLs confirmed"

@@ -2,16 +2,17 @@
 
 A write commits a proposal, and a trial only stacks the next proposal on it, so both refuse the same
 changes in the same words. Nothing here writes, waits, or asks another branch. The use cases check
-what depends on the moment: room on a branch, ``If-Match``, and what the application sends.
+what depends on the moment: room on a branch, ``If-Match``, and what the application sends. They
+also load the application first, where the judgement needs it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any, Generic, TypeVar, cast
 
-from cyme.application.launch import effective_spec, told_spec
+from cyme.application.launch import effective_spec, settings_told, told_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
@@ -33,9 +34,11 @@ from cyme.models.records import (
     ScheduleName,
     WorkerSpec,
 )
+from cyme.models.trust import attributed, changed_connections, unconfirmed, urls_of
 from cyme.models.worker_options import suggestion
 from cyme.scheduler.changes import changed_schedule
 from cyme.store.records import RecordStore
+from cyme.worker_protocol.pickles import has_pickle, why_refused
 
 #: Cyme keeps these fields of a schedule that otherwise follows its application.
 OWN_OF_FOLLOWED = frozenset({"is_enabled", "missed", "overlap"})
@@ -61,14 +64,15 @@ class Judge:
         self._records = records
         self._default_broker = default_broker
 
-    def app(self, before: App, changes: Mapping[str, object]) -> Proposal[App]:
+    def app(self, before: App, changes: Mapping[str, object], caller: Caller) -> Proposal[App]:
         check_name("app", before.name)
         check_changes(changes)
         if "queues" in changes:
             raise InvalidRequest.of("queues", "an app consumes from no queues; its instances do")
         if "unset_env" in changes:
             raise InvalidRequest.of("unset_env", "is for instances; leave variables out of env")
-        after = replace(before, spec=self.app_spec(before.spec, changes))
+        spec = self.app_spec(before.spec, changes)
+        after = replace(before, spec=self.connected_by(caller, before, spec, changes))
         if after != before:
             self.check_fits(after)
         return _proposal(before, after, changes)
@@ -82,6 +86,52 @@ class Judge:
         if gets_application and spec.broker == self._default_broker:
             return replace(spec, broker=None)
         return spec
+
+    def connected_by(
+        self,
+        caller: Caller,
+        app: App,
+        spec: WorkerSpec,
+        named: Collection[str] = (),
+        instance: Instance | None = None,
+    ) -> WorkerSpec:
+        """Return the new spec of an app or an instance, noting who has set its URLs.
+
+        Raises:
+            Forbidden: An operator changes a URL of an application that may accept pickle.
+        """
+        if caller.role >= Role.ADMIN:
+            return attributed(spec, named, caller.role)
+        if instance is not None:
+            before, affected = instance.spec, [(told_spec(instance, app), spec.over(app.spec))]
+        else:
+            owns = (WorkerSpec(), *(each.spec for each in self._instances_of(app.name)))
+            before, affected = app.spec, [(own.over(app.spec), own.over(spec)) for own in owns]
+        for old, new in affected:
+            names = " and ".join(changed_connections(old, new))
+            # An application has not loaded with the new URL, and only an administrator changes it.
+            accepts = bool(names) and self._accepts_pickle(old if new.celery_app else new)
+            if accepts is not False:
+                how = "accepts" if accepts else "has not loaded, and may accept"
+                action = f"change the {names} of an application that {how} pickle,"
+                require(caller, Role.ADMIN, action)
+        inherited = urls_of(app.spec) if instance is not None else {}
+        trusted = [url for name, url in inherited.items() if name not in unconfirmed(app.spec)]
+        changed = changed_connections(before, spec)
+        return attributed(spec, changed, caller.role, [self._default_broker.url, *trusted])
+
+    def _accepts_pickle(self, spec: WorkerSpec) -> bool | None:
+        """Return whether a worker unpickles messages or results; None if that is not known."""
+        settings = dict(settings_told(spec.extra_config or ""))
+        if has_pickle(settings.get(name) for name in ("accept_content", "result_accept_content")):
+            return True
+        if spec.celery_app is None:
+            return False
+        application = self._records.said(spec)
+        # An older branch reports only ``accept_content``.
+        return application and (
+            application.accepts_pickle or has_pickle(application.broker_options.accepts)
+        )
 
     def check_fits(self, app: App) -> None:
         """Check that the parameters of an app agree with each other and with its instances."""
@@ -108,11 +158,12 @@ class Judge:
         return instance
 
     def instance(
-        self, before: Instance, app: App, changes: Mapping[str, object]
+        self, before: Instance, app: App, changes: Mapping[str, object], caller: Caller
     ) -> Proposal[Instance]:
         check_name("instance", before.name)
         check_changes(changes)
         spec = instance_spec_with(before.spec, changes)
+        spec = self.connected_by(caller, app, spec, changes, before)
         queues = queues_after(changes, before.queues)
         after = replace(before, spec=spec, queues=queues)
         if after != before:
@@ -154,6 +205,8 @@ class Judge:
     def _check_together(self, instance: Instance | None, app: App) -> None:
         given, said = told_spec(instance, app), self._records.said
         check_spec(given, effective_spec(instance, app, self._default_broker, said), said(given))
+        if (names := unconfirmed(given)) and self._accepts_pickle(given):
+            raise InvalidRequest.of(names[0], why_refused(" and ".join(names)))
 
     def _has_application(self, app: App) -> bool:
         specs = (app.spec, *(each.spec for each in self._instances_of(app.name)))
@@ -200,10 +253,13 @@ class Trial(Judge):
         find_branch: Callable[[str], object],
         caller: Caller,
         now: float,
+        *,
+        learn: Callable[[str, str | None, Mapping[str, object], Role], None],
     ) -> None:
         super().__init__(records, default_broker)
         self._find_branch = find_branch
-        self._caller = caller
+        self._caller = caller if caller.role >= Role.OPERATOR else replace(caller, role=Role.ADMIN)
+        self._learn = learn
         self._now = now
         self._apps: dict[str, App] = {}
         self._queues: set[tuple[str, str]] = set()
@@ -215,7 +271,8 @@ class Trial(Judge):
         before = self._app(name)
         check_changes(changes)
         self._apps[name] = replace(before, spec=self.app_spec(before.spec, changes))
-        self._allow(self.app(before, changes))
+        self._learn(name, None, changes, self._caller.role)
+        self.app(before, changes, self._caller).allow(self._caller)
 
     def put_queue(self, app: str, name: str, changes: Mapping[str, str | None]) -> None:
         self._queues.add((app, name))
@@ -235,18 +292,15 @@ class Trial(Judge):
         )
         if changes.get("celery_app"):
             self._with_application.add(app)
-        proposal = self.instance(before, self._app(app), changes)
+        self._learn(app, name, changes, self._caller.role)
+        proposal = self.instance(before, self._app(app), changes, self._caller)
         self._instances[name] = proposal.record
         if branch is not None:
             self._find_branch(branch)
-        self._allow(proposal)
+        proposal.allow(self._caller)
 
     def delete_instance(self, name: str) -> None:
         self._instances[name] = None
-
-    def _allow(self, proposal: Proposal[R]) -> None:
-        if self._caller.role >= Role.OPERATOR:
-            proposal.allow(self._caller)
 
     def _app(self, name: str) -> App:
         spec = WorkerSpec(broker=self._default_broker)

@@ -18,6 +18,7 @@ from cyme.models.parameters import check_changes
 from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState, Revision
 from cyme.models.releases import OPEN, Places, RolloutOptions, Writer
 from cyme.models.status import InstanceState
+from cyme.models.trust import changed_connections
 from cyme.supervisor.rules.rollout import Fleet, next_step
 
 #: Each app keeps this many releases.
@@ -87,6 +88,7 @@ class Releases(UseCases):
         deadline = self._deadlines.after(timeout_s)
         check_changes(changes)  # the calling branch may know more parameters
         self._owners.merge([app])
+        self._controller.applications.learn_serializers(app.name, None, changes, caller.role)
         places = self._places(app.name, changes)
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
@@ -96,6 +98,8 @@ class Releases(UseCases):
                 self._next(app),
             )
             spec = self._controller.judge.app_spec(app.spec, changes)
+            named = changed_connections(app.spec, spec)
+            spec = self._controller.judge.connected_by(caller, app, spec, named)
             revisions = releases.deployed(running, spec, number, places)
             release = self._new(app, revisions, ReleaseKind.DEPLOY, caller.name, options)
             is_same_place = not releases.restarts_workers(running.spec, spec)
@@ -127,8 +131,12 @@ class Releases(UseCases):
         )
 
     def _check(self, app: App, release: Release, caller: Caller) -> None:
+        self._allow_urls(caller, app, release.before, release.after)
         self._controller.judge.check_fits(replace(app, spec=release.after.spec))
         _allow(caller, release.before, release.after)
+
+    def _allow_urls(self, caller: Caller, app: App, before: Revision, after: Revision) -> None:
+        self._controller.judge.connected_by(caller, replace(app, spec=before.spec), after.spec)
 
     # --- rollback -------------------------------------------------------------------------------
 
@@ -170,6 +178,9 @@ class Releases(UseCases):
     ) -> Release:
         deadline = self._deadlines.after(timeout_s)
         self._owners.merge([app])
+        if last := self.undoable(app.name):
+            names = what_changed(last.before.spec, last.after.spec)
+            self._controller.applications.learn_serializers(app.name, None, names, caller.role)
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             undone = self._undoable(app, number)
@@ -180,6 +191,7 @@ class Releases(UseCases):
                 self._check(app, release, caller)
                 return release if dry_run else self._deploy(app, release, deadline)
             _allow(caller, undone.after, undone.before)
+            self._allow_urls(caller, app, undone.after, undone.before)
             step = releases.taken_back(undone, caller.name, at_a_time or undone.at_a_time)
             return step if dry_run else self.take_step(app, undone, step, deadline)
 

@@ -3,7 +3,7 @@
 Every program that Cyme runs in an application's interpreter loads the application here, so that it
 sees what a worker sees. Celery's own parser reads the options and their environment variables.
 
-This module imports the standard library and Celery alone, and runs on Python 3.8.
+This module imports only the standard library, Celery and ``worker_protocol``. It runs on Python 3.8.
 """
 
 # ruff: noqa: PLC0415 - Celery may be missing
@@ -11,11 +11,14 @@ This module imports the standard library and Celery alone, and runs on Python 3.
 from __future__ import annotations
 
 import importlib
+import os
 import socket
 import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from typing import Any, NamedTuple
+
+from cyme.worker_protocol.pickles import UNCONFIRMED_VARIABLE, has_pickle, why_refused
 
 #: Options of ``celery`` itself, which stand before ``worker``.
 _GLOBAL_OPTIONS = ("--config=", "--loader=")
@@ -55,7 +58,13 @@ def load(name: str, arguments: Sequence[str] = ()) -> Loaded:
         app.finalize()
         for module in given.get("include") or ():
             app.loader.import_task_module(module)
+    if (unconfirmed := os.environ.get(UNCONFIRMED_VARIABLE)) and accepts_pickle(app):
+        raise PermissionError(why_refused(unconfirmed))
     return Loaded(app, given, ports)
+
+
+def accepts_pickle(app: Any) -> bool:
+    return has_pickle([*app.conf.accept_content, *(app.conf.result_accept_content or ())])
 
 
 def preload(run: Callable[[], object]) -> Any:

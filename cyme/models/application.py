@@ -112,6 +112,7 @@ class Application:
     own_strategies: tuple[str, ...] = ()  # the tasks that have a ``Strategy`` of their own
     #: The additions to a worker that its Celery cannot have, each with the reason.
     missing_additions: tuple[tuple[str, str], ...] = ()
+    accepts_pickle: bool = False  # in messages or in results
 
     @property
     def broker(self) -> Broker | None:
@@ -166,6 +167,7 @@ def application_of(told: Mapping[str, Any]) -> Application:
         autoscale=tuple(told.get("autoscale") or ()),
         own_strategies=tuple(told.get("own_strategies", ())),
         missing_additions=tuple(sorted(told.get("missing_additions", {}).items())),
+        accepts_pickle=told.get("accepts_pickle", False),
         has_own_tasks=told["has_own_tasks"],
         files=tuple((path, int(at)) for path, at in told["files"]),
     )

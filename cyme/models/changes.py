@@ -19,7 +19,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
-from cyme.models.unknown import known_fields
+from cyme.models.worker_spec import WORKER_PARAMETERS
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
 #: The values that a tombstone has for the fields that may contain secrets.
@@ -36,8 +36,8 @@ _EMPTIED: Mapping[str, object] = {
 
 
 def spec_with(spec: WorkerSpec, changes: Mapping[str, object]) -> WorkerSpec:
-    """Return a spec with validated changes applied. Names that are not its fields are ignored."""
-    known = known_fields(WorkerSpec)
+    """Return a spec with validated changes applied. Other names are ignored."""
+    known = WORKER_PARAMETERS
     normal = {name: _normal(name, value) for name, value in changes.items() if name in known}
     return replace(spec, **normal)  # type: ignore[arg-type]  # checked by cyme.models.parameters
 
@@ -69,9 +69,10 @@ def _normal(name: str, value: object) -> object:
 
 
 def what_changed(before: WorkerSpec, after: WorkerSpec) -> list[str]:
-    """Return the names of the known fields in which two specs differ, sorted."""
-    names = known_fields(WorkerSpec)
-    return sorted(name for name in names if getattr(before, name) != getattr(after, name))
+    """Return the names of the parameters in which two specs differ, sorted."""
+    return sorted(
+        name for name in WORKER_PARAMETERS if getattr(before, name) != getattr(after, name)
+    )
 
 
 def next_version(record: R, stamp: Stamp, now: float, **changes: object) -> R:

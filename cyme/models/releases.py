@@ -53,6 +53,7 @@ from cyme.models.records import (
     Stamp,
     WorkerSpec,
 )
+from cyme.models.trust import with_notes_of
 from cyme.models.unknown import with_same_change
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
@@ -171,12 +172,20 @@ def _taking(spec: WorkerSpec, source: WorkerSpec, names: Iterable[str]) -> Worke
     """Return a spec with some settings taken from another."""
     if spec is source:
         return spec
-    taken = replace(spec, **_values(source, names))
+    taken = with_notes_of(replace(spec, **_values(source, names)), spec, source)
     return source if taken == source else taken
 
 
 def _values(spec: WorkerSpec, names: Iterable[str]) -> dict[str, Any]:
     return {name: getattr(spec, name) for name in names}
+
+
+def _changed_alike(
+    spec: WorkerSpec, old: WorkerSpec, new: WorkerSpec, names: Iterable[str]
+) -> WorkerSpec:
+    """Return a spec with some settings of ``new``, and with its changes of unknown ones."""
+    unknown = with_same_change(spec.unknown, old.unknown, new.unknown)
+    return with_notes_of(replace(spec, **_values(new, names), unknown=unknown), spec, new)
 
 
 def affects(release: Release, own: WorkerSpec) -> bool:
@@ -247,7 +256,7 @@ def current(app: App, latest: Release | None) -> Revision:
 
 def changed(running: Revision, app: App) -> tuple[Revision, Revision]:
     """Return the revisions of a release for an app that was changed already."""
-    before = replace(app.spec, **_values(running.spec, (*STARTED_WITH, *LIMITS)))
+    before = _taking(app.spec, running.spec, (*STARTED_WITH, *LIMITS))
     return replace(running, spec=before), replace(running, spec=app.spec)
 
 
@@ -275,9 +284,7 @@ def rolled_back(running: Revision, undone: Release, number: int) -> tuple[Revisi
             "of the earlier code. Restore the files and deploy again."
         )
     names = what_changed(undone.before.spec, undone.after.spec)
-    old, new = undone.after.spec, undone.before.spec
-    unknown = with_same_change(running.spec.unknown, old.unknown, new.unknown)
-    spec = replace(running.spec, **_values(new, names), unknown=unknown)
+    spec = _changed_alike(running.spec, undone.after.spec, undone.before.spec, names)
     earlier = {new: old for old, new in moved_links(undone)}
     # A link may have moved on since, to code that was rejected. That code stays avoided.
     links = earlier | {new: earlier.get(old, old) for new, old in running.links}
@@ -323,7 +330,7 @@ def starting(app: App, latest: Release | None, release: Release, writer: Writer)
         records.append(next_version(_replaced(latest, release), writer.stamp, writer.now))
     names = (*STARTED_WITH, *LIMITS)
     if not release.is_declared and _values(app.spec, names) != _values(release.before.spec, names):
-        app = _with_spec(app, replace(app.spec, **_values(release.before.spec, names)), writer)
+        app = _with_spec(app, _taking(app.spec, release.before.spec, names), writer)
         records.append(app)
     return [*records, replace(release, app_stamp=app.stamp)]
 
@@ -361,8 +368,7 @@ def stepping(app: App, release: Release, step: Release, writer: Writer) -> list[
         names = [
             name for name in what_changed(old, new) if getattr(app.spec, name) == getattr(old, name)
         ]
-        unknown = with_same_change(app.spec.unknown, old.unknown, new.unknown)
-        spec = replace(app.spec, **_values(new, names), unknown=unknown)
+        spec = _changed_alike(app.spec, old, new, names)
         if spec != app.spec:
             app = _with_spec(app, spec, writer)
             records.append(app)

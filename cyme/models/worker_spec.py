@@ -7,7 +7,7 @@ The order of the fields is their order on the wire, so a new one goes last.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import field, replace
 
 from cyme.lazy_dataclasses import dataclass
 from cyme.masking import secrets_of
@@ -268,6 +268,8 @@ class WorkerSpec:
             role=Role.ADMIN,
         ),
     )
+    #: The URLs of ``broker`` and ``result_backend`` that an operator has set (``models.trust``).
+    operator_urls: tuple[str, ...] | None = field(default=None, repr=False)
     unknown: UnknownFields | None = unknown_fields()
 
     @property
@@ -293,6 +295,8 @@ class WorkerSpec:
         if given.pop("unset_env", None) is not None and defaults.env:
             variables = merged_env(env_map(defaults), env_map(self), self.unset_variables)
             given["env"] = tuple(sorted(variables.items()))
+        if self.operator_urls and defaults.operator_urls:
+            given["operator_urls"] = (*defaults.operator_urls, *self.operator_urls)
         return replace(defaults, **given) if given else defaults
 
 

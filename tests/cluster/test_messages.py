@@ -97,7 +97,7 @@ ORDER = {
     "WorkerSpec": (
         "broker result_backend pool min_concurrency max_concurrency arguments extra_config "
         "is_enabled celery_app workdir python env labels stop_timeout show_arguments restart_order"
-        " max_memory preload disabled_additions unset_env"
+        " max_memory preload disabled_additions unset_env operator_urls"
     ),
     "Stamp": "time_ms counter origin",
 }
@@ -237,7 +237,7 @@ def test_an_older_branch_leaves_out_what_was_appended():
     app = records.app()
     appended = {"stop_timeout": 30.0, "show_arguments": True, "restart_order": "stop-first"}
     appended |= {"max_memory": 2**33, "preload": True, "disabled_additions": ("limits",)}
-    appended |= {"unset_env": ("DEBUG",)}
+    appended |= {"unset_env": ("DEBUG",), "operator_urls": ("redis://r",)}
     spec = dataclasses.replace(app.spec, **appended)
     sent = items(dataclasses.replace(app, spec=spec, paused_queues=("orders",)))
     known = body(sent)[1][0][1][1][: -len(appended)]
@@ -290,7 +290,7 @@ def test_an_unknown_field_that_could_not_be_sent_on_is_refused(value):
         (BEAT, (), 4),
         (items(STATUS_UPDATE), (1, 0, 1), 1),
         (items(STATEMENT), (1, 0, 1, 5), 0),
-        (items(records.app()), SPEC_PATH, 7),
+        (items(records.app()), SPEC_PATH, 8),
     ],
 )
 def test_no_field_may_be_missing_but_those_that_older_branches_leave_out(message, path, appended):

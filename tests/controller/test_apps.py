@@ -29,7 +29,8 @@ def test_an_app_keeps_the_broker_that_it_was_created_with_and_what_is_not_given(
     assert _put(house, pool="gevent") == Written(first.record, created=False, changed=False)
     assert house.writes == 1
     second = _put(house, max_concurrency=None, broker=Broker("amqp://h")).record
-    assert second.spec == WorkerSpec(pool="gevent", broker=Broker("amqp://h"))
+    noted = ("amqp://h",)
+    assert second.spec == WorkerSpec(pool="gevent", broker=Broker("amqp://h"), operator_urls=noted)
     assert (second.version, second.updated_at) == (2, second.created_at + 60.0)
     assert second.stamp > first.record.stamp
     assert _put(house, broker=None).record.spec.broker == BROKER

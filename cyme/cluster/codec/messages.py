@@ -95,6 +95,7 @@ from cyme.models.sync_items import (
     Item,
     StatusUpdate,
 )
+from cyme.models.unknown import known_fields
 from cyme.models.worker_spec import WORKER_PARAMETERS
 
 #: The maximum length of a message for people, a label's key or value, a URL or a path.
@@ -179,7 +180,8 @@ _KINDS = {
 }
 SPEC = _SpecRow(
     WorkerSpec,
-    appended=len(WORKER_PARAMETERS) - _FIRST_SPEC_FIELDS,
+    appended=len(known_fields(WorkerSpec)) - _FIRST_SPEC_FIELDS,
+    operator_urls=listed(_field, PAIRS_MAX) | None,
     **{
         name: _KINDS[each.kind] | None
         for name, each in WORKER_PARAMETERS.items()

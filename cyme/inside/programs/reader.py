@@ -14,7 +14,7 @@ import sys
 import traceback
 from typing import Any
 
-from cyme.inside.loading import Loaded, load
+from cyme.inside.loading import Loaded, accepts_pickle, load
 from cyme.inside.programs.lifecycle import lifecycle_hooks
 from cyme.inside.programs.loaded_files import LoadedFiles
 from cyme.inside.programs.zone_names import name_of_zone
@@ -242,6 +242,7 @@ def what_it_says(loaded: Loaded) -> dict[str, Any]:
         "left_out": left_out,
         "serializer": conf.task_serializer,
         "accepts": sorted(str(each) for each in conf.accept_content),
+        "accepts_pickle": accepts_pickle(app),
         "control_exchange": conf.control_exchange,
         "event_exchange": conf.event_exchange,
         "pool": pool_of(app),

@@ -197,13 +197,15 @@ MIGRATIONS: Sequence[Migration] = (
         AddColumn("cyme_app", "preload", "BOOLEAN"),
         AddColumn("cyme_instance", "preload", "BOOLEAN"),
     ),
-    # The additions to Celery that a worker leaves out, the variables of its app that it lacks, and
-    # the fields of later versions.
+    # The additions to Celery that a worker leaves out, the variables of its app that it lacks, the
+    # URLs that an operator has set, and the fields of later versions.
     (
         AddColumn("cyme_app", "disabled_additions", "{text}"),
         AddColumn("cyme_instance", "disabled_additions", "{text}"),
         AddColumn("cyme_app", "unset_env", "{text}"),
         AddColumn("cyme_instance", "unset_env", "{text}"),
+        AddColumn("cyme_app", "operator_urls", "{text}"),
+        AddColumn("cyme_instance", "operator_urls", "{text}"),
         AddColumn("cyme_app", "unknown_parameters", "{text}"),
         AddColumn("cyme_instance", "unknown_parameters", "{text}"),
         AddColumn("cyme_app", "unknown_fields", "{text}"),

@@ -115,7 +115,7 @@ Specified: Any = type(
         name: _COLUMNS.get(each.kind, TextField)(null=True)
         for name, each in WORKER_PARAMETERS.items()
     }
-    | {"unknown_parameters": TextField(null=True)},
+    | {"operator_urls": TextField(null=True), "unknown_parameters": TextField(null=True)},
 )
 
 

@@ -49,7 +49,7 @@ _LISTS: Mapping[type, str] = {
 }
 #: The parameters of workers that are JSON objects in their columns, and those that are JSON lists.
 _SPEC_MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)
-_SPEC_LISTS = parameters_of_kind(Kind.CHOICES, Kind.NAMES) - {"queues"}
+_SPEC_LISTS = parameters_of_kind(Kind.CHOICES, Kind.NAMES) - {"queues"} | {"operator_urls"}
 _NOT_PLAIN = frozenset({"stamp", "spec", "broker", *_SPEC_MAPS, *_SPEC_LISTS, *_LISTS.values()})
 _PLAIN: Mapping[type, Sequence[str]] = {
     kind: tuple(name for name in known_fields(kind) if name not in _NOT_PLAIN)
