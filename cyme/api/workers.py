@@ -139,14 +139,14 @@ def instance_reply(
     instance: Instance, spec: WorkerSpec, fresh: FreshStatus, mark: Mark, clearance: Clearance
 ) -> InstanceReply:
     """Return the reply for an instance; ``spec`` is its effective spec."""
-    status, unset = fresh.status, instance.spec.unset_variables
+    status = fresh.status
     return reply(
         InstanceReply,
         instance,
         branch=instance.owner,
-        own=[*_named_in(instance.spec), *(["unset_env"] if unset else [])],
+        own=[*_named_in(instance.spec), *(["unset_env"] if instance.spec.unset_env else [])],
         own_env=_env_shown(instance.spec, clearance),
-        unset_env=unset or None,
+        unset_env=instance.spec.unset_variables or None,
         scaling=None if mark.is_blank else mark,
         state=status.state,
         reason=status.reason,

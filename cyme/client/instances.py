@@ -122,7 +122,7 @@ class Instance(RunsWorkers):
     def log(self, lines: int = 100, *, since: float | datetime | str | None = None) -> str:
         """Return the end of its worker's log, up to 10,000 lines.
 
-        ``since`` is a mapping, moment, or a number of seconds ago.
+        ``since`` is a moment, or a number of seconds ago.
         """
         query = {"lines": lines, "since": since}
         return self._calls.ask("GET", self._verb("log"), query=query).body.decode(errors="replace")

@@ -3,7 +3,7 @@
 Every program that Cyme runs in an application's interpreter loads the application here, so that it
 sees what a worker sees. Celery's own parser reads the options and their environment variables.
 
-This module imports only the standard library, Celery and ``worker_protocol``. It runs on Python 3.8.
+It imports only the standard library, Celery and ``worker_protocol``, and runs on Python 3.8.
 """
 
 # ruff: noqa: PLC0415 - Celery may be missing

@@ -9,13 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.cluster.codec import messages as rows
+from cyme.cluster.codec.rows import DEPTH_MAX, MEMBERS_MAX, count_elements
 from cyme.cluster.codec.wire import (
-    DEPTH_MAX,
     FRAMES_MAX,
-    MEMBERS_MAX,
     MESSAGE_BYTES_MAX,
     cluster_tag,
-    count_elements,
     pack,
     size_of,
     unpack,

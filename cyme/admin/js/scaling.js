@@ -79,6 +79,7 @@ export async function copyInstance(context, row, until = "") {
   const others = withoutBeat(options);
   if (others !== options) settings.arguments = others || (withoutBeat(ofApp) === ofApp ? null : NO_OPTIONS);
   if (model.queues.length) settings.queues = model.queues;
+  if (model.unset_env) settings.unset_env = model.unset_env;
   if (until) settings.until = until;
   return create(context, model.app, settings);
 }

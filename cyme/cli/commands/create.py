@@ -13,10 +13,10 @@ from cyme.cli.options import NOWAIT, OUTPUT, QUEUE, WAIT_TIMEOUT, command, kept,
 from cyme.cli.parameters import parameters_in, split_words
 from cyme.cli.printing import print_written
 from cyme.cli.session import Session, present
+from cyme.client.errors import NotFound
 
 if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
-from cyme.client.errors import NotFound
 
 _CREATED = (kinds.APPS, kinds.INSTANCES, kinds.QUEUES, kinds.SCHEDULES, kinds.CONSUMERS)
 

@@ -263,9 +263,9 @@ def _own(model: Row | None) -> dict[str, Any]:
         return {}
     members = {name: model.get(f"own_{name}", model[name]) for name in model["own"]}
     members.pop("is_enabled", None)  # a new instance should run
-    if model.get("queues"):
-        members["queues"] = list(model["queues"])
-    return members
+    return members | {
+        name: list(model[name]) for name in ("queues", "unset_env") if model.get(name)
+    }
 
 
 @command(

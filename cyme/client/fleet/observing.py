@@ -118,6 +118,8 @@ def instance_parameters(info: Info) -> Parameters:
     found = {name: value for name in info["own"] if (value := _of(info, name)) is not None}
     if info.get("own_env") is not None:  # an older branch has it in ``env``
         found["env"] = plain(info["own_env"])
+    if info.get("unset_env"):  # ``own`` lacks it for an instance that Cyme 0.2 stored
+        found["unset_env"] = list(info["unset_env"])
     if (info.get("scaling") or {}).get("stopped_until"):
         found.pop("is_enabled", None)  # the stop ends by itself
     if info.get("queues"):

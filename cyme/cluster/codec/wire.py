@@ -22,11 +22,7 @@ from typing import get_args
 import msgpack
 
 from cyme.cluster.codec.messages import MESSAGES, SENDER_ALONE, plain
-from cyme.cluster.codec.rows import DEPTH_MAX as DEPTH_MAX  # noqa: PLC0414
-from cyme.cluster.codec.rows import ELEMENTS_MAX as ELEMENTS_MAX  # noqa: PLC0414
-from cyme.cluster.codec.rows import MEMBERS_MAX as MEMBERS_MAX  # noqa: PLC0414
-from cyme.cluster.codec.rows import count_elements as count_elements  # noqa: PLC0414
-from cyme.cluster.codec.rows import decoded
+from cyme.cluster.codec.rows import count_elements, decoded
 from cyme.cluster.protocol.messages import Directed, Message, Published
 from cyme.errors import ProtocolError, TooLarge
 from cyme.models.sync_items import Item
@@ -42,7 +38,7 @@ MAGIC = b"CY1"
 TAG_BYTES = 8
 
 #: An element counts as at least this many bytes, so that a message that is filled by the sizes of
-#: its items also stays within ``ELEMENTS_MAX``.
+#: its items also stays within ``rows.ELEMENTS_MAX``.
 ELEMENT_BYTES = 4
 
 
