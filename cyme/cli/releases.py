@@ -19,7 +19,18 @@ if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
 #: The parameters that ``--rolling`` is for.
-ROLLED = frozenset({"celery_app", "workdir", "python", "env", "pool", "arguments", "extra_config"})
+ROLLED = frozenset(
+    {
+        "celery_app",
+        "workdir",
+        "python",
+        "env",
+        "pool",
+        "arguments",
+        "extra_config",
+        "disabled_additions",
+    }
+)
 
 #: With ``--rolling`` the first worker is watched this long, in seconds.
 ROLLING_WATCH_S = 5.0

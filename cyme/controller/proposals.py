@@ -128,10 +128,10 @@ class Judge:
         if spec.celery_app is None:
             return False
         application = self._records.said(spec)
+        if application is None:
+            return None
         # An older branch reports only ``accept_content``.
-        return application and (
-            application.accepts_pickle or has_pickle(application.broker_options.accepts)
-        )
+        return application.accepts_pickle or has_pickle(application.broker_options.accepts)
 
     def check_fits(self, app: App) -> None:
         """Check that the parameters of an app agree with each other and with its instances."""

@@ -137,7 +137,7 @@ def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Va
             name: value for name, value in worker.parameters.items() if shared.get(name) != value
         }
         if "env" in own:
-            own |= unset_for(shared.get("env", {}), own["env"])
+            own |= unset_for(shared.get("env") or {}, own["env"])
         count = worker.service.replicas
         base = instance_name(worker.name, app)
         for number in range(1, count + 1):

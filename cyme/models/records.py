@@ -370,10 +370,11 @@ def has_later_parameters(record: object) -> bool:
 
 def has_extra_fields(value: object) -> bool:
     """Return whether a record sets a field, known here or not, that Cyme 0.2 drops."""
-    count = _FIELDS_OF_0_2.get(type(value))
+    kind: type = type(value)
+    count = _FIELDS_OF_0_2.get(kind)
     if count is None:
         return False
-    extra = (*known_fields(type(value))[count:], "unknown")
+    extra = (*known_fields(kind)[count:], "unknown")
     parts = (getattr(value, name, None) for name in ("spec", "before", "after"))
     return any(getattr(value, name) is not None for name in extra) or any(
         map(has_extra_fields, parts)

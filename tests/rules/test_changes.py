@@ -52,3 +52,8 @@ def test_what_is_deleted_is_newer_than_what_was_and_keeps_no_secret(before):
     assert (after.deleted, after.version, after.updated_at) == (True, before.version + 1, 5.0)
     assert merged(before, after) is after
     assert getattr(after, "spec", WorkerSpec()) == WorkerSpec()
+
+
+def test_additions_are_stored_sorted_and_by_their_usual_names():
+    spec = spec_with(WorkerSpec(), {"disabled_additions": ["Limits", "event_batches", "limits"]})
+    assert spec.disabled_additions == ("event-batches", "limits")

@@ -272,3 +272,11 @@ def test_a_release_of_a_later_version_declares_and_undoes_only_its_own_unknown_p
     assert app.spec.unknown == ((30, b"b"), (31, b"y"), (32, b"n"))
     _, back = releases.rolled_back(releases.current(app, done), done, 44)
     assert back.spec == changed_since.spec
+
+
+def test_a_new_variable_of_an_app_affects_the_instances_that_get_it():
+    release = deploy(replace(OLD, env=NEW.env))
+    own = WorkerSpec(env=(("GPU", "1"),), unset_env=())
+    assert releases.affects(release, own)
+    assert not releases.affects(release, replace(own, unset_env=("MODE",)))
+    assert not releases.affects(release, replace(own, unset_env=None))

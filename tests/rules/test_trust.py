@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.application.launch import source_of
 from cyme.models import releases
 from cyme.models.access import Role
 from cyme.models.records import Broker, ReleaseState, WorkerSpec
@@ -34,6 +35,11 @@ def test_an_instance_has_the_notes_of_the_urls_that_it_uses():
     own = attributed(WorkerSpec(result_backend="redis://r/1"), ["result_backend"], Role.OPERATOR)
     assert unconfirmed(own.over(NOTED)) == ["broker", "result_backend"]
     assert unconfirmed(WorkerSpec(broker=Broker("redis://ours/0")).over(NOTED)) == []
+
+
+def test_the_application_learns_which_urls_are_not_confirmed():
+    source = source_of(replace(NOTED, celery_app="shop"), "python")
+    assert dict(source.env)["CYME_UNCONFIRMED"] == "broker"
 
 
 def test_a_note_stays_with_its_url_through_a_deploy_and_a_rollback():

@@ -108,8 +108,8 @@ class ItemExchange:
             return
         table = self._cluster.table
         theirs = heartbeat.digest, heartbeat.newer_digest, heartbeat.release_digest
-        digests = *theirs, table.digest, table.newer_digest, table.release_digest
-        digests += heartbeat.extra_digest, table.extra_digest
+        mine = table.digest, table.newer_digest, table.release_digest
+        digests = *theirs, heartbeat.extra_digest, *mine, table.extra_digest
         if digests != member.digests:
             member.digests, member.compared = digests, False
         elif not (member.compared or table.is_known_to(heartbeat)):

@@ -120,7 +120,8 @@ def _upgraded(value: T) -> T:
     parts = ((name, getattr(value, name, None)) for name in ("spec", "before", "after"))
     changes = {name: new for name, old in parts if old and (new := _upgraded(old)) is not old}
     if unknown := getattr(value, "unknown", None):
-        names, hints = known_fields(type(value)), get_type_hints(type(value))
+        kind: type = type(value)
+        names, hints = known_fields(kind), get_type_hints(kind)
         changes["unknown"] = tuple(pair for pair in unknown if pair[0] >= len(names)) or None
         for name, data in ((names[at], data) for at, data in unknown if at < len(names)):
             with suppress(msgspec.ValidationError):  # its writer had another field there
