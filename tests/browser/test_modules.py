@@ -33,12 +33,13 @@ def test_texts_of_a_form_become_values_or_faults(page):
     values = [
         ("max_concurrency", " 12 ", None, 12),
         ("pool", "", None, None),
-        ("queues", "b, a b", None, ["a", "b"]),
+        ("queues", "b, a b", None, ["b", "a"]),
+        ("disabled_additions", "limits cancel", None, ["cancel", "limits"]),
         ("is_enabled", "false", None, False),
         ("labels", "zone=a, disk=ssd", None, {"zone": "a", "disk": "ssd"}),
         ("env", "A=1\nB=x=y\n\nC=", None, {"A": "1", "B": "x=y", "C": ""}),
         ("env", 'KEY="one\\ntwo "\nQ="\\"q\\""', None, {"KEY": "one\ntwo ", "Q": '"q"'}),
-        ("queues", "mail:high, a/b", None, ["a/b", "mail:high"]),
+        ("queues", "mail:high, a/b", None, ["mail:high", "a/b"]),
         ("broker", "amqp://u:p@h//", None, "amqp://u:p@h//"),
         (
             "broker", "redis://:********@i:1/0", known,
@@ -53,6 +54,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
         ("stop_timeout", "5 minutes", None),
         ("labels", "zone", None),
         ("env", "no variable", None),
+        ("disabled_additions", "limit", None),
         ("env", 'KEY="one', None),
         ("workdir", "here", None),
         ("workdir", "/a/../b", None),
@@ -132,6 +134,21 @@ def test_differences_tell_what_happens_and_hide_secrets(page):
     assert "secret" not in found["from"] + found["to"]
     assert found["from"].splitlines() == ["GONE=(hidden)", "KEY=(hidden)"]
     assert found["to"].splitlines() == ["KEY=(another value)", "NEW=(hidden)"]
+
+
+def test_the_form_of_an_instance_edits_only_its_own_variables(page):
+    row = {**PLAIN, "own": ["env"], "env": {"MODEL": "x", "GPU": "1"}, "own_env": {"GPU": "1"}}
+    old = {**row, "name": "old", "env": {"GPU": "1"}, "unset_env": ["*"]}
+    form = """(() => {
+        const form = new m.WorkerForm({ noun: "instance", before: given, role: "admin" });
+        const texts = [form.fields.env.input.value, form.fields.unset_env.input.value];
+        form.fields.unset_env.input.value = "";
+        return [...texts, form.read().values]; })()"""
+    assert ask(page, "worker-form", form, row) == ["GPU=1", "", {}]
+    assert ask(page, "worker-form", form, old) == ["GPU=1", "*", {"unset_env": []}]
+    fate = """m.consequences(
+        m.differences("app", { env: null }, { env: { A: "1" } }), given, { ofApp: true })"""
+    assert ask(page, "worker-diff", fate, [row, old])["restarting"] == ["w"]
 
 
 def test_a_change_of_an_app_passes_over_what_instances_say_themselves(page):

@@ -129,7 +129,7 @@ def test_an_instance_has_queues_that_its_application_declares(client, branch):
     odd = replace(mails, name="mails/eu:1 %2F")
     branch.records.said = lambda _: Application(queues=(odd,))
     worker.consumers.add(app.queues[odd.name])
-    assert [each.name for each in worker.queues] == [odd.name, "q"], "nobody declares mails now"
+    assert [each.name for each in worker.queues] == ["q", odd.name], "nobody declares mails now"
     assert app.instances.add("w1", queues=odd.name).queue_names == (odd.name,)
     worker.consumers.delete(odd.name, nowait=True)
     eventually(lambda: odd.name not in worker.consumers)
