@@ -18,7 +18,7 @@ from cyme.models.limits import Limit, LimitUsage
 from cyme.models.records import Broker
 
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
-from cyme.worker_protocol.limits import amqp, definitions, redis  # noqa: F401
+from cyme.worker_protocol.limits import amqp_lines, definitions, redis_lines  # noqa: F401
 from cyme.worker_protocol.limits.session import BROKER_KINDS, Session, session_on
 
 #: The broker is asked for at most this many lines whether their tasks could start.

@@ -126,8 +126,9 @@ ALL = (
         limiter.install,
         (
             *(_ON_MESSAGE, _ON_EVENT, _QUEUE_OF_MESSAGE, _RAW_MESSAGE, _JOBS),
-            {_REQUEST: "_on_ack _on_reject", "amqp.channel": "_basic_publish"},
-            {"kombu.connection": "_default_channel", _REDIS: "_pool"},
+            {_REQUEST: "_on_reject", "amqp.channel": "_basic_publish"},
+            {"kombu.connection": "_default_channel", _REDIS: "_pool _q_for_pri"},
+            {"kombu.transport.virtual.base": "_deliver _get_message_priority"},
         ),
     ),
 )

@@ -4,24 +4,61 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+from kombu.transport.virtual import Transport
+
+if TYPE_CHECKING:
+    from cyme.inside.worker.hooks import Hooks
+
+
+class _Delivered(dict):  # type: ignore[type-arg]
+    """A raw message of Redis, with the queue from which it came."""
+
+    queue = ""
+
+
+def note_queues(hooks: Hooks) -> None:
+    """Keep the queue of each message from Redis, which has no consumer tags. Kombu drops it."""
+
+    def deliver(original: Any, transport: Any, raw: Any, queue: str) -> Any:
+        if isinstance(raw, dict):
+            raw = _Delivered(raw)
+            raw.queue = queue
+        return original(transport, raw, queue)
+
+    hooks.wrap(Transport, "_deliver", deliver)
 
 
 def queue_of(consumer: Any, message: Any) -> str:
     """Return the name of the queue that delivered a message; empty if it cannot be found."""
-    delivery = message.delivery_info or {}
+    name = getattr(message, "cyme_queue", "") or getattr(
+        getattr(message, "_raw", None), "queue", ""
+    )
+    message.cyme_queue = name or _by_consumer_tag(consumer, message) or _by_route(consumer, message)
+    return str(message.cyme_queue)
+
+
+def _by_consumer_tag(consumer: Any, message: Any) -> str:
+    tag = (message.delivery_info or {}).get("consumer_tag")
     tags = getattr(consumer.task_consumer, "_active_tags", None) or {}
-    for name, tag in tags.items():
-        if tag == delivery.get("consumer_tag"):
-            return str(name)
-    # Redis has no consumer tags.
+    return next((name for name, its in tags.items() if its == tag), "")
+
+
+def _by_route(consumer: Any, message: Any) -> str:
+    """Return the one queue of this worker to which a message's exchange and key lead."""
+    delivery = message.delivery_info or {}
     exchange, key = delivery.get("exchange"), delivery.get("routing_key") or ""
     if not exchange:
         return str(key)
-    queues = consumer.app.amqp.queues.consume_from.values()
-    bound = [queue for queue in queues if queue.exchange and queue.exchange.name == exchange]
-    matching = [queue for queue in bound if _routes(queue.routing_key or "", key)]
-    return next((str(queue.name) for queue in (*matching, *bound)), "")
+    names = {
+        queue.name
+        for queue in consumer.app.amqp.queues.consume_from.values()
+        for binding in (queue, *queue.bindings)
+        if binding.exchange and binding.exchange.name == exchange
+        if binding.exchange.type == "fanout" or _routes(binding.routing_key or "", key)
+    }
+    return str(names.pop()) if len(names) == 1 else ""
 
 
 def _routes(pattern: str, key: str) -> bool:

@@ -152,6 +152,10 @@ class FullPrefetch:
             self.qos.increment_eventually(change)
         else:
             self.qos.decrement_eventually(-change)
+        self.apply_prefetch()
+
+    def apply_prefetch(self) -> None:
+        """Make a changed count reach the consumers that exist."""
         if self._is_count_per_consumer():
             self.call_soon(self._renew_consumers)  # type: ignore[attr-defined]
 

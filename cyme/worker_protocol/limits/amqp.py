@@ -1,4 +1,4 @@
-"""A session on RabbitMQ, which needs no plugin and no other server.
+"""The permits and the lines of a session on RabbitMQ, which need no plugin and no other server.
 
 * A *counter* is an empty queue, and its value the number of its consumers. RabbitMQ removes the
   consumers of a connection that ends. No message is held, so ``consumer_timeout`` does not apply.
@@ -10,18 +10,23 @@ A session counts as a *user* of each line that it adds to or takes from. It send
 adds. A line and its ticket are deleted only while the line is empty and has no user. The deleting
 session joins the counter ``closing`` and then reads the users; a new user joins the users and then
 reads ``closing``. So at least one of the two sees the other, and withdraws.
+
+A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
+others. So this module uses only names that those have. ``amqp_lines`` has the rest of a session.
 """
 
 from __future__ import annotations
 
 import socket
 import time
-from collections.abc import Container, Iterator, Mapping
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
-from amqp import Message, spec
+from amqp import Message
+from amqp.exceptions import ChannelError
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
 from cyme.worker_protocol.limits.session import ANSWER_S, NotParked
@@ -49,39 +54,55 @@ class _Use:
 
 
 class AmqpSession:
-    """The ``Session`` port."""
+    """A permit maps the names of its counters to the tags of their consumers."""
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
         connection.connection.sock.settimeout(ANSWER_S)
         # RabbitMQ closes a channel for a fault with a message. The permits must outlast that.
         self._counters = connection.channel()
-        self._messages = connection.channel()
+        self._declared_at: dict[str, float] = {}
+        self._unused_since: dict[Line, float] = {}
+        #: The lines of each limit that had a ticket at the last reading, also the empty ones.
+        self._listed: dict[str, set[Line]] = {}
+        self._returned: set[tuple[str, str]] = set()
+        self._refused: set[int] = set()
+        self._open_messages()
+
+    def _open_messages(self) -> None:
+        self._messages = self._connection.channel()
+        self._messages.auto_decode = False
         self._messages.confirm_select()
         self._messages.events["basic_return"].add(self._on_return)
-        self._is_returned = False
-        self._declared_at: dict[str, float] = {}
+        self._messages.events["basic_ack"].add(self._on_confirm)
+        self._messages.events["basic_nack"].add(partial(self._on_confirm, is_refused=True))
+        self._published = 0
+        self._unconfirmed: set[int] = set()
         self._uses: dict[Line, _Use] = {}
         self._taken: dict[int, Line] = {}
-        self._unused_since: dict[Line, float] = {}
 
-    def acquire(self, limit: Limit, key: str) -> list[str] | None:
-        tags = []
-        for counter in limit.counters(key):
-            tags.append(self._join(counter.name))
-            if counter.most is not None and self._count(counter.name) > counter.most:
-                break
+    def acquire(
+        self, limit: Limit, key: str, spare: Mapping[str, str] | None = None
+    ) -> dict[str, str] | None:
+        counters, spare = limit.counters(key), dict(spare or {})
+        permit = {each.name: spare.pop(each.name) for each in counters if each.name in spare}
+        self.release(spare)
+        for counter in counters:
+            if counter.name not in permit:
+                permit[counter.name] = self._join(counter.name)
+                if counter.most is not None and self._count(counter.name) > counter.most:
+                    break
         else:
             if limit.starts is None or self._log_start(limit, key, limit.starts):
-                return tags
-        self.release(tags)
+                return permit
+        self.release(permit)
         return None
 
-    def register(self, limit: Limit, key: str) -> list[str]:
-        return [self._join(counter.name) for counter in limit.counters(key)]
+    def register(self, limit: Limit, key: str) -> dict[str, str]:
+        return {counter.name: self._join(counter.name) for counter in limit.counters(key)}
 
-    def release(self, permit: list[str]) -> None:
-        for tag in permit:
+    def release(self, permit: Mapping[str, str]) -> None:
+        for tag in permit.values():
             self._counters.basic_cancel(tag)
 
     def free(self, limit: Limit, key: str, wanted: int) -> int:
@@ -91,36 +112,6 @@ class AmqpSession:
         if limit.starts is not None and wanted > 0:
             wanted = min(wanted, limit.starts - self._started(limit, key))
         return max(0, wanted)
-
-    def park(self, line: Line, message: Any) -> None:
-        use = self._enter(line)
-        if use is None:
-            raise NotParked("the line is being deleted")
-        if not use.has_ticket:
-            self._declare(_list_of(line.limit))
-            self._store(_list_of(line.limit), Message(line.entry.encode()))
-            use.has_ticket = True
-        copy, delivery = copy_of(self._messages, message), message.delivery_info
-        copy.headers[ORIGIN_HEADER] = [delivery.get("exchange"), delivery.get("routing_key")]
-        copy.properties.pop("expiration", None)  # Celery reports an expired task; RabbitMQ does not
-        self._store(line.name, copy)
-
-    def take(self, line: Line, channel: Any) -> Any:
-        raw = self._messages.basic_get(line.name) if self._enter(line) else None
-        if raw is None:
-            return None
-        message = channel.message_to_python(raw)
-        exchange, routing_key = (message.headers or {}).pop(ORIGIN_HEADER, ("", line.queue))
-        message.delivery_info.update(exchange=exchange, routing_key=routing_key)
-        self._taken[message.delivery_tag] = line
-        return message
-
-    def settle(self, tag: int, *, requeue: bool) -> None:
-        del self._taken[tag]
-        if requeue:
-            self._messages.basic_reject(tag, requeue=True)
-        else:
-            self._messages.basic_ack(tag)
 
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
         with self._joined(f"{limit.name}.reading") as readers:
@@ -134,9 +125,10 @@ class AmqpSession:
                     self._unused_since.pop(line, None)
                 elif self._delete_if_unused(line):
                     self._messages.basic_ack(tickets.pop(line))
+            self._listed[limit.name] = set(tickets)
             for tag in tickets.values():
                 self._messages.basic_reject(tag, requeue=True)
-            self._declare(_list_of(limit.name))  # the tickets are back before the next one reads
+            self._declare(list_of(limit.name))  # the tickets are back before the next one reads
         return {line: length for line, length in lengths.items() if length}
 
     def keep(self, line: Line) -> bool:
@@ -158,6 +150,30 @@ class AmqpSession:
             for each in [each for each, at in moments.items() if now - at > kept_s]:
                 del moments[each]  # type: ignore[arg-type]
 
+    # Only workers of Cyme 0.2 call these three.
+
+    def park(self, line: Line, message: Any) -> None:
+        self._open_line(line)
+        if not self._publish(line.name, self._waiting_copy(message)):
+            raise NotParked(f"RabbitMQ has refused a message for the queue {line.name}")
+
+    def take(self, line: Line, channel: Any) -> Any:
+        raw = self._messages.basic_get(line.name) if self._enter(line) else None
+        if raw is None:
+            return None
+        message = channel.message_to_python(raw)
+        exchange, routing_key = (message.headers or {}).pop(ORIGIN_HEADER, ("", line.queue))
+        message.delivery_info.update(exchange=exchange, routing_key=routing_key)
+        self._taken[message.delivery_tag] = line
+        return message
+
+    def settle(self, tag: int, *, requeue: bool) -> None:
+        del self._taken[tag]
+        if requeue:
+            self._messages.basic_reject(tag, requeue=True)
+        else:
+            self._messages.basic_ack(tag)
+
     # Counters
 
     def _count(self, counter: str) -> int:
@@ -173,9 +189,13 @@ class AmqpSession:
 
     @contextmanager
     def _joined(self, counter: str) -> Iterator[int]:
-        """Join a counter for a moment, and yield its value. An error ends the whole session."""
+        """Join a counter for a moment, and yield its value."""
         tag = self._join(counter)
-        yield self._count(counter)
+        try:
+            yield self._count(counter)
+        except ChannelError:  # any other error ends the whole session
+            self._counters.basic_cancel(tag)
+            raise
         self._counters.basic_cancel(tag)
 
     def _started(self, limit: Limit, key: str) -> int:
@@ -204,11 +224,30 @@ class AmqpSession:
         self._uses[line].used_at = time.monotonic()
         return self._uses[line]
 
+    def _open_line(self, line: Line) -> None:
+        """Make sure that a line exists and is listed, before a message is added to it."""
+        use = self._enter(line)
+        if use is None:
+            raise NotParked("the line is being deleted")
+        if not use.has_ticket:
+            self._declare(list_of(line.limit))
+            use.has_ticket = self._publish(list_of(line.limit), Message(line.entry.encode()))
+        if not use.has_ticket:
+            raise NotParked(f"RabbitMQ has refused a message for the queue {list_of(line.limit)}")
+        self._listed.setdefault(line.limit, set()).add(line)
+
+    def _waiting_copy(self, message: Any) -> Any:
+        copy, delivery = copy_of(self._messages, message), message.delivery_info
+        copy.headers[ORIGIN_HEADER] = [delivery.get("exchange"), delivery.get("routing_key")]
+        copy.properties.pop("expiration", None)  # a line would drop it without a dead letter
+        copy.properties["delivery_mode"] = _PERSISTENT
+        return copy
+
     def _read_tickets(self, limit: Limit) -> dict[Line, int]:
         """Take all tickets, and delete all but one for each line."""
         tickets: dict[Line, int] = {}
-        for _ in range(self._declare(_list_of(limit.name)).message_count):
-            ticket = self._messages.basic_get(_list_of(limit.name))
+        for _ in range(self._declare(list_of(limit.name)).message_count):
+            ticket = self._messages.basic_get(list_of(limit.name))
             if ticket is None:
                 break
             line = Line.of(limit, ticket.body)
@@ -241,26 +280,40 @@ class AmqpSession:
             queue, durable=True, auto_delete=False, arguments=arguments
         )
 
-    def _store(self, queue: str, message: Any) -> None:
-        if not self._publish(queue, message):
-            raise NotParked(f"RabbitMQ has refused a message for the queue {queue}")
-
     def _publish(self, queue: str, message: Any) -> bool:
         """Publish a message, and return whether RabbitMQ has it on disk."""
         message.properties["delivery_mode"] = _PERSISTENT
-        self._is_returned, answers = False, []
-        # Not basic_publish, which itself waits for the answer if the application asks for that.
-        self._messages._basic_publish(message, "", queue, mandatory=True)  # noqa: SLF001
-        self._messages.wait(
-            [spec.Basic.Ack, spec.Basic.Nack], callback=lambda method, *_: answers.append(method)
-        )
-        if self._is_returned:
+        [is_stored] = self._publish_all([("", queue, message)])
+        if self._returned:
             self._declare(queue)  # somebody has deleted it
-        return answers == [spec.Basic.Ack] and not self._is_returned
+        return is_stored
 
-    def _on_return(self, *_: object) -> None:
-        self._is_returned = True
+    def _publish_all(self, messages: Sequence[tuple[str, str, Any]]) -> list[bool]:
+        """Publish to exchanges with routing keys; return whether a queue has each message."""
+        self._returned.clear()
+        self._refused.clear()
+        tags = range(self._published + 1, self._published + 1 + len(messages))
+        self._published += len(messages)
+        self._unconfirmed.update(tags)
+        for exchange, key, message in messages:
+            # Not basic_publish, which itself waits for the answer if the application asks for that.
+            self._messages._basic_publish(message, exchange, key, mandatory=True)  # noqa: SLF001
+        while self._unconfirmed:
+            self._connection.drain_events()
+        return [
+            tag not in self._refused and (exchange, key) not in self._returned
+            for tag, (exchange, key, _) in zip(tags, messages)  # noqa: B905 - Python 3.8
+        ]
+
+    def _on_confirm(self, tag: int, multiple: bool, *, is_refused: bool = False) -> None:
+        tags = {each for each in self._unconfirmed if each == tag or (multiple and each < tag)}
+        self._unconfirmed -= tags
+        if is_refused:
+            self._refused |= tags
+
+    def _on_return(self, _error: object, exchange: str, key: str, _message: object) -> None:
+        self._returned.add((exchange, key))
 
 
-def _list_of(limit: str) -> str:
+def list_of(limit: str) -> str:
     return f"{limit}.lines"

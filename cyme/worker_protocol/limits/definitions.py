@@ -5,8 +5,10 @@ from __future__ import annotations
 import inspect
 import json
 import logging
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from hashlib import blake2b
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -16,7 +18,7 @@ logger = logging.getLogger(__name__)
 #: Names the file with the limits of the worker's app.
 VARIABLE = "CYME_LIMITS"
 
-#: The key of all tasks of a limit without ``per``.
+#: The key of all tasks of a limit without ``per``, and of a line that several values share.
 SHARED = "all"
 
 _DIGEST_BYTES = 10
@@ -54,12 +56,33 @@ class Limit(NamedTuple):
         """The name of the counter of all its running tasks."""
         return f"{self.name}.running"
 
+    @property
+    def over_all(self) -> Limit:
+        """The part of the limit that all its tasks share."""
+        return self if self.per is None else Limit(self.app, self.task, at_once=self.total)
+
+    @property
+    def for_each(self) -> Limit | None:
+        """The part that each value has for itself; None if it adds nothing to ``over_all``."""
+        is_needed = self.per is not None and (self._counts_values or self.starts is not None)
+        at_once = self.at_once if self._counts_values else None
+        return self._replace(at_once=at_once, total=None) if is_needed else None
+
+    @property
+    def _counts_values(self) -> bool:
+        return self.at_once is not None and (self.total is None or self.at_once < self.total)
+
     def counters(self, key: str) -> tuple[Counter, ...]:
         """Return the counters in which a running task takes part."""
         if self.per is None:
             return (Counter(self.in_use, self.at_once),)
-        own = [] if self.at_once is None else [Counter(f"{self.in_use}.{key}", self.at_once)]
-        return (*own, Counter(self.in_use, self.total))
+        # On RabbitMQ each counter is a queue. A task that the total refuses makes none.
+        own = [Counter(f"{self.in_use}.{key}", self.at_once)] if self._counts_values else []
+        return (Counter(self.in_use, self.total), *own)
+
+    def calls(self, key: str = "") -> str:
+        """Return the name of the count of called tasks: those of one value, or all."""
+        return f"{self.name}.called.{key}"
 
     def window(self, key: str) -> str:
         """Return the name of the log of recent starts."""
@@ -67,27 +90,43 @@ class Limit(NamedTuple):
 
 
 class Line(NamedTuple):
-    """The waiting tasks of one limit that came from one queue and have one key."""
+    """The waiting tasks of one limit that came from one queue, and have one key and one rank.
+
+    Lines of a lower rank are served first. The rank stands for the priority of their tasks.
+    """
 
     limit: str
     queue: str
-    key: str
+    label: str  # the key, and a rank other than 0 after a tilde
+
+    @classmethod
+    def ranked(cls, limit: Limit, queue: str, key: str, rank: int) -> Line:
+        return cls(limit.name, queue, f"{key}~{rank}" if rank else key)
+
+    @property
+    def key(self) -> str:
+        return self.label.partition("~")[0]
+
+    @property
+    def rank(self) -> int:
+        return int(self.label.partition("~")[2] or 0)
 
     @property
     def name(self) -> str:
-        return f"{self.limit}.waiting.{digest(self.queue, self.key)}"
+        return f"{self.limit}.waiting.{digest(self.queue, self.label)}"
 
     @property
     def entry(self) -> str:
         """The line as the list of its limit's lines has it."""
-        return f"{self.key} {self.queue}"
+        return f"{self.label} {self.queue}"
 
     @classmethod
     def of(cls, limit: Limit, entry: str | bytes) -> Line:
-        key, _, queue = (entry if isinstance(entry, str) else entry.decode()).partition(" ")
-        return cls(limit.name, queue, key)
+        label, _, queue = (entry if isinstance(entry, str) else entry.decode()).partition(" ")
+        return cls(limit.name, queue, label)
 
 
+@lru_cache(maxsize=1024)
 def digest(*texts: str) -> str:
     return blake2b(json.dumps(texts).encode(), digest_size=_DIGEST_BYTES).hexdigest()
 
@@ -106,7 +145,7 @@ def key_of(
         if limit.per in kwargs:
             value = kwargs[limit.per]
         else:
-            bound = inspect.signature(function).bind_partial(*args)
+            bound = _signature_of(function).bind_partial(*args)
             bound.apply_defaults()
             value = bound.arguments.get(limit.per)
     if isinstance(value, (dict, list)):
@@ -115,25 +154,44 @@ def key_of(
     return digest(limit.name, str(value))
 
 
+@lru_cache(maxsize=256)
+def _signature_of(function: Callable[..., Any]) -> inspect.Signature:
+    return inspect.signature(function)
+
+
 def takes_argument(function: Callable[..., Any], name: str) -> bool:
     parameters = inspect.signature(function).parameters
     return name in parameters or any(each.kind is each.VAR_KEYWORD for each in parameters.values())
 
 
 class LimitsFile:
-    """The file that the branch writes. If it is missing or damaged, the last limits stay."""
+    """The file that the branch writes. If it is missing or damaged, the last limits stay.
 
-    def __init__(self, path: str) -> None:
+    Args:
+        fresh_s: The file is checked for a change at most this often.
+    """
+
+    def __init__(self, path: str, fresh_s: float = 0.0) -> None:
+        self._fresh_s = fresh_s
         self._path = Path(path)
         self._version: object = None
+        self._fresh_until = 0.0
         self._limits: Mapping[str, Limit] = {}
 
     def read(self) -> Mapping[str, Limit]:
         """Return the limits by task name."""
+        now = time.monotonic()
+        if now < self._fresh_until:
+            return self._limits
+        self._read_if_changed()
+        self._fresh_until = now + self._fresh_s
+        return self._limits
+
+    def _read_if_changed(self) -> None:
         try:
             found = self._path.stat()
         except OSError:  # the app has never had a limit
-            return self._limits
+            return
         version = (found.st_ino, found.st_mtime_ns, found.st_size)
         if version != self._version:
             try:
@@ -144,7 +202,6 @@ class LimitsFile:
             except (OSError, ValueError, LookupError, TypeError):
                 logger.exception("The file of limits cannot be read")
             self._version = version
-        return self._limits
 
     def retire(self, limit: Limit) -> None:
         """Leave a removed limit out until the file changes."""

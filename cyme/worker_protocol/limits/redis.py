@@ -1,16 +1,21 @@
-"""A session on Redis or Valkey. Each step is one script, and so atomic.
+"""The permits and the lines of a session on Redis or Valkey.
 
-A session subscribes to a channel of its name, so a script can see whether its connection is open.
-``cyme.limit.sessions`` has the moment at which each session ends, by the clock of Redis. A counter
-is a set of permits, the log of starts a sorted set, and a line a list like Kombu's queues.
+Each step is one script, and so atomic. A session subscribes to a channel of its name, so a script
+can see whether its connection is open. ``cyme.limit.sessions`` has the moment at which each session
+ends, by the clock of Redis. A counter is a set of permits, the log of starts a sorted set, and a
+line a list like Kombu's queues.
+
+A running worker of Cyme 0.2 may import this module after an upgrade, beside its own versions of the
+others. So this module uses only names that those have. ``redis_lines`` has the rest of a session.
 """
 
 from __future__ import annotations
 
 import json
+import time
 from collections.abc import Container, Mapping
 from itertools import count
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import uuid4
 
 from kombu.utils.json import dumps, loads
@@ -23,6 +28,8 @@ from cyme.worker_protocol.limits.session import SILENCE_S
 RECONNECT_MS = 750
 #: The ended sessions are cleared at most this often.
 CLEAR_MS = 200
+#: The subscription sends a ping this often, or a proxy would close it as idle. In seconds.
+PING_S = 2.0
 
 SESSIONS = "cyme.limit.sessions"
 
@@ -94,6 +101,7 @@ _FREE = "return free(tonumber(ARGV[1]), unpack(cjson.decode(ARGV[2])))"
 _ACQUIRE = f"""{_CHECK}
 local permit, must_ask = ARGV[1], ARGV[3] == 'ask'
 local counters, maxima, window, starts, period = unpack(cjson.decode(ARGV[2]))
+if ARGV[4] then release(session, ARGV[4]) end
 if must_ask and free(1, counters, maxima, window, starts, period) == 0 then return 0 end
 redis.call('HSET', session .. '.permits', permit, cjson.encode(counters))
 for _, counter in ipairs(counters) do redis.call('SADD', counter, permit) end
@@ -138,8 +146,13 @@ else redis.call('HDEL', session .. '.taken', ARGV[1]) end
 """
 
 
+class _Permit(NamedTuple):
+    id: str
+    key: str
+
+
 class RedisSession:
-    """The ``Session`` port."""
+    """A permit is a member of the sets of its counters."""
 
     def __init__(self, connection: Any) -> None:
         channel = connection.default_channel
@@ -152,45 +165,29 @@ class RedisSession:
         self._subscription = self._client.pubsub()
         self._subscription.subscribe(self._prefix + self._name)
         self._subscription.parse_response()
+        self._pinged_at = time.monotonic()
         self._run(_BEGIN)
 
-    def acquire(self, limit: Limit, key: str) -> str | None:
-        permit = self._new_id()
-        return permit if self._run(_ACQUIRE, (), permit, self._terms(limit, key), "ask") else None
+    def acquire(self, limit: Limit, key: str, spare: _Permit | None = None) -> _Permit | None:
+        if spare and limit.starts is None and limit.counters(spare.key) == limit.counters(key):
+            return spare
+        permit, released = _Permit(self._new_id(), key), [spare.id] if spare else []
+        is_granted = self._run(_ACQUIRE, (), permit.id, self._terms(limit, key), "ask", *released)
+        return permit if is_granted else None
 
-    def register(self, limit: Limit, key: str) -> str:
-        permit = self._new_id()
-        self._run(_ACQUIRE, (), permit, self._terms(limit, key), "")
+    def register(self, limit: Limit, key: str) -> _Permit:
+        permit = _Permit(self._new_id(), key)
+        self._run(_ACQUIRE, (), permit.id, self._terms(limit, key), "")
         return permit
 
-    def release(self, permit: str) -> None:
-        self._run(_RELEASE, (), permit)
+    def release(self, permit: _Permit) -> None:
+        self._run(_RELEASE, (), permit.id)
 
     def free(self, limit: Limit, key: str, wanted: int) -> int:
         return int(self._run(_FREE, (), wanted, self._terms(limit, key)))
 
-    def park(self, line: Line, message: Any) -> None:
-        channel = message.channel
-        is_recorded = getattr(channel, "ack_emulation", False)
-        records = (channel.unacked_key, channel.unacked_index_key) if is_recorded else ()
-        raw = dumps(message._raw)  # noqa: SLF001 - as Kombu keeps what is not acknowledged
-        tag = message.delivery_tag if is_recorded else ""
-        self._run(_PARK, (line.name, _list_of(line.limit), *records), line.entry, raw, tag)
-
-    def take(self, line: Line, channel: Any) -> Any:
-        tag = self._new_id()
-        raw = self._run(_TAKE, (line.name, _list_of(line.limit)), line.entry, tag)
-        if raw is None:
-            return None
-        message = channel.Message(loads(raw), channel=channel)
-        message.delivery_tag = tag
-        return message
-
-    def settle(self, tag: str, *, requeue: bool) -> None:
-        self._run(_SETTLE, (), tag, "requeue" if requeue else "")
-
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int]:
-        entries = self._client.smembers(self._prefix + _list_of(limit.name))
+        entries = self._client.smembers(self._prefix + list_of(limit.name))
         lines = [Line.of(limit, entry) for entry in entries]
         lines = [line for line in lines if queues is None or line.queue in queues]
         with self._client.pipeline(transaction=False) as pipeline:
@@ -206,6 +203,29 @@ class RedisSession:
 
     def keep_alive(self) -> None:
         self._run(_KEEP_ALIVE)
+        if time.monotonic() - self._pinged_at > PING_S:
+            self._pinged_at = time.monotonic()
+            self._subscription.ping()
+            self._subscription.parse_response()
+
+    # Only workers of Cyme 0.2 call these three.
+
+    def park(self, line: Line, message: Any) -> None:
+        tag, records = record_of(message)
+        raw = dumps(message._raw)  # noqa: SLF001 - as Kombu keeps what is not acknowledged
+        self._run(_PARK, (line.name, list_of(line.limit), *records), line.entry, raw, tag)
+
+    def take(self, line: Line, channel: Any) -> Any:
+        tag = self._new_id()
+        raw = self._run(_TAKE, (line.name, list_of(line.limit)), line.entry, tag)
+        if raw is None:
+            return None
+        message = channel.Message(loads(raw), channel=channel)
+        message.delivery_tag = tag
+        return message
+
+    def settle(self, tag: str, *, requeue: bool) -> None:
+        self._run(_SETTLE, (), tag, "requeue" if requeue else "")
 
     def _new_id(self) -> str:
         return f"{self._id}.{next(self._numbers)}"
@@ -230,5 +250,13 @@ class RedisSession:
         return self._scripts[script](prefixed, arguments)
 
 
-def _list_of(limit: str) -> str:
+def record_of(message: Any) -> tuple[str, tuple[str, ...]]:
+    """Return a message's tag, and the keys in which Kombu has it until it is acknowledged."""
+    channel = message.channel
+    if not getattr(channel, "ack_emulation", False):
+        return "", ()
+    return message.delivery_tag, (channel.unacked_key, channel.unacked_index_key)
+
+
+def list_of(limit: str) -> str:
     return f"{limit}.lines"

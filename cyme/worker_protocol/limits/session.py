@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
-from typing import Any, Protocol
+from collections.abc import Collection, Container, Mapping, Sequence
+from enum import Enum
+from typing import Any, NamedTuple, Protocol
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
 
@@ -12,18 +13,58 @@ SILENCE_S = 60
 #: The broker has this long for one answer, in seconds.
 ANSWER_S = 10.0
 
+#: A called task counts as under way for at most this long, in seconds.
+CALL_S = 2.0
+
 BROKER_KINDS = ("amqp", "redis")
 
 
 class NotParked(Exception):
-    """The broker has not stored a message in its line. The session goes on."""
+    """The broker has refused a step with a line. The session goes on."""
+
+
+class Waiter(NamedTuple):
+    """A message that has to wait for a limit.
+
+    Attributes:
+        queue: The ``kombu.Queue`` that delivered it.
+        is_first: It has had its turn before, so it goes to the head of its line.
+    """
+
+    limit: Limit
+    queue: Any
+    key: str
+    message: Any
+    is_first: bool = False
+
+
+class Call(NamedTuple):
+    """What counts a called task. ``key`` is empty if only the count of all tasks has it."""
+
+    key: str
+    id: str = ""
+
+
+class Outcome(Enum):
+    """Why a session has called no further task of a limit to a queue."""
+
+    EMPTY = "no task waits"
+    FULL = "the limit has no room for any task"
+    BLOCKED = "the values that wait have no room"
+    MORE = "the session has done as much as it may at a time"
 
 
 class Session(Protocol):
     """One connection to the broker, for one caller at a time. Any other error ends it."""
 
-    def acquire(self, limit: Limit, key: str) -> object | None:
-        """Return a permit to start a task now, or None."""
+    # Permits
+
+    def acquire(self, limit: Limit, key: str, spare: Any = None) -> object | None:
+        """Return a permit to start a task now, or None.
+
+        Args:
+            spare: A permit of this very limit whose task has ended. It is reused or released.
+        """
 
     def register(self, limit: Limit, key: str) -> object:
         """Return a permit for a task that already runs, whatever the limit is."""
@@ -34,14 +75,44 @@ class Session(Protocol):
     def free(self, limit: Limit, key: str, wanted: int) -> int:
         """Return how many of ``wanted`` tasks could start now."""
 
-    def park(self, line: Line, message: Any) -> None:
-        """Store a copy of a message at the end of a line."""
+    def running(self, limit: Limit) -> int:
+        """Return how many permits are in use."""
 
-    def take(self, line: Line, channel: Any) -> Any:
-        """Return the first message of a line as ``channel`` would deliver it, or None."""
+    def keep_alive(self) -> None:
+        """Show the broker that the worker lives; raises if the session has ended."""
 
-    def settle(self, tag: Any, *, requeue: bool) -> None:
-        """Delete a taken message, or return it to the head of its line."""
+    # Lines
+
+    def store(self, waiters: Sequence[Waiter]) -> Sequence[bool]:
+        """Put a copy of each message into its line; return which of them the broker has stored."""
+
+    def survey(self, limit: Limit, queues: Collection[str]) -> Collection[str]:
+        """Learn of the lines that others have filled; return the queues whose tasks wait."""
+
+    def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
+        """Return whether a new task belongs behind those that wait."""
+
+    def call(
+        self, limit: Limit, queue: str, most: int, ended: Collection[str]
+    ) -> tuple[int, Outcome]:
+        """Move tasks that could start back to their queue; return how many, and why no more.
+
+        Args:
+            ended: The keys of tasks that have ended. Their lines are checked at once.
+        """
+
+    @staticmethod
+    def lacks_deliveries(message: Any) -> bool:
+        """Return whether a called message has a lower count of deliveries than before it waited."""
+
+    @staticmethod
+    def restore(message: Any) -> Call | None:
+        """Make a received message look as it did before it waited; None if it was not called."""
+
+    def end_call(self, limit: Limit, call: Call) -> None:
+        """Note that a called task has started, waits again, or is discarded."""
+
+    # For a branch
 
     def lines(self, limit: Limit, queues: Container[str] | None) -> Mapping[Line, int] | None:
         """Return the lines of some queues, or all, with their lengths; None means "ask again"."""
@@ -49,19 +120,22 @@ class Session(Protocol):
     def keep(self, line: Line) -> bool:
         """Keep a line from being deleted while it looks empty; return whether it still exists."""
 
-    def running(self, limit: Limit) -> int:
-        """Return how many tasks have a permit."""
+    def try_permissions(self, limit: Limit) -> None:
+        """Raise the broker's error if its user lacks a permission that a limit needs."""
 
-    def keep_alive(self) -> None:
-        """Show the broker that the worker lives; raises if the session has ended."""
+
+def session_class(connection: Any) -> Any:
+    """Return the class of sessions for a Kombu connection. A worker may lack the other library."""
+    if connection.transport.driver_type == "amqp":
+        from cyme.worker_protocol.limits.amqp_lines import AmqpLines  # noqa: PLC0415 - see above
+
+        return AmqpLines
+    from cyme.worker_protocol.limits.redis_lines import RedisLines  # noqa: PLC0415 - see above
+
+    return RedisLines
 
 
 def session_on(connection: Any) -> Session:
     """Begin a session on a connected Kombu connection; it ends with that connection."""
-    if connection.transport.driver_type == "amqp":
-        from cyme.worker_protocol.limits.amqp import AmqpSession  # noqa: PLC0415 - most workers need neither
-
-        return AmqpSession(connection)
-    from cyme.worker_protocol.limits.redis import RedisSession  # noqa: PLC0415 - as above
-
-    return RedisSession(connection)
+    session: Session = session_class(connection)(connection)
+    return session

@@ -3,15 +3,17 @@
 The workers apply a limit themselves, and the broker does the counting. A branch only writes the
 limits into a file, so the death of any branch, or of all, changes nothing.
 
-A worker has one *session* at the broker (``cyme.worker_protocol.limits``). When
-the pool is about to start a task (``gate``), the worker asks for a *permit* (``permits``).
-Without one, it moves the message to a *line* at the broker and goes on with other tasks. There is
-a line for each limit, queue and value. Workers fetch from the lines in turn (``fetcher``).
+A worker has one *session* at the broker (``cyme.worker_protocol.limits``). When the pool is about
+to start a task (``limiter``), the worker asks for a *permit* (``permits``). Without one, it *parks*
+the message in a *line* at the broker and goes on with other tasks. When the limit has room, a
+worker *calls* the task: it moves the message back to its queue (``lines``). Any worker of that
+queue then receives it, and asks for a permit again.
 
 Why a limit is not exceeded:
 
-1. Every pool starts its tasks through one method. A limited task passes it only with a permit,
-   which the worker returns after the task has ended. No session means no permit.
+1. Every pool starts its tasks through one gate. A limited task passes it only with a permit, which
+   the worker keeps until the task has ended. No session means no permit. The permit may then serve
+   the worker's next task, so it never covers two tasks at a time.
 2. Redis counts and grants in one script. On RabbitMQ a worker first adds itself to a counter, then
    reads the counter, and withdraws if it is above the limit. Of any ``n + 1`` workers with a
    permit, the last to add itself would have read ``n + 1``. So at most ``n`` have one.
@@ -25,11 +27,22 @@ Why a limit is not exceeded:
 Points 3 and 4 depend on time, because no broker can tell a dead worker from an unreachable one. The
 tasks that a worker already runs are not counted from the end of its session until its next one.
 
+A call grants nothing. The broker counts the calls that are under way, each for at most ``CALL_S``,
+only so that workers call no more tasks than can start. A wrong count costs time, and no safety.
+
+Why a task that waited is the same task:
+
+1. A task runs only from a delivery of its own queue, on Celery's own channel. So the queue decides
+   about its acknowledgement, rejection and redelivery, and the end of a session changes none.
+2. The worker that receives a called message restores what the move has changed, before Celery
+   reads it: the exchange, the routing key and the count of deliveries.
+
 Why no task is lost:
 
-1. A worker acknowledges a message only after the broker has stored it in a line.
-2. A fetched message belongs to the session until Celery acknowledges it, early or late as usual.
-   It returns to its line when the session ends.
-3. The broker lists every line that has messages, and all workers of its queue read that list.
-4. A removed limit stays in the file without numbers, so the workers empty its lines.
+1. A message leaves a queue or a line only after the broker has stored it in the other one. A
+   message that cannot be parked stays in the worker, unacknowledged.
+2. The broker lists every line that has messages, and all workers of its queue read that list.
+3. A removed limit stays in the file without numbers, so the workers empty its lines.
+
+Workers of Cyme 0.2 use the same counters, lines and lists. They run a task directly from its line.
 """

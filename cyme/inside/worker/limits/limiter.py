@@ -5,30 +5,35 @@ from __future__ import annotations
 import logging
 import os
 import time
-from collections import deque
 from collections.abc import Iterable
 from contextlib import suppress
 from typing import Any
 
-from celery import bootsteps
+from celery import bootsteps, signals
 from celery.worker import state
+from kombu import Queue
 
-from cyme.inside.worker.deliveries import queue_of
+from cyme.inside.worker.deliveries import fields_of, note_queues, queue_of
 from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
-from cyme.inside.worker.limits.fetcher import POLL_S, Fetcher, Receipt, receipt_of
+from cyme.inside.worker.limits.lines import POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
 from cyme.inside.worker.limits.turns import Turns, new_alarm
-from cyme.inside.worker.slots import in_pool
+from cyme.inside.worker.slots import FullPrefetch, in_pool
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
     Limit,
     LimitsFile,
-    Line,
     key_of,
     takes_argument,
 )
-from cyme.worker_protocol.limits.session import ANSWER_S, BROKER_KINDS, SILENCE_S
+from cyme.worker_protocol.limits.session import (
+    ANSWER_S,
+    BROKER_KINDS,
+    SILENCE_S,
+    Waiter,
+    session_class,
+)
 
 logger = logging.getLogger(__name__)
 
@@ -39,19 +44,25 @@ PARKED_EVENT = "task-parked"
 UNLIMITED_S = 1.0
 QUIET_S = 0.25
 
-#: Celery has this long after the end of a fetched task to acknowledge it, in seconds.
-ACKNOWLEDGE_S = 5.0
+#: The worker looks for a change of the file of limits at most this often, in seconds.
+FILE_S = 0.01
+
+#: Messages that cannot be parked for this long make room for others, up to this many of them.
+STUCK_S = 2.0
+STUCK_MAX = 10_000
 
 #: A worker looks this long for the tasks of a removed limit, in seconds.
 RETIRE_S = 5 * SILENCE_S
 
 
 def install(hooks: Hooks) -> None:
+    note_queues(hooks)
     path = os.environ.get(VARIABLE)
     if not path:
         return
-    limiter = Limiter(hooks.app, LimitsFile(path))
-    hooks.on_message(lambda _consumer, message: limiter.joins_line(message))
+    limiter = Limiter(hooks.app, LimitsFile(path, FILE_S))
+    hooks.on_message(limiter.on_message)
+    hooks.connect(signals.task_revoked, limiter.on_revoked)
     hooks.before_start(limiter)
     hooks.add_step("consumer", ApplyLimits, limiter=limiter)
 
@@ -71,25 +82,32 @@ class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
 
 
 class Limiter(Gate):
-    """The worker's gate for limits, and the owner of the turns of its fetcher."""
+    """The worker's gate for limits, and the owner of the turns in which it serves the lines."""
 
     def __init__(self, app: Any, file: LimitsFile) -> None:
         self._app, self._file = app, file
         self._permits = Permits(app, file)
-        self._fetcher = Fetcher(self._permits)
+        self._lines = Lines(self._permits)
         self._alarm: tuple[int, int] | None = None
         self._consumer: Any = None
+        self._sessions: Any = None  # the class of the broker's sessions
         self._turns: Turns | None = None
         self._ends = 0  # tasks that have ended since the last turn
-        self._unacknowledged: deque[tuple[float, Receipt]] = deque()
+        self._extra_prefetch = 0
         self._forgotten_at: dict[Any, float] = {}
         self._swept_at = 0.0
         self._quiet_since: dict[Limit, float] = {}
         self._checked: set[Limit] = set()
 
     def start(self, consumer: Any) -> None:
+        self._sessions = session_class(consumer.connection)
+        if self._consumer is None and not all(it.is_removed for it in self._file.read().values()):
+            # Otherwise the first tasks would pass through a line, although the limit has room.
+            self._permits.start()
+            self._permits.await_grants()
         self._alarm = self._alarm or new_alarm()
         self._consumer, self._turns = consumer, Turns(consumer, self._take_turn, self._alarm)
+        self._extra_prefetch = 0
         self._turns.start()
 
     def stop(self) -> None:
@@ -99,42 +117,63 @@ class Limiter(Gate):
         self._turns = None
         if state.should_stop is not None and state.should_stop is not False:
             # The broker would get these back only after the worker's last task.
-            with suppress(NoSession, *self._consumer.connection_errors):
-                self._fetcher.park(ANSWER_S)
-        self._fetcher.forget()
+            with suppress(*self._consumer.connection_errors):
+                self._park(ANSWER_S)
+        self._lines.forget()
 
     # On receipt
 
-    def joins_line(self, message: Any) -> bool:
-        """Take a new message away from Celery if tasks of its kind wait already."""
-        if not self._fetcher.is_busy or receipt_of(message) is not None:
+    def on_message(self, _consumer: Any, message: Any) -> bool:
+        """Restore a called message. Take a new one away from Celery if its kind waits already."""
+        if self._sessions is None:
             return False
+        if self._sessions.lacks_deliveries(message):
+            message.requeue()  # only the queue itself can raise its count
+            return True
+        call, limits = self._sessions.restore(message), self._file.read()
         try:
-            name = message.headers["task"]
-            limit, (args, kwargs, _) = self._file.read()[name], message.payload
-            key = key_of(limit, self._app.tasks[name].run, args, kwargs)
-        except Exception:  # noqa: BLE001 - it has no limit, or Celery will refuse it
+            fields = fields_of(message) if limits else {}
+            limit = limits.get(fields.get("task", ""))
+        except Exception:  # noqa: BLE001 - Celery meets the same error, and refuses the message
             return False
-        line = self._line_of(limit, key, message)
-        if line is None or message.headers.get("eta") or not self._is_behind(limit, line):
+        if limit is None:
             return False
-        self._fetcher.refuse(line, message)
+        queue_of(self._consumer, message)  # the tag of its consumer may change before the gate
+        if call is not None:
+            message.was_called = True
+            self._lines.note_call(str(fields.get("id")), limit, call)
+            return False
+        return self._lines.is_busy and not fields.get("eta") and self._joins_line(limit, message)
+
+    def _joins_line(self, limit: Limit, message: Any) -> bool:
+        try:
+            args, kwargs, _ = message.payload
+            key = key_of(limit, self._app.tasks[limit.task].run, args, kwargs)
+        except Exception:  # noqa: BLE001 - Celery refuses it, or the gate decides
+            return False
+        waiter = None if limit.is_removed else self._waiter(limit, key, message)
+        if waiter is None or not self._lines.must_yield(waiter):
+            return False
+        self._lines.refuse(waiter)
         self._wake()
         return True
 
-    def _is_behind(self, limit: Limit, line: Line) -> bool:
-        return not limit.is_removed and self._fetcher.has_waiting(line)
-
-    def _line_of(self, limit: Limit, key: str, message: Any) -> Line | None:
-        """Return where a message would wait; None for a broadcast, which is for this worker."""
-        receipt = receipt_of(message)
-        if receipt is not None:
-            return Line(limit.name, receipt.line.queue, key)
+    def _waiter(self, limit: Limit, key: str, message: Any) -> Waiter | None:
+        """Return how a message would wait; None for a broadcast, which is for this worker alone."""
         name = queue_of(self._consumer, message)
-        queue = self._app.amqp.queues.get(name)
-        if not name or (queue is not None and getattr(queue.exchange, "type", "") == "fanout"):
+        queue = self._app.amqp.queues.get(name) or Queue(name)
+        if getattr(queue.exchange, "type", "") == "fanout" and (
+            queue.auto_delete or self._consumer.connection.transport.driver_type == "redis"
+        ):
             return None
-        return Line(limit.name, name, key)
+        is_first = hasattr(message, "was_called") or message.delivery_info.get("redelivered")
+        return Waiter(limit, queue, key, message, bool(is_first))
+
+    def on_revoked(self, request: Any, **_: object) -> None:
+        """A task that Celery discards leaves its turn to the next."""
+        self._lines.end_call(request.id, is_discarded=True)
+        if self._lines.is_busy:
+            self._wake()
 
     # At the gate
 
@@ -144,47 +183,33 @@ class Limiter(Gate):
         return limit is not None and not limit.is_removed
 
     def admit(self, request: Any) -> bool:
-        receipt = receipt_of(request.message)
-        if receipt is not None and not request.acknowledged:
-            self._fetcher.fetched.discard(receipt)
-            if not receipt.is_open:
-                self._withdraw(request)
-                return False
-            _acknowledge_at_once(request)
         limit = self._file.read().get(request.task.name) if self._consumer else None
+        waiter = None
         # Celery has acknowledged a task that was cancelled while it waited, and discards it next.
         if limit is not None and not limit.is_removed and not request.acknowledged:
-            key = key_of_request(limit, request)
-            line = self._line_of(limit, key, request.message)
-            if line is not None:
-                is_first = receipt is not None or not self._is_behind(limit, line)
-                if is_first and self._permits.acquire(request, limit, key):
-                    return True
-                self._withdraw(request)
-                self._fetcher.refuse(line, request.message)
-                self._wake()
-                return False
-        self._permits.running.add(request)
-        return True
-
-    def _withdraw(self, request: Any) -> None:
-        """Make Celery forget a request, and leave its message alone."""
-        request.send_event(PARKED_EVENT)
-        request._on_reject = request.send_event = lambda *_, **__: None  # noqa: SLF001 - its hook
-        request.reject(requeue=True)
-        state.task_ready(request)
+            waiter = self._waiter(limit, key_of_request(limit, request), request.message)
+        if waiter is None:
+            self._permits.running.add(request)
+        is_admitted = waiter is None or (
+            not self._lines.must_yield(waiter)
+            and self._permits.acquire(request, waiter.limit, waiter.key)
+        )
+        self._lines.end_call(request.id)
+        if waiter is not None and not is_admitted:
+            _withdraw(request)
+            self._lines.refuse(waiter)
+            self._wake()
+        return is_admitted
 
     def on_ended(self, request: Any) -> None:
-        self._permits.release(request)
-        limit = self._file.read().get(request.task.name) if self._fetcher.is_busy else None
-        if limit is not None:
-            self._fetcher.unblock(limit, key_of_request(limit, request))
-        receipt = receipt_of(request.message)
-        if receipt is not None and receipt.is_open:
-            self._unacknowledged.append((time.monotonic() + ACKNOWLEDGE_S, receipt))
+        limit = self._file.read().get(request.task.name)
+        has_waiting = limit is not None and self._lines.has_waiting(limit)
+        self._permits.release(request, may_keep=not has_waiting)
+        if limit is not None and has_waiting:
+            self._lines.note_end(limit, key_of_request(limit, request))
 
     def on_slot_free(self) -> None:
-        if self._fetcher.is_busy:
+        if self._lines.wants_turn:
             self._ends += 1
             self._wake()
 
@@ -197,61 +222,66 @@ class Limiter(Gate):
 
     def _take_turn(self) -> float:
         self._sweep()
-        limits = {limit.name: limit for limit in self._file.read().values()}
-        if not limits:
+        limits = self._limits_by_name()
+        if not limits and not self._lines.is_busy:
             return UNLIMITED_S
         self._permits.start()
         self._check_arguments(limits.values())
+        if self._park():
+            self._wake()
+        self._follow_stuck()
+        consumer = self._consumer.task_consumer
+        queues = {queue.name for queue in consumer.queues} if consumer else set()
         try:
-            if self._fetcher.park():
-                self._wake()
-            self._fetch(limits)
+            self._lines.call(limits, queues, self._room())
+            self._lines.survey(limits, queues)
             self._retire(limits.values())
         except NoSession:
             self._quiet_since = {}
-        return POLL_S if self._fetcher.is_busy else QUIET_S
+        return POLL_S if self._lines.is_busy else QUIET_S
 
-    def _fetch(self, limits: dict[str, Limit]) -> None:
-        consumer, fetcher = self._consumer.task_consumer, self._fetcher
-        if consumer is None or consumer.on_message is None:
-            return
-        queues = {queue.name for queue in consumer.queues}
-        fetcher.list_lines(limits, queues)
-        for _ in range(self._room()):
-            message = fetcher.fetch(limits, queues, consumer.channel)
-            if message is None:
-                return
-            message.accept = consumer.accept
-            if self._turns is None:  # the consumer has stopped while this greenlet waited
-                message.requeue()
-                return
-            consumer.on_message(message)
+    def _limits_by_name(self) -> dict[str, Limit]:
+        return {limit.name: limit for limit in self._file.read().values()}
+
+    def _park(self, *turn_s: float) -> bool:
+        channel = getattr(self._consumer.task_consumer, "channel", None)
+        return self._lines.park(self._limits_by_name(), channel, *turn_s)
+
+    def _follow_stuck(self) -> None:
+        """Raise the prefetch count for messages that cannot be parked, so that other tasks come."""
+        since, stuck = self._lines.stuck_since, min(len(self._lines.refused), STUCK_MAX)
+        if since is None or time.monotonic() - since < STUCK_S:
+            stuck = 0
+        change, self._extra_prefetch = stuck - self._extra_prefetch, stuck
+        if change > 0:
+            self._consumer.qos.increment_eventually(change)
+        elif change < 0:
+            self._consumer.qos.decrement_eventually(-change)
+        if change and isinstance(self._consumer, FullPrefetch):
+            self._consumer.apply_prefetch()
 
     def _retire(self, limits: Iterable[Limit]) -> None:
         """Stop asking about a removed limit when no task is left of it, nor can come back."""
-        now, fetcher = time.monotonic(), self._fetcher
-        quiet = [each for each in limits if each.is_removed and not fetcher.has_lines(each)]
+        now = time.monotonic()
+        quiet = [each for each in limits if each.is_removed and not self._lines.has_waiting(each)]
         self._quiet_since = {each: self._quiet_since.get(each, now) for each in quiet}
         for limit, since in self._quiet_since.items():
-            if now - since > RETIRE_S and not fetcher.fetched:
+            if now - since > RETIRE_S:
                 self._file.retire(limit)
 
     def _room(self) -> int:
-        """Return how many messages to fetch.
+        """Return how many tasks to call.
 
         A pool that other tasks keep full gets one for each task that ends, as if by prefetch.
         """
-        fetched, scaler = self._fetcher.fetched, self._consumer.controller.autoscaler
-        fetched -= {receipt for receipt in fetched.copy() if not receipt.is_open}
+        scaler = self._consumer.controller.autoscaler
         slots = scaler.max_concurrency if scaler else self._consumer.pool.limit
         ends, self._ends = self._ends, 0
-        return int(min(max(slots - len(state.reserved_requests), ends), slots - len(fetched)))
+        return int(max(slots - len(state.reserved_requests), ends))
 
     def _sweep(self) -> None:
-        """Find the tasks whose end Celery does not report, and the messages that it has dropped."""
+        """Find the tasks whose end Celery does not report."""
         now = time.monotonic()
-        while self._unacknowledged and self._unacknowledged[0][0] < now:
-            self._unacknowledged.popleft()[1].settle(requeue=True)
         pool = self._consumer.pool
         if not pool.uses_semaphore or now - self._swept_at < UNLIMITED_S:
             return
@@ -275,8 +305,9 @@ class Limiter(Gate):
                 )
 
 
-def _acknowledge_at_once(request: Any) -> None:
-    """Bypass the event loop, which stands still while a worker finishes its last tasks."""
-    message = request.message
-    request._on_ack = message.ack_log_error  # noqa: SLF001 - Celery's hook
-    request._on_reject = message.reject_log_error  # noqa: SLF001 - as above
+def _withdraw(request: Any) -> None:
+    """Make Celery forget a request, and leave its message alone."""
+    request.send_event(PARKED_EVENT)
+    request._on_reject = request.send_event = lambda *_, **__: None  # noqa: SLF001 - its hook
+    request.reject(requeue=True)
+    state.task_ready(request)

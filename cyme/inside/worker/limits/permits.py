@@ -2,6 +2,10 @@
 
 A thread keeps the session alive, because the worker's event loop stands still while a solo pool
 runs a task, while the worker reconnects, and while it finishes its last tasks.
+
+A permit whose task has ended is *spare* for a moment, and the worker's next task of that limit
+takes it. So a stream of short tasks needs few calls of the broker. A worker keeps no spare permit
+while it knows of waiting tasks, and asks the broker anew after ``REUSE_S``. So it starves no other.
 """
 
 from __future__ import annotations
@@ -11,9 +15,9 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, NamedTuple
 
-from cyme.worker_protocol.limits.definitions import Counter, Limit, LimitsFile, key_of
+from cyme.worker_protocol.limits.definitions import Limit, LimitsFile, key_of
 from cyme.worker_protocol.limits.session import ANSWER_S, SILENCE_S, NotParked, Session, session_on
 
 logger = logging.getLogger(__name__)
@@ -23,10 +27,19 @@ CHECK_S = 0.25
 #: A new session grants no permit for this long, in seconds.
 GRACE_S = 2.0
 CONNECT_S = 2.0
+#: A permit serves further tasks for this long after the broker has granted it, in seconds.
+REUSE_S = 0.25
 
 
 class NoSession(Exception):
     """The worker has no session at the moment."""
+
+
+class _Permit(NamedTuple):
+    limit: Limit
+    key: str
+    handle: object
+    reusable_until: float = 0.0
 
 
 class Permits:
@@ -41,7 +54,8 @@ class Permits:
         self._session: Session | None = None
         self._grants_from = 0.0
         self._is_fault_logged = False
-        self._permits: dict[Any, tuple[tuple[Counter, ...], object]] = {}
+        self._permits: dict[Any, _Permit] = {}
+        self._spares: list[_Permit] = []
         #: All running tasks, limited or not: a new limit counts those that run already.
         self.running: set[Any] = set()
 
@@ -68,33 +82,62 @@ class Permits:
                     raise NoSession from exc
                 raise
 
-    def is_current(self, session: Session) -> bool:
-        return session is self._session
+    @property
+    def may_grant(self) -> bool:
+        return time.monotonic() >= self._grants_from
+
+    def await_grants(self) -> None:
+        """Wait until the first session grants permits, or has failed."""
+        deadline = time.monotonic() + CONNECT_S + GRACE_S
+        while time.monotonic() < deadline and not self._is_fault_logged:
+            if self._session is not None and self.may_grant:
+                return
+            time.sleep(CHECK_S / 5)
 
     def acquire(self, request: Any, limit: Limit, key: str) -> bool:
         """Return whether a task may start now."""
         with suppress(NoSession), self.session() as session:
-            permit = session.acquire(limit, key) if self._may_grant() else None
+            permit = self._ask(session, limit, key) if self.may_grant else None
             if permit is not None:
-                self._permits[request] = (limit.counters(key), permit)
+                self._permits[request] = permit
                 self.running.add(request)
             return permit is not None
         return False
 
-    def free(self, limit: Limit, key: str, wanted: int) -> int:
-        with self.session() as session:
-            return session.free(limit, key, wanted) if self._may_grant() else 0
-
-    def release(self, request: Any) -> None:
+    def release(self, request: Any, *, may_keep: bool) -> None:
         """Note that a task has ended."""
         self.running.discard(request)
         if request in self._permits:
             with suppress(NoSession), self.session() as session:
-                if request in self._permits:
-                    session.release(self._permits.pop(request)[1])
+                permit = self._permits.pop(request, None)
+                if permit and may_keep and time.monotonic() < permit.reusable_until:
+                    self._spares.append(permit)
+                elif permit:
+                    session.release(permit.handle)
 
-    def _may_grant(self) -> bool:
-        return time.monotonic() >= self._grants_from
+    def _ask(self, session: Session, limit: Limit, key: str) -> _Permit | None:
+        now = time.monotonic()
+        usable = [
+            each for each in self._spares if each.limit == limit and now < each.reusable_until
+        ]
+        if usable:
+            spare = next((each for each in usable if each.key == key), usable[0])
+            self._spares.remove(spare)
+            handle, until = session.acquire(limit, key, spare.handle), spare.reusable_until
+        else:
+            self._release_spares(session, limit)
+            handle, until = session.acquire(limit, key), now + REUSE_S
+        if handle is None and self._release_spares(session, limit):  # they may be in its way
+            return self._ask(session, limit, key)
+        return None if handle is None else _Permit(limit, key, handle, until)
+
+    def _release_spares(self, session: Session, limit: Limit | None = None) -> bool:
+        """Release the spare permits of a limit's task, or all; return whether there were any."""
+        spares = [each for each in self._spares if limit is None or each.limit.task == limit.task]
+        for each in spares:
+            self._spares.remove(each)
+            session.release(each.handle)
+        return bool(spares)
 
     def _run(self) -> None:
         while True:
@@ -105,12 +148,12 @@ class Permits:
             time.sleep(CHECK_S)
 
     def _check(self) -> None:
-        # A task of a retired limit may still run with a message that belongs to the session.
-        if not self._limits.read() and not (self._session and self.running):
+        if not self._limits.read():
             self._replace(None, None)
             return
         with suppress(NoSession), self.session() as session:
             session.keep_alive()
+            self._release_spares(session)
             self._count_running(session)
             return
         connection = self._new_connection()
@@ -128,7 +171,7 @@ class Permits:
         """Count the running tasks in a new session, and only then end the old one."""
         with self._lock:
             old, self._connection, self._session = self._connection, connection, session
-            self._permits = {}
+            self._permits, self._spares = {}, []
             self._grants_from = time.monotonic() + GRACE_S
             with suppress(NoSession), self.session() as new:
                 self._count_running(new)
@@ -140,16 +183,16 @@ class Permits:
         """Make the permits match the running tasks, under the limits as they are now."""
         limits, running = self._limits.read(), self.running.copy()
         for request in self._permits.keys() - running:
-            session.release(self._permits.pop(request)[1])
+            session.release(self._permits.pop(request).handle)
         for request in running:
             limit = limits.get(request.task.name)
             if limit is None:
                 continue
             key, before = key_of_request(limit, request), self._permits.get(request)
-            if before is None or _names(before[0]) != _names(limit.counters(key)):
-                self._permits[request] = (limit.counters(key), session.register(limit, key))
+            if before is None or _names(before.limit, before.key) != _names(limit, key):
+                self._permits[request] = _Permit(limit, key, session.register(limit, key))
                 if before is not None:
-                    session.release(before[1])
+                    session.release(before.handle)
 
     def _new_connection(self) -> Any:
         timeouts = {"socket_timeout": ANSWER_S, "socket_connect_timeout": CONNECT_S}
@@ -170,8 +213,8 @@ def key_of_request(limit: Limit, request: Any) -> str:
     return str(known[limit.per])
 
 
-def _names(counters: tuple[Counter, ...]) -> list[str]:
-    return [each.name for each in counters]
+def _names(limit: Limit, key: str) -> list[str]:
+    return [each.name for each in limit.counters(key)]
 
 
 def _drop(connection: Any) -> None:

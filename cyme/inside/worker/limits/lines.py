@@ -1,0 +1,198 @@
+"""Parks a worker's refused messages, and calls waiting tasks back to their queues."""
+
+from __future__ import annotations
+
+import logging
+import random
+import time
+from collections import deque
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
+
+from cyme.inside.worker.limits.permits import NoSession, Permits
+from cyme.worker_protocol.limits.definitions import Limit
+from cyme.worker_protocol.limits.session import CALL_S, Call, NotParked, Outcome, Session, Waiter
+
+logger = logging.getLogger(__name__)
+
+#: While tasks wait, the worker looks for room this often, and when a task ends. In seconds.
+POLL_S = 0.1
+#: The worker looks for new lines this often, in seconds, and for at most this share of the time.
+SURVEY_S = 0.5
+SURVEY_SHARE = 0.05
+#: One turn of parking takes about this long at most, in seconds.
+TURN_S = 0.02
+#: The broker confirms this many parked messages at a time.
+BATCH = 20
+
+
+class _Waiting(NamedTuple):
+    """The tasks of one limit and one queue: what the last call found, and when the next is due."""
+
+    outcome: Outcome = Outcome.BLOCKED
+    due: float = 0.0
+
+
+class Lines:
+    """The event loop calls ``park``, ``survey`` and ``call``. Any thread may call the others.
+
+    Attributes:
+        refused: The messages that are not parked yet, the oldest first.
+        stuck_since: Since when the broker has stored none of them; None if it does.
+    """
+
+    def __init__(self, permits: Permits) -> None:
+        self._permits = permits
+        self.refused: deque[Waiter] = deque()
+        self.stuck_since: float | None = None
+        self._refused_keys: set[tuple[str, str]] = set()
+        #: By the name of the limit and the queue, in the order of their turns.
+        self._waiting: dict[tuple[str, str], _Waiting] = {}
+        self._ended: deque[tuple[str, str]] = deque()
+        self._calls: dict[str, tuple[Limit, Call, float]] = {}
+        self._surveyed_until: dict[str, float] = {}
+        self._refusal = ""
+
+    @property
+    def is_busy(self) -> bool:
+        return bool(self._waiting or self.refused)
+
+    @property
+    def wants_turn(self) -> bool:
+        """Whether a limit has got room, or a task waits only for a free worker."""
+        waiting = self._waiting.copy().values()
+        return bool(self._ended) or any(each.outcome is Outcome.MORE for each in waiting)
+
+    def has_waiting(self, limit: Limit) -> bool:
+        return self.is_busy and any(name == limit.name for name, _ in self._waiting.copy())
+
+    def must_yield(self, waiter: Waiter) -> bool:
+        """Return whether a task belongs behind others that wait."""
+        name = waiter.limit.name
+        if waiter.is_first or not self.is_busy:
+            return False
+        if (name, waiter.key) in self._refused_keys:
+            return True
+        waiting = self._waiting.get((name, waiter.queue.name))
+        with suppress(NoSession), self._permits.session() as session:
+            if waiting is not None:
+                return session.must_yield(waiter, is_full=waiting.outcome is Outcome.FULL)
+        return False
+
+    def refuse(self, waiter: Waiter) -> None:
+        self._refused_keys.add((waiter.limit.name, waiter.key))
+        self.refused.append(waiter)
+
+    def note_end(self, limit: Limit, key: str) -> None:
+        """Note that a limit may have room again."""
+        self._ended.append((limit.name, key))
+
+    def note_call(self, task_id: str, limit: Limit, call: Call) -> None:
+        """Note that this worker has received a called task."""
+        self._calls[task_id] = (limit, call, time.monotonic() + CALL_S)
+
+    def end_call(self, task_id: str, *, is_discarded: bool = False) -> None:
+        """Stop counting a task as called, if it is."""
+        limit, call, _ = self._calls.pop(task_id, (None, None, None))
+        if limit is not None and call is not None:
+            with suppress(NoSession), self._session() as session:
+                session.end_call(limit, call)
+            if is_discarded:
+                self.note_end(limit, call.key)
+
+    def forget(self) -> None:
+        """Give up the refused messages, as Celery does with its own when its connection ends."""
+        self.refused.clear()
+        self._refused_keys.clear()
+        self.stuck_since = None
+
+    def park(self, limits: Mapping[str, Limit], channel: Any, turn_s: float = TURN_S) -> bool:
+        """Move refused messages to their lines; return whether another turn is needed at once."""
+        deadline = time.monotonic() + turn_s
+        while self.refused and time.monotonic() < deadline:
+            taken = [self.refused.popleft() for _ in range(min(BATCH, len(self.refused)))]
+            # The broker has taken back the messages of an earlier connection.
+            left = self._store([each for each in taken if each.message.channel is channel], limits)
+            self.refused.extendleft(reversed(left))
+            if left:
+                self.stuck_since = self.stuck_since or time.monotonic()
+                return False
+            self.stuck_since = None
+        if not self.refused:
+            self._refused_keys.clear()
+        return bool(self.refused)
+
+    def _store(self, waiters: list[Waiter], limits: Mapping[str, Limit]) -> list[Waiter]:
+        """Park some messages, and return those that stay in this worker."""
+        placed = []
+        for each in waiters:
+            limit = limits.get(each.limit.name)
+            # A removed limit needs no line, and the next delivery names an unknown queue.
+            if not each.queue.name or (self.stuck_since and (limit is None or limit.is_removed)):
+                each.message.requeue()
+            else:
+                placed.append(each)
+        stored: Collection[bool] = [False] * len(placed)
+        with suppress(NoSession), self._session() as session:
+            stored = session.store(placed)
+        left = []
+        for each, is_stored in zip(placed, stored):  # noqa: B905 - Python 3.8
+            if is_stored:
+                each.message.ack()
+                self._waiting.setdefault((each.limit.name, each.queue.name), _Waiting())
+            else:
+                left.append(each)
+        return left
+
+    def survey(self, limits: Mapping[str, Limit], queues: Collection[str]) -> None:
+        """Learn of the tasks that other workers have parked."""
+        for name, limit in limits.items():
+            began = time.monotonic()
+            if began < self._surveyed_until.get(name, 0.0):
+                continue
+            found: Collection[str] = ()
+            with self._session() as session:
+                found = session.survey(limit, queues)
+            for queue in found:
+                self._waiting.setdefault((name, queue), _Waiting())
+            pause_s = max(SURVEY_S, (time.monotonic() - began) / SURVEY_SHARE if found else 0.0)
+            # Chance keeps two workers from getting in each other's way again and again.
+            self._surveyed_until[name] = began + pause_s * random.uniform(0.5, 1)  # noqa: S311
+
+    def call(self, limits: Mapping[str, Limit], queues: Collection[str], most: int) -> None:
+        """Call at most so many tasks, from the limits and queues in turn."""
+        now = time.monotonic()
+        ended: dict[str, set[str]] = {}
+        while self._ended:
+            name, key = self._ended.popleft()
+            ended.setdefault(name, set()).add(key)
+        for task_id in [each for each, (*_, until) in self._calls.copy().items() if until < now]:
+            self._calls.pop(task_id, None)
+        for (name, queue), waiting in list(self._waiting.items()):
+            if name not in limits or queue not in queues:
+                del self._waiting[name, queue]
+            elif name in ended or waiting.due <= now or (most and waiting.outcome is Outcome.MORE):
+                most -= self._call(limits[name], queue, most, ended.get(name, ()))
+
+    def _call(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> int:
+        called, outcome = 0, Outcome.BLOCKED
+        with self._session() as session:
+            if self._permits.may_grant:  # otherwise the tasks would only be parked again
+                called, outcome = session.call(limit, queue, most, ended)
+        if called or outcome is Outcome.EMPTY:
+            del self._waiting[limit.name, queue]  # its next turn comes last
+        if outcome is not Outcome.EMPTY:
+            self._waiting[limit.name, queue] = _Waiting(outcome, time.monotonic() + POLL_S)
+        return called
+
+    @contextmanager
+    def _session(self) -> Iterator[Session]:
+        """Lend the session. A step that the broker refuses ends the block, and is logged once."""
+        try:
+            with self._permits.session() as session:
+                yield session
+        except NotParked as exc:
+            if str(exc) != self._refusal:
+                logger.warning("The broker has refused a step of a limit: %s", exc)
+            self._refusal = str(exc)

@@ -1,0 +1,366 @@
+"""A session on RabbitMQ that parks tasks and calls them back to their queues.
+
+A line is a queue, and queues are costly. So only the first ``LINES_MAX`` values get their own.
+Further values share one line, in which a task that cannot start moves to the end. A value with many
+tasks still gets its own line, so that it delays no other.
+
+RabbitMQ adds messages only at the end of a queue. A task that has had its turn therefore goes to a
+second line of its value, whose rank is lower by one.
+
+A called message passes through a fanout exchange that is bound to its queue alone. So it reaches no
+other queue, and keeps the routing key by which a dead-letter exchange routes it. The calls are
+counted as the starts are: by messages that expire.
+"""
+
+from __future__ import annotations
+
+import json
+import time
+from collections import Counter
+from collections.abc import Collection, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any, NamedTuple
+
+from amqp import Message, spec
+from amqp.exceptions import AccessRefused, ChannelError
+
+from cyme.worker_protocol.limits.amqp import IDLE_S, ORIGIN_HEADER, UNUSED_S, AmqpSession
+from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
+from cyme.worker_protocol.limits.session import CALL_S, Call, NotParked, Outcome, Waiter
+
+#: The header of a waiting message with its ``_Past``, and that of a called one with its call's key.
+PAST_HEADER = "cyme_waited"
+CALL_HEADER = "cyme_called"
+
+#: A limit has about this many lines before values share one, and at most about twice as many.
+LINES_MAX = 50
+#: A value gets its own line when one session has put this many of its tasks into the shared one.
+MANY = 10
+#: A session counts the tasks of at most this many values for that.
+VALUES_MAX = 10_000
+
+#: One turn checks at most this many lines, or tasks of the shared line, without finding room.
+CHECKS_MAX = 10
+#: A blocked line is checked this often, in seconds; many lines share ``CHECKS_A_SECOND``.
+CHECK_S = 0.1
+CHECKS_A_SECOND = 100
+SHARED_CHECK_S = 0.25
+
+#: If a queue has had messages for this long, called tasks are slow to arrive. In seconds.
+BACKLOG_S = 5.0
+#: Each delivery that is restored costs one more, so a higher count is cut to this.
+DELIVERIES_MAX = 100
+
+_DELIVERY_COUNT = "x-delivery-count"
+
+
+class _Past(NamedTuple):
+    """What a message would lose on its way through a line."""
+
+    key: str
+    deliveries: int = 0
+    is_redelivered: bool = False
+    delivery_mode: int | None = 2
+    expires_at: float | None = None
+
+    @classmethod
+    def of(cls, headers: Any, key: str = SHARED) -> _Past:
+        try:
+            return cls(*json.loads(headers[PAST_HEADER])[: len(cls._fields)])
+        except (LookupError, TypeError, ValueError):  # a worker of Cyme 0.2 has parked it
+            return cls(key)
+
+
+class _Called(NamedTuple):
+    """A message that is taken from a line to go back to its queue."""
+
+    raw: Any
+    past: _Past
+    call: Call
+
+
+class AmqpLines(AmqpSession):
+    """The ``Session`` port."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        #: By limit and queue: the lines that have messages, in the order of their turns, and when
+        #: each is checked next.
+        self._due: dict[tuple[str, str], dict[Line, float]] = {}
+        self._shared: Counter[str] = Counter()
+        self._was_shared = False
+        self._exchanges: dict[str, tuple[str, float]] = {}
+        self._backlog_since: dict[str, float] = {}
+
+    # Parking
+
+    def store(self, waiters: Sequence[Waiter]) -> list[bool]:
+        with self._refusals():
+            copies, lines = [], []
+            for waiter in waiters:
+                lines.append(self._choose_line(waiter))
+                self._open_line(lines[-1])
+                self._due.setdefault(lines[-1][:2], {}).setdefault(lines[-1], 0.0)
+                copies.append(("", lines[-1].name, self._copy_with_past(waiter)))
+            stored = self._publish_all(copies)
+            for _, name in self._returned:
+                self._declare(name)  # somebody has deleted it
+            return stored
+
+    def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
+        # Called tasks wait behind a backlog, and the limit would stay unused meanwhile.
+        now = time.monotonic()
+        if now - self._backlog_since.get(waiter.queue.name, now) > BACKLOG_S:
+            return False
+        line = Line.ranked(waiter.limit, waiter.queue.name, waiter.key, _rank_of(waiter))
+        return is_full or line in self._due.get(line[:2], ())
+
+    def _choose_line(self, waiter: Waiter) -> Line:
+        limit, queue, key, rank = waiter.limit, waiter.queue.name, waiter.key, _rank_of(waiter)
+        own, shared = (Line.ranked(limit, queue, each, rank) for each in (key, SHARED))
+        listed, waiting = self._listed.get(limit.name, ()), self._due.get(own[:2], ())
+        has_room = len(listed) < LINES_MAX and shared not in waiting
+        has_many = len(listed) < 2 * LINES_MAX and self._shared[key] >= MANY
+        if not (own in listed or has_room or has_many):
+            if len(self._shared) >= VALUES_MAX:
+                self._shared.clear()
+            self._shared[key] += 1
+            key = SHARED
+        return Line.ranked(limit, queue, key, rank - waiter.is_first)
+
+    def _copy_with_past(self, waiter: Waiter) -> Any:
+        message, expires_at = waiter.message, None
+        with suppress(KeyError, TypeError, ValueError):
+            expires_at = time.time() + int(message.properties["expiration"]) / 1000
+        past = _Past(
+            waiter.key,
+            min(_deliveries_of(message), DELIVERIES_MAX),
+            bool(message.delivery_info.get("redelivered")),
+            message.properties.get("delivery_mode"),
+            expires_at,
+        )
+        copy = self._waiting_copy(message)
+        copy.headers[PAST_HEADER] = json.dumps(past)
+        return copy
+
+    # Calling
+
+    def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
+        with self._refusals():
+            for line in self.lines(limit, queues) or ():
+                self._due.setdefault(line[:2], {}).setdefault(line, 0.0)
+            waiting = [queue for queue in queues if self._due.get((limit.name, queue))]
+            for queue in waiting:
+                if self._messages.queue_declare(queue, passive=True).message_count:
+                    self._backlog_since.setdefault(queue, time.monotonic())
+                else:
+                    self._backlog_since.pop(queue, None)
+            return waiting
+
+    def call(
+        self, limit: Limit, queue: str, most: int, ended: Collection[str]
+    ) -> tuple[int, Outcome]:
+        due = self._due.setdefault((limit.name, queue), {})
+        if limit.for_each is not None and ended:
+            due.update((line, 0.0) for line in list(due) if line.key in ended)
+        with self._refusals():
+            under_way = self._calls(limit.calls())
+            room = self.free(limit.over_all, SHARED, under_way + most + 1) - under_way
+            exchange = self._exchange_to(queue) if due and room > 0 else ""
+            called, has_more = self._take_turns(limit, due, min(room, most))
+            self._send(limit, queue, exchange, called)
+        if len(called) >= room and (due or called or under_way):
+            return len(called), Outcome.FULL
+        if due:
+            return len(called), Outcome.MORE if has_more else Outcome.BLOCKED
+        if not any(lines for (_, its), lines in self._due.items() if its == queue):
+            self._backlog_since.pop(queue, None)
+        return len(called), Outcome.EMPTY
+
+    def _take_turns(
+        self, limit: Limit, due: dict[Line, float], most: int
+    ) -> tuple[list[_Called], bool]:
+        """Take messages that could start; also return whether there may be more of them."""
+        called: list[_Called] = []
+        checks = 0
+        while len(called) < most and checks < CHECKS_MAX:
+            now = time.monotonic()
+            line = min(
+                (each for each, at in due.items() if at <= now), key=self._place, default=None
+            )
+            if line is None:
+                return called, False
+            del due[line]
+            is_shared = line.key == SHARED and limit.for_each is not None
+            self._was_shared = line.key == SHARED
+            take = self._take_any if is_shared else self._take_first
+            found = take(limit, line, called)
+            if isinstance(found, _Called):
+                called.append(found)
+                due[line] = 0.0  # its next turn comes last
+            elif found is Outcome.BLOCKED:
+                pause_s = SHARED_CHECK_S if is_shared else len(due) / CHECKS_A_SECOND
+                due[line] = now + max(CHECK_S, pause_s)
+            checks += not isinstance(found, _Called)
+        return called, True
+
+    def _place(self, line: Line) -> tuple[int, bool]:
+        """Sort by rank. The shared line stands for many values, so it gets every other turn."""
+        return line.rank, (line.key == SHARED) == self._was_shared
+
+    def _take_first(self, limit: Limit, line: Line, called: Sequence[_Called]) -> _Called | Outcome:
+        """Take the first message of a line, if its value has room."""
+        each, call = limit.for_each, Call("")
+        if each is not None:
+            call = Call(line.key)
+            wanted = 1 + self._calls(limit.calls(line.key)) + _count_of(line.key, called)
+            if self.free(each, line.key, wanted) < wanted:
+                return Outcome.BLOCKED
+        if self._enter(line) is None:
+            return Outcome.BLOCKED
+        raw = self._messages.basic_get(line.name)
+        return Outcome.EMPTY if raw is None else _Called(raw, _Past.of(raw.headers, line.key), call)
+
+    def _take_any(self, limit: Limit, line: Line, called: Sequence[_Called]) -> _Called | Outcome:
+        """Take the first message of the shared line that has room, among its first few."""
+        if self._enter(line) is None:
+            return Outcome.BLOCKED
+        found: _Called | None = None
+        passed: list[Any] = []
+        while found is None and len(passed) < CHECKS_MAX:
+            raw = self._messages.basic_get(line.name)
+            if raw is None:
+                break
+            past = _Past.of(raw.headers)
+            wanted = 1 + _count_of(past.key, called)
+            if self.free(limit.for_each or limit, past.key, wanted) == wanted:
+                found = _Called(raw, past, Call(""))
+            else:
+                passed.append(raw)
+        # In a line that was read to its end, they are in nobody's way.
+        moved = passed if raw is not None else []
+        copies = [("", line.name, Message(each.body, **each.properties)) for each in moved]
+        self._settle(passed, self._publish_all(copies) or [False] * len(passed))
+        return found or (Outcome.BLOCKED if passed else Outcome.EMPTY)
+
+    def _send(self, limit: Limit, queue: str, exchange: str, called: Sequence[_Called]) -> None:
+        """Count the calls, and move the messages to their queue."""
+        counts = [name for each in called for name in _counts_of(limit, each.call)]
+        entry = {"expiration": str(round(CALL_S * 1000))}
+        messages = [("", name, Message(b"", **entry)) for name in counts]
+        for each in called:
+            _, key = each.raw.headers.get(ORIGIN_HEADER) or ("", queue)
+            messages.append((exchange, (key or "") if exchange else queue, _called_copy(each)))
+        stored = self._publish_all(messages)[len(counts) :]
+        if self._returned:
+            self._exchanges.pop(queue, None)  # somebody has deleted the queue, or its binding
+        # A full queue may refuse a message. Its call then makes the workers pause.
+        self._settle([each.raw for each in called], stored)
+
+    def _settle(self, taken: Sequence[Any], copied: Sequence[bool]) -> None:
+        """Delete the taken messages that have a copy. The others keep their places."""
+        for raw, is_copied in zip(taken, copied):  # noqa: B905 - Python 3.8
+            if is_copied:
+                self._messages.basic_ack(raw.delivery_tag)
+            else:
+                self._messages.basic_reject(raw.delivery_tag, requeue=True)
+
+    def _calls(self, name: str) -> int:
+        count = int(self._declare(name, UNUSED_S).message_count)
+        self._declared_at[name] = time.monotonic()
+        return count
+
+    def _exchange_to(self, queue: str) -> str:
+        """Return the exchange that leads to a queue; the default one if the user may bind none."""
+        name, until = self._exchanges.get(queue, ("", 0.0))
+        if until < time.monotonic():
+            name = f"cyme.limit.to.{digest(queue)}"
+            with self._connection.channel() as channel:
+                try:
+                    channel.exchange_declare(name, "fanout", durable=True, auto_delete=True)
+                    channel.queue_bind(queue, name)
+                except AccessRefused:
+                    name = ""
+            self._exchanges[queue] = (name, time.monotonic() + UNUSED_S)
+        return name
+
+    # Receiving
+
+    @staticmethod
+    def lacks_deliveries(message: Any) -> bool:
+        headers = message.headers or {}
+        if CALL_HEADER not in headers or (
+            message.delivery_info.get("redelivered") and not _deliveries_of(message)
+        ):
+            return False  # the second: its queue counts no deliveries
+        return _deliveries_of(message) < _Past.of(headers).deliveries
+
+    @staticmethod
+    def restore(message: Any) -> Call | None:
+        headers, delivery = message.headers or {}, message.delivery_info
+        if CALL_HEADER not in headers:
+            return None
+        if _Past.of(headers).is_redelivered:
+            delivery["redelivered"] = True
+        if ORIGIN_HEADER in headers:
+            delivery["exchange"], delivery["routing_key"] = headers.pop(ORIGIN_HEADER)
+        headers.pop(PAST_HEADER, None)
+        return Call(headers.pop(CALL_HEADER))
+
+    def end_call(self, limit: Limit, call: Call) -> None:
+        with self._refusals():
+            for name in _counts_of(limit, call):
+                if time.monotonic() - self._declared_at.get(name, float("-inf")) > IDLE_S:
+                    self._calls(name)
+                self._messages.basic_get(name, no_ack=True)
+
+    # Permissions
+
+    def try_permissions(self, limit: Limit) -> None:
+        name = f"{limit.name}.check"
+        self._declare(name, UNUSED_S)
+        self._messages.exchange_declare(name, "fanout", durable=True, auto_delete=True)
+        self._messages.queue_bind(name, name)
+        self._publish_all([("", name, Message(b"", expiration="0"))])
+
+    @contextmanager
+    def _refusals(self) -> Iterator[None]:
+        """Keep the session, and so the permits, when RabbitMQ closes the channel for messages."""
+        try:
+            yield
+        except ChannelError as exc:
+            if exc.method_sig in {spec.Basic.Consume, spec.Queue.Delete}:
+                raise  # the channel of the counters sends these
+            self._messages.close()
+            self._open_messages()
+            self._exchanges.clear()
+            raise NotParked(str(exc)) from exc
+
+
+def _rank_of(waiter: Waiter) -> int:
+    """Return an even rank for a message's priority, if its queue has priorities."""
+    queue = waiter.queue
+    most = queue.max_priority or (queue.queue_arguments or {}).get("x-max-priority") or 0
+    return -2 * min(int(most), int(waiter.message.properties.get("priority") or 0))
+
+
+def _deliveries_of(message: Any) -> int:
+    count = (message.headers or {}).get(_DELIVERY_COUNT)
+    return count if isinstance(count, int) else 0
+
+
+def _count_of(key: str, called: Sequence[_Called]) -> int:
+    return sum(each.past.key == key for each in called)
+
+
+def _counts_of(limit: Limit, call: Call) -> list[str]:
+    return [limit.calls(), *([limit.calls(call.key)] if call.key else [])]
+
+
+def _called_copy(called: _Called) -> Any:
+    past, properties = called.past, dict(called.raw.properties)
+    properties["application_headers"] = {**called.raw.headers, CALL_HEADER: called.call.key}
+    properties["delivery_mode"] = past.delivery_mode
+    if past.expires_at is not None:
+        properties["expiration"] = str(max(0, round((past.expires_at - time.time()) * 1000)))
+    return Message(called.raw.body, **properties)

@@ -1,0 +1,240 @@
+"""A session on Redis or Valkey that parks tasks and calls them back to their queues.
+
+Each value has its own line for each priority. A sorted set, the *turns*, has the lines of one queue
+and priority by the moment at which each is checked next. A line that was served goes to the end,
+and a line that waits for a rate goes to the moment at which it has room. No step reads all lines.
+
+A called message goes to the head of its queue. Its delivery tag names the call.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Collection, Sequence
+from typing import Any
+from uuid import uuid4
+
+from kombu.utils.json import dumps
+
+from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
+from cyme.worker_protocol.limits.redis import RedisSession, list_of, record_of
+from cyme.worker_protocol.limits.session import CALL_S, Call, Outcome, Waiter
+
+#: One script checks at most this many lines, and one survey reads about as many of the list.
+LINES_MAX = 100
+#: A line whose value has too many running tasks is checked this often, in milliseconds.
+CHECK_MS = 250
+
+_CALLED = "cyme-call"
+
+#: Kombu's record of the unacknowledged message goes in the same step, so no kill doubles the task.
+#: Without that record, Kombu has put the message back into its queue already.
+_STORE = """
+local line, list, turns = KEYS[3], KEYS[4], KEYS[5]
+local entry, turn, message, tag, is_first = ARGV[1], ARGV[2], ARGV[3], ARGV[4], ARGV[5] == 'first'
+if tag ~= '' and redis.call('HEXISTS', KEYS[6], tag) == 0 then return end
+redis.call('SADD', list, entry)
+if is_first then redis.call('ZADD', turns, 0, turn)
+else redis.call('ZADD', turns, 'NX', time[1] * 1000000 + time[2], turn) end
+redis.call(is_first and 'RPUSH' or 'LPUSH', line, message)
+if tag ~= '' then
+    redis.call('HDEL', KEYS[6], tag)
+    redis.call('ZREM', KEYS[7], tag)
+end
+"""
+
+#: The turns are in microseconds. The names in ``each`` lack the key at their end.
+_CALL = f"""
+local list, calls, numbers = KEYS[3], KEYS[4], KEYS[5]
+local task = cjson.decode(ARGV[1])
+local moment, called, checked = time[1] * 1000000 + time[2], 0, 0
+
+local function under_way(name) return redis.call('ZCOUNT', name, now, '+inf') end
+
+local function count_call(name, id)
+    redis.call('ZREMRANGEBYSCORE', name, '-inf', now - 1)
+    redis.call('ZADD', name, now + {CALL_S * 1000:.0f}, id)
+    redis.call('PEXPIRE', name, {CALL_S * 1000:.0f})
+end
+
+-- Returns nothing if one more task of the value can start, or else when to look again.
+local function blocked_until(key)
+    if not task.each then return end
+    local counter, at_once, window, starts, period = unpack(task.each)
+    local wanted = under_way(calls .. key) + 1
+    counter, window = counter .. key, window .. key
+    if free(wanted, {{counter}}, {{at_once}}, window, starts, period) == wanted then return end
+    local oldest = starts > 0 and redis.call('ZRANGE', window, -starts, -starts, 'WITHSCORES')[2]
+    if oldest and oldest + period >= now then return (oldest + period + 1) * 1000 end
+    return moment + {CHECK_MS * 1000}
+end
+
+local function with_call(message, key)
+    local id = task.id .. '.' .. called
+    count_call(calls, id)
+    if task.each then count_call(calls .. key, id) else key = '' end
+    local _, at = string.find(message, '^.*"delivery_tag": "')
+    if not at then return message end
+    local mark = '{_CALLED}:' .. key .. ':' .. id .. ':'
+    return string.sub(message, 1, at) .. mark .. string.sub(message, at + 1)
+end
+
+local function serve(turns, queue, most)
+    local messages = {{}}
+    while called < most and checked < {LINES_MAX} do
+        local turn = redis.call('ZRANGEBYSCORE', turns, '-inf', moment + called, 'LIMIT', 0, 1)[1]
+        if not turn then break end
+        local label, name = string.match(turn, '(%S+) (.*)')
+        local key, line = string.match(label, '[^~]+'), task.prefix .. name
+        local due = blocked_until(key)
+        local message = not due and redis.call('LINDEX', line, -1)
+        if message then
+            called = called + 1
+            table.insert(messages, with_call(message, key))
+            redis.call('RPOP', line)
+        else
+            checked = checked + 1
+        end
+        if redis.call('EXISTS', line) == 1 then
+            redis.call('ZADD', turns, due or moment + called, turn)
+        else
+            redis.call('ZREM', turns, turn)
+            redis.call('SREM', list, label .. ' ' .. task.queue)
+        end
+    end
+    for at = #messages, 1, -1 do redis.call('RPUSH', queue, messages[at]) end
+end
+
+-- Under other numbers, any line may have room.
+local is_changed = redis.call('GET', numbers) ~= task.numbers
+redis.call('SET', numbers, task.numbers, 'EX', 3600)
+local pending = under_way(calls)
+local room = free(pending + task.most + 1, unpack(cjson.decode(task.over_all))) - pending
+local has_lines, is_unread = false, false
+for _, rank in ipairs(task.ranks) do
+    local turns, queue, ended = unpack(rank)
+    if redis.call('EXISTS', turns) == 1 then
+        if is_changed then redis.call('ZUNIONSTORE', turns, 1, turns, 'WEIGHTS', 0) end
+        for _, turn in ipairs(ended) do
+            local due = redis.call('ZSCORE', turns, turn)
+            if due and tonumber(due) > moment then redis.call('ZADD', turns, moment, turn) end
+        end
+        -- A second call would overtake a first that no worker has read yet.
+        local head = redis.call('LINDEX', queue, -1)
+        if head and string.find(head, '"delivery_tag": "{_CALLED}:', 1, true) then is_unread = true
+        else serve(turns, queue, math.min(room, task.most)) end
+        has_lines = has_lines or redis.call('EXISTS', turns) == 1
+    end
+end
+if not has_lines and pending + called == 0 then return {{0, 'EMPTY'}} end
+if called >= room then return {{called, 'FULL'}} end
+if not has_lines then return {{called, 'EMPTY'}} end
+local has_more = is_unread or called >= task.most or checked >= {LINES_MAX}
+return {{called, has_more and 'MORE' or 'BLOCKED'}}
+"""
+
+_END_CALL = "for at = 3, #KEYS do redis.call('ZREM', KEYS[at], ARGV[1]) end"
+
+_TRY = "redis.call('SADD', KEYS[3], '') redis.call('DEL', KEYS[3])"
+
+
+class RedisLines(RedisSession):
+    """The ``Session`` port."""
+
+    def __init__(self, connection: Any) -> None:
+        super().__init__(connection)
+        self._channel = connection.default_channel
+        self._cursors: dict[str, int] = {}
+
+    def store(self, waiters: Sequence[Waiter]) -> list[bool]:
+        for waiter in waiters:
+            line, (tag, records) = self._line_of(waiter), record_of(waiter.message)
+            raw = waiter.message._raw  # noqa: SLF001 - as Kombu keeps what is not acknowledged
+            # With the same tag, this worker's acknowledgement could remove the next one's record.
+            copy = {**raw, "properties": {**raw["properties"], "delivery_tag": str(uuid4())}}
+            keys = (line.name, list_of(line.limit), self._turns_of(line), *records)
+            place = "first" if waiter.is_first else ""
+            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), tag, place)
+        return [True] * len(waiters)
+
+    def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
+        self._adopt(limit)
+        return [
+            queue
+            for queue in queues
+            if self._client.exists(
+                *(self._prefix + self._turns_of(line) for line in self._ranks(limit, queue, SHARED))
+            )
+        ]
+
+    def must_yield(self, waiter: Waiter, *, is_full: bool) -> bool:
+        return is_full or bool(self._client.exists(self._prefix + self._line_of(waiter).name))
+
+    def call(
+        self, limit: Limit, queue: str, most: int, ended: Collection[str]
+    ) -> tuple[int, Outcome]:
+        prefix, each = self._prefix, limit.for_each
+        task: dict[str, object] = {
+            "id": self._new_id(),
+            "prefix": prefix,
+            "queue": queue,
+            "most": most,
+            "numbers": json.dumps(limit),
+            "over_all": self._terms(limit.over_all, SHARED),
+            "ranks": [
+                [
+                    prefix + self._turns_of(line),
+                    prefix + self._channel._q_for_pri(queue, line.rank),  # noqa: SLF001 - its list
+                    [_turn_of(Line.ranked(limit, queue, key, line.rank)) for key in ended if each],
+                ]
+                for line in self._ranks(limit, queue, SHARED)
+            ],
+        }
+        if each is not None:
+            at_once, starts = each.at_once or -1, each.starts or -1
+            counter, window = f"{prefix}{each.in_use}.", prefix + each.window("")
+            task["each"] = [counter, at_once, window, starts, round(each.period_s * 1000)]
+        keys = (list_of(limit.name), limit.calls(), f"{limit.name}.numbers.{digest(queue)}")
+        called, outcome = self._run(_CALL, keys, json.dumps(task))
+        return called, Outcome[outcome.decode()]
+
+    @staticmethod
+    def lacks_deliveries(_message: Any) -> bool:
+        return False  # Redis counts none
+
+    @staticmethod
+    def restore(message: Any) -> Call | None:
+        tag = str(message.delivery_tag)
+        return Call(*tag.split(":")[1:3]) if tag.startswith(f"{_CALLED}:") else None
+
+    def end_call(self, limit: Limit, call: Call) -> None:
+        self._run(_END_CALL, (limit.calls(), limit.calls(call.key)), call.id)
+
+    def try_permissions(self, limit: Limit) -> None:
+        self._run(_TRY, (f"{limit.name}.check",))
+
+    def _adopt(self, limit: Limit) -> None:
+        """Give a turn to the lines that workers of Cyme 0.2 have filled, a part at a time."""
+        name, cursor = self._prefix + list_of(limit.name), self._cursors.get(limit.name, 0)
+        self._cursors[limit.name], entries = self._client.sscan(name, cursor, count=LINES_MAX)
+        turns: dict[str, dict[str, int]] = {}
+        for line in (Line.of(limit, entry) for entry in entries):
+            turns.setdefault(self._turns_of(line), {})[_turn_of(line)] = 0
+        for name, lines in turns.items():
+            self._client.zadd(self._prefix + name, lines, nx=True)
+
+    def _line_of(self, waiter: Waiter) -> Line:
+        priority = self._channel._get_message_priority(waiter.message._raw)  # noqa: SLF001 - as Kombu files it
+        rank = self._channel.priority(priority)
+        return Line.ranked(waiter.limit, waiter.queue.name, waiter.key, rank)
+
+    def _ranks(self, limit: Limit, queue: str, key: str) -> list[Line]:
+        return [Line.ranked(limit, queue, key, step) for step in self._channel.priority_steps]
+
+    def _turns_of(self, line: Line) -> str:
+        return f"{line.limit}.turns.{digest(line.queue)}.{self._channel.priority(line.rank)}"
+
+
+def _turn_of(line: Line) -> str:
+    """Return a line as the turns have it. A script cannot compute its name."""
+    return f"{line.label} {line.name}"
