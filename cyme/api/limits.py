@@ -109,7 +109,9 @@ class LimitsResource(Resource):
         put, find = partial(limits.put, app, name, req.given), partial(limits.get, app, name)
         policy = self._write(req, put, app, "limits", name, find=find).record
         req.resp.set_header("ETag", tag_of(policy))
-        return self._reply(app, limits_in([policy])[0])
+        [limit] = limits_in([policy])
+        warnings = (limits.warning(app, name), limits.cost_warning(app, limit))
+        return self._reply(app, limit, warning=" ".join(filter(None, warnings)))
 
     @operation("Delete a limit", "DELETE /{app}/limits[/!]/{name}", headers=CONDITIONS)
     def delete_limit(self, req: ApiRequest, app: str, name: str) -> Ok:
@@ -135,7 +137,7 @@ class LimitsResource(Resource):
         ]
 
     def _reply(
-        self, app: str, limit: Limit, usage: LimitUsage | None = None, fault: str = ""
+        self, app: str, limit: Limit, usage: LimitUsage | None = None, warning: str = ""
     ) -> LimitReply:
         return reply(
             LimitReply,
@@ -148,5 +150,5 @@ class LimitsResource(Resource):
             ready=usage and usage.ready,
             waiting_values=usage and usage.values,
             waiting_by_queue=usage and usage.waiting,
-            warning=fault or self._service.limits.warning(app, limit.task),
+            warning=warning or self._service.limits.warning(app, limit.task),
         )

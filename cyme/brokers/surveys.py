@@ -72,7 +72,15 @@ class QueueBrowser(Protocol):
 
 
 class LimitReader(Protocol):
-    """Reads the state of limits. Raises ``BrokerUnavailable`` if the broker cannot be reached."""
+    """Reads the state of limits.
+
+    Raises:
+        BrokerUnavailable: The broker cannot be reached.
+        BrokerRefused: Its user lacks a permission that limits need.
+    """
+
+    def check(self, broker: Broker, app: str, limit: Limit, *, timeout_s: float) -> None:
+        """Try what the workers will do for a limit."""
 
     def usage(
         self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float

@@ -179,6 +179,8 @@ class CancelRun:
         may_take = not request.dry_run and request.uuid is None
         left = set(filter(self._includes, {*self._plan.queues, *(request.wanted.queues or ())}))
         try:
+            # Tasks move both ways between queues and lines, so the lines are read twice.
+            self._read_lines(search, passes, deadline, may_take=may_take)
             for broker, its_queues in reversed(self._plan.variants.items()):
                 queues = left if broker == self._plan.broker else left & its_queues
                 left = left - queues
@@ -188,7 +190,7 @@ class CancelRun:
                 search.add_waiting(waiting)
                 self._unread.update(waiting.unread)
                 self._shows_taken = waiting.shows_taken
-            self._read_lines(search, passes, deadline, may_take=may_take)
+            self._unread.update(self._read_lines(search, passes, deadline, may_take=may_take))
         except CymeError as exc:
             self._reports.append(
                 shortfall(f"The tasks that wait in queues are not known. {exc.detail}")
@@ -198,15 +200,16 @@ class CancelRun:
 
     def _read_lines(
         self, search: CancelSearch, passes: ExitStack, deadline: float, *, may_take: bool
-    ) -> None:
-        """Read the tasks that have left their queues to wait for a limit."""
-        controller, parts = self._controller, self._parts
+    ) -> Counter[str]:
+        """Read the tasks that wait for a limit; return how many of each queue stay unread."""
+        controller, parts, unread = self._controller, self._parts, Counter[str]()
         for app in controller.limits.limited_apps():
             broker = controller.find.broker_of(controller.find.app(app))
             if parts.limit_reader is None or parts.browser is None or not self._plan.is_of(broker):
                 continue
             limits = controller.limits.all(app, removed=True)
-            found = parts.limit_reader.lines(broker, app, limits, timeout_s=ANSWER_S)
+            listing_s = max(ANSWER_S, (deadline - parts.clock.monotonic()) / 2)
+            found = parts.limit_reader.lines(broker, app, limits, timeout_s=listing_s)
             lines = {
                 name: at for name, at in passes.enter_context(found).items() if self._includes(at)
             }
@@ -220,7 +223,8 @@ class CancelRun:
                     if each.queue in lines
                 )
                 for name, count in waiting.unread.items():
-                    self._unread[lines.get(name, name)] += count
+                    unread[lines.get(name, name)] += count
+        return unread
 
     def _ask_workers(self, search: CancelSearch) -> None:
         if (surveys := self._parts.surveys) is not None:

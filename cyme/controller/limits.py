@@ -2,15 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
-from cyme.errors import CymeError, NotFound, NotSupported, Remedy, TooLarge
+from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
 from cyme.greenlets.gather import for_all
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
@@ -21,8 +21,15 @@ from cyme.models.records import Policy
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
 
+logger = logging.getLogger(__name__)
+
 #: The figures of the broker serve all who ask for this long, in seconds.
 FRESH_S: Final = 0.5
+#: With very many lines they serve longer, so that reading takes at most this share of the time.
+READING_SHARE: Final = 0.2
+
+#: A broker has this long to show whether it permits a limit, in seconds.
+CHECK_S: Final = 3.0
 
 #: If an app has only removed limits, and no task has waited for ``SETTLE_S``, the broker is asked
 #: once in ``SETTLED_FRESH_S``. A dead worker returns its tasks within 90 seconds. Only a worker
@@ -38,13 +45,15 @@ class _Reading:
     """The figures of an app's limits; moments are monotonic seconds."""
 
     at: float
+    took_s: float
     policies: Sequence[Policy]
     usages: tuple[LimitUsage, ...]
     empty_since: float  # infinite while the app has a limit or a waiting task
 
     def is_fresh(self, now: float) -> bool:
         is_settled = self.at - self.empty_since >= SETTLE_S
-        return now - self.at < (SETTLED_FRESH_S if is_settled else FRESH_S)
+        fresh_s = max(FRESH_S, self.took_s / READING_SHARE)
+        return now - self.at < (SETTLED_FRESH_S if is_settled else fresh_s)
 
 
 class Limits(UseCases):
@@ -83,6 +92,7 @@ class Limits(UseCases):
         """Create a limit, or change some of its fields."""
         require(caller, Role.OPERATOR, "change limits")
         deadline = self._deadlines.after(timeout_s)
+        self._check_permissions(app, self.proposal(app, task, changes), timeout_s)
         with self._writes.holding(KIND, app, task, deadline):
             record, before = self._find.app(app), self._policy(app, task)
             check_match(KIND, before, if_match)
@@ -94,6 +104,23 @@ class Limits(UseCases):
         kind = "limit.created" if before is None else "limit.changed"
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
+
+    def _check_permissions(self, app: str, limit: Limit, timeout_s: float) -> None:
+        """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
+        broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
+        try:
+            ask = self.check_limit_here
+            self._owners.at_leader(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
+        except BrokerRefused:
+            raise
+        except CymeError as exc:
+            logger.info("The permissions for a limit of %s are not checked: %s", app, exc.detail)
+
+    @remote(writes=False)
+    def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
+        if (reader := self._parts.limit_reader) is not None:
+            broker = self._find.broker_of(self._find.app(app))
+            reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
 
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
@@ -121,6 +148,16 @@ class Limits(UseCases):
             )
         return self._find.missing_addition("limits", [app])
 
+    def cost_warning(self, app: str, limit: Limit) -> str:
+        """Return why a limit is costly on the app's broker; empty if it is not."""
+        if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
+            return ""
+        return (
+            f"On RabbitMQ, a rate for each {limit.per} needs two durable queues for each value, "
+            "and one of them stays for the rate's period. For more than some hundred values, "
+            "limit the tasks at once instead, or use Redis as the broker."
+        )
+
     def usage(self, app: str, *, timeout_s: float) -> Sequence[LimitUsage]:
         """Return the figures of an app's limits, and of removed ones that tasks are left of.
 
@@ -135,13 +172,22 @@ class Limits(UseCases):
         """Return the apps that have, or had, a limit."""
         return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]
 
-    def usages(self, apps: Sequence[str], *, timeout_s: float) -> dict[str, Sequence[LimitUsage]]:
-        """Return the figures of several apps; an app whose broker does not answer is left out."""
+    def usages(
+        self, apps: Sequence[str], *, timeout_s: float, refusals: dict[str, str] | None = None
+    ) -> dict[str, Sequence[LimitUsage]]:
+        """Return the figures of several apps; an app whose broker does not answer is left out.
+
+        Args:
+            refusals: Gets the reason for each app whose broker does not permit limits.
+        """
         found = {}
 
         def read(app: str) -> None:
-            with suppress(CymeError):
+            try:
                 found[app] = self.usage(app, timeout_s=timeout_s)
+            except CymeError as exc:
+                if refusals is not None and isinstance(exc, BrokerRefused):
+                    refusals[app] = exc.detail
 
         for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
         return found
@@ -157,12 +203,14 @@ class Limits(UseCases):
             last = None
         if last is not None and last.is_fresh(self._clock.monotonic()):
             return last.usages
-        broker = self._find.broker_of(self._find.app(app))
+        broker, began = self._find.broker_of(self._find.app(app)), self._clock.monotonic()
         read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
         usages = tuple(usage for limit, usage in read if usage.waiting or not limit.is_removed)
         now = self._clock.monotonic()
         since = inf if usages else min(now, last.empty_since if last else inf)
-        self._read[app] = _Reading(at=now, policies=policies, usages=usages, empty_since=since)
+        self._read[app] = _Reading(
+            at=now, took_s=now - began, policies=policies, usages=usages, empty_since=since
+        )
         return usages
 
     def _policy(self, app: str, task: str) -> Policy | None:

@@ -14,6 +14,9 @@ class Reader:
     def __init__(self):
         self.connections, self.waiting = 0, {}
 
+    def check(self, _broker, _app, _limit, *, timeout_s):
+        """Permit every limit."""
+
     def usage(self, _broker, _app, limits, *, timeout_s):
         self.connections += 1
         return [LimitUsage(task=each.task, waiting=self.waiting) for each in limits]

@@ -18,7 +18,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import field
 from functools import partial
-from itertools import islice
+from itertools import compress, islice
 from typing import Any, Final
 
 import gevent
@@ -273,10 +273,20 @@ class _RedisReader:
     def read(self) -> Iterator[OpenTask | None]:
         # Messages move both ways between the hash and the lists, so the hash is read twice.
         yield from self._taken()
-        for queue in self._queues:
-            for step in self._channel.priority_steps:
-                key = self._channel._q_for_pri(queue, step)  # noqa: SLF001 - as kombu's own _size
-                yield from self._waiting(queue, f"{self._prefix}{key}")
+        lists = [
+            (queue, self._prefix + self._channel._q_for_pri(queue, step))  # noqa: SLF001 - as kombu
+            for queue in self._queues
+            for step in self._channel.priority_steps
+        ]
+        # A limit may have thousands of lines, and most of their lists are empty.
+        for part in (lists[at : at + PAGE] for at in range(0, len(lists), PAGE)):
+            with self._client.pipeline(transaction=False) as pipeline:
+                for _, key in part:
+                    pipeline.llen(key)
+                lengths = pipeline.execute()
+            for queue, key in compress(part, lengths):
+                yield from self._waiting(queue, key)
+            yield None
         yield from self._taken()
 
     def give_back(self) -> None:

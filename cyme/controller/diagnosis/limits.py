@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
+from cyme.models.limits import LimitUsage
 from cyme.models.names import direct_queue
 from cyme.models.status import InstanceState
 from cyme.monitoring.diagnosis.limits import LimitFacts
@@ -18,17 +19,22 @@ _WITHOUT_WORKER: Final = frozenset({InstanceState.STOPPED, InstanceState.DISABLE
 def limit_facts(
     controller: Controller, subject: str, app: str | None, *, is_id: bool, timeout_s: float
 ) -> tuple[list[LimitFacts], list[str]]:
-    """Return the limits that concern a subject, and the apps whose usage could not be read."""
+    """Return the limits that concern a subject, and the apps whose usage is not known."""
     apps = [each for each in controller.limits.limited_apps() if app in {None, each}]
-    usages = controller.limits.usages(apps, timeout_s=timeout_s)
+    refusals: dict[str, str] = {}
+    usages = controller.limits.usages(apps, timeout_s=timeout_s, refusals=refusals)
     facts: list[LimitFacts] = []
     for name in apps:
         limits = {each.task: each for each in controller.limits.all(name, removed=True)}
-        for usage in usages.get(name, ()):
+        refusal, its_usages = refusals.get(name, ""), usages.get(name, ())
+        if refusal:
+            its_usages = [LimitUsage(task=each.task) for each in controller.limits.all(name)]
+        for usage in its_usages:
             if usage.task in limits:
-                found = LimitFacts(name, limits[usage.task], usage, _consumed(controller, name))
+                consumed = _consumed(controller, name)
+                found = LimitFacts(name, limits[usage.task], usage, consumed, refusal)
                 facts += filter(None, [_about(controller, found, subject, is_id=is_id)])
-    return facts, [each for each in apps if each not in usages]
+    return facts, [each for each in apps if each not in usages and each not in refusals]
 
 
 def _about(
@@ -44,6 +50,7 @@ def _about(
     is_about = (
         subject in {"", facts.app}
         or facts.limit.task in names
+        or (bool(facts.refusal) and subject in facts.consumed)
         or (instance is not None and instance.app == facts.app)
         or (task is None and is_id)  # a task that went straight to a limit's line has no event
     )

@@ -28,6 +28,7 @@ class Cause(StrEnum):
     TASK_ENDS_WORKERS = "task-ends-workers"
     TASK_LOOPS = "task-loops"
     TASKS_STRANDED = "tasks-stranded"
+    LIMIT_NOT_PERMITTED = "limit-not-permitted"
     QUEUE_PAUSED = "queue-paused"
     INSTANCE_NOT_RUNNING = "instance-not-running"
     NO_CONSUMER = "no-consumer"

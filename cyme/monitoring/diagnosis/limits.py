@@ -14,16 +14,23 @@ from cyme.monitoring.diagnosis.words import counted
 
 @dataclass(frozen=True, slots=True)
 class LimitFacts:
-    """A limit with its figures, and the queues that have a worker of its app."""
+    """A limit with its figures, and the queues that have a worker of its app.
+
+    Attributes:
+        refusal: Why the broker does not permit limits; empty if it does.
+    """
 
     app: str
     limit: Limit
     usage: LimitUsage
     consumed: frozenset[str]
+    refusal: str = ""
 
 
 def with_limits(diagnosis: Diagnosis, limits: Sequence[LimitFacts]) -> Diagnosis:
-    """Add the waiting tasks of some limits to a diagnosis."""
+    """Add the waiting tasks of some limits to a diagnosis, and the limits that cannot work."""
+    if refused := tuple(_refused(each) for each in limits if each.refusal):
+        diagnosis = together([diagnosis, Diagnosis(findings=refused)])
     waiting = [each for each in limits if each.usage.waiting]
     if not waiting:
         return diagnosis
@@ -56,6 +63,16 @@ def _state(facts: LimitFacts) -> str:
         return f"{_waiting(facts)}."
     ready = f" {usage.ready} could start on a free worker." if usage.ready else ""
     return f"{_waiting(facts)}, and {usage.in_use} run now.{ready}"
+
+
+def _refused(facts: LimitFacts) -> Finding:
+    return Finding(
+        cause=Cause.LIMIT_NOT_PERMITTED,
+        app=facts.app,
+        name=facts.limit.task,
+        reason=f"The limit of {facts.limit.task} holds back all its tasks. {facts.refusal}",
+        advice="Grant the permission, or delete the limit.",
+    )
 
 
 def _unserved(facts: LimitFacts) -> Iterator[Finding]:
