@@ -339,7 +339,9 @@ def cancel(
             bound = "up to " if forecast.get("unread") else ""
             session.confirm(f"Cancel {bound}{_tasks(most)}", most)
         results.append(matching(dry_run=dry_run))
-        session.say(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
+        # The count is the command's result, unless another format has it.
+        report = session.out if session.given.output is None else session.say
+        report(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
     for warning in dict.fromkeys(each for its in results for each in its.get("warnings", ())):
         session.warn(warning)
     if session.given.output is not None:
