@@ -1,144 +1,16 @@
 """Real workers keep a limit together, with no branch, on each broker and with each pool."""
 
-import json
 import os
 import signal
-import subprocess
-import time
-from contextlib import contextmanager, suppress
 
 import pytest
-from celery import Celery, chain
+from celery import chain
 
 from cyme.inside.worker.limits.permits import GRACE_S
-from cyme.worker_protocol.limits.definitions import Limit
-from cyme.worker_protocol.limits.session import session_on
-from tests.brokers.tasks.ground import unique
-from tests.house.checkout import ROOT
-from tests.inside.test_slots import PYTHON
-from tests.proxy import FreezingProxy
+from tests.inside.limited_shop import WAIT_S, opened
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
-
-WAIT_S = 40
-
-APPLICATION = """
-import json, os, time
-from pathlib import Path
-from celery import Celery
-
-app = Celery("shop")
-app.conf.update(task_default_queue={queue!r}, task_ignore_result=True, **{settings!r})
-
-def note(*what):
-    with open("log", "a") as file:
-        file.write(json.dumps([*what, time.monotonic(), os.getpgrp()]) + "\\n")
-
-@app.task(name="call", bind=True)
-def call(self, name, tenant=None, held=False, tries=1):
-    note("start", name)
-    time.sleep(0.03)
-    while held and not Path(f"open-{{tenant}}").exists():
-        time.sleep(0.05)
-    note("end", name)
-    if self.request.retries + 1 < tries:
-        raise self.retry(countdown=0.1)
-
-@app.task(name="other")
-def other(name):
-    note("other", name)
-"""
-
-
-class Shop:
-    """An application with its workers, which reach their broker through a proxy."""
-
-    def __init__(self, url, place, settings):
-        self.place, self.proxy, self.workers = place, FreezingProxy(url), []
-        self.name = unique("limits")
-        self.celery = Celery(broker=url, set_as_current=False)
-        self.celery.conf.update(task_default_queue=self.name, **settings)
-        (place / "shop.py").write_text(APPLICATION.format(queue=self.name, settings=settings))
-        (place / "log").touch()
-
-    def set_limit(self, **numbers):
-        self.limit = Limit(self.name, "call", **numbers)
-        (self.place / "new").write_text(json.dumps([self.limit._asdict()]))
-        (self.place / "new").replace(self.place / "limits.json")
-
-    def start(self, *pools, options=()):
-        variables = {"CYME_WORKER": str(self.place), "CYME_LIMITS": str(self.place / "limits.json")}
-        command = [PYTHON, str(ROOT / "cyme/tasks/bin/celery"), "-A", "shop", "worker", "-lINFO"]
-        command += ["--include=cyme.tasks", "--without-mingle", "--without-gossip", "-c3"]
-        command += options
-        for pool in pools:
-            with (self.place / "workers.log").open("ab") as log:
-                process = subprocess.Popen(
-                    [*command, "-P", pool, "-n", f"{self.name}@{len(self.workers)}"],
-                    cwd=self.place,
-                    env={**os.environ, "CELERY_BROKER_URL": self.proxy.url, **variables},
-                    stdout=log,
-                    stderr=log,
-                    start_new_session=True,
-                )
-            self.workers.append(process)
-        self.until(lambda: self.output().count(" ready.") == len(self.workers))
-
-    def send(self, *args, task="call", options=None, **kwargs):
-        return self.celery.send_task(task, args, kwargs, **options or {})
-
-    def output(self):
-        return (self.place / "workers.log").read_text()
-
-    def notes(self, *kinds):
-        notes = map(json.loads, (self.place / "log").read_text().split("\n")[:-1])
-        return sorted((each for each in notes if each[0] in kinds), key=lambda each: each[2])
-
-    def names(self, kind):
-        return sorted(each[1] for each in self.notes(kind))
-
-    def most_at_once(self):
-        running = most = 0
-        for kind, *_ in self.notes("start", "end"):
-            running += 1 if kind == "start" else -1
-            most = max(most, running)
-        return most
-
-    def usage(self):
-        with self.celery.connection_for_read() as connection:
-            session = session_on(connection.ensure_connection())
-            lines = session.lines(self.limit, None)
-            return None if lines is None else (session.running(self.limit), sum(lines.values()))
-
-    def open(self, tenant=None):
-        (self.place / f"open-{tenant}").touch()
-
-    def until(self, condition):
-        try:
-            eventually(condition, WAIT_S)
-        except AssertionError:
-            pytest.fail(f"started: {self.names('start')}\n{self.output()[-4000:]}")
-
-    def stays(self, condition, seconds):
-        deadline = time.monotonic() + seconds
-        self.until(lambda: not condition() or time.monotonic() > deadline)
-        assert condition()
-
-
-@contextmanager
-def opened(url, place, **settings):
-    shop = Shop(url, place, settings)
-    shop.proxy.start()
-    try:
-        yield shop
-    finally:
-        for process in shop.workers:
-            with suppress(ProcessLookupError):
-                os.killpg(process.pid, signal.SIGKILL)
-            process.wait()
-        shop.proxy.stop()
-        shop.celery.close()
 
 
 @pytest.fixture(params=["rabbitmq_url", "redis_url"])
@@ -247,3 +119,16 @@ def test_a_replaced_process_takes_no_permit_for_a_task_that_it_cannot_start(redi
         shop.stays(lambda: shop.usage()[0] == 1, 1.5)
         shop.open()
         shop.until(lambda: shop.names("end") == ["a", "b", "c", "d", "first"])
+
+
+def test_a_stream_of_short_tasks_starves_no_worker_of_another_queue(url, tmp_path):
+    with opened(url, tmp_path) as shop:
+        shop.set_limit(at_once=1)
+        shop.start("solo")
+        shop.start("solo", options=["-Q", f"{shop.name}-2"])
+        for number in range(600):
+            shop.send(f"t{number}")
+        shop.send("apart", options={"queue": f"{shop.name}-2"})
+        shop.until(lambda: "apart" in shop.names("end"))
+        assert len(shop.names("end")) < 500
+        assert shop.most_at_once() == 1

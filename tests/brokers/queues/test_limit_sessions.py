@@ -1,0 +1,134 @@
+"""Sessions park and call tasks on real brokers. The tests play the part of the worker."""
+
+from contextlib import ExitStack
+
+import pytest
+from kombu import Connection, Queue
+
+from cyme.worker_protocol.limits import amqp_lines
+from cyme.worker_protocol.limits.definitions import Limit
+from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
+from tests.brokers.tasks.ground import unique
+from tests.waiting import eventually
+
+pytestmark = [pytest.mark.slow, pytest.mark.rabbitmq, pytest.mark.redis]
+
+
+class Worker:
+    """Its messages have their key as their body."""
+
+    def __init__(self, url, stack, arguments=None, **numbers):
+        self.limit = Limit(unique("shop"), "call", **numbers)
+        connection, own = (stack.enter_context(Connection(url)) for _ in range(2))
+        self.session = session_on(own.ensure_connection())
+        self.queue = Queue(unique("limited"), queue_arguments=arguments)(connection.channel())
+        self.queue.declare()
+        self._producer = connection.Producer()
+
+    def send(self, key):
+        self._producer.publish(key, routing_key=self.queue.name)
+
+    def park(self, *keys):
+        for key in keys:
+            self.send(key)
+            self.store(eventually(self.queue.get, 10))
+
+    def store(self, message, *, is_first=False):
+        key = message.decode().partition("-")[0]
+        assert self.session.store([Waiter(self.limit, self.queue, key, message, is_first)]) == [
+            True
+        ]
+        message.ack()
+
+    def call(self, most=10):
+        return self.session.call(self.limit, self.queue.name, most, ())
+
+    def receive(self):
+        message = eventually(self.queue.get, 10)
+        self.session.end_call(self.limit, self.session.restore(message))
+        return message
+
+    def next(self):
+        eventually(lambda: self.call(1)[0], 20)
+        message = self.receive()
+        message.ack()
+        return message.decode()
+
+    def lines(self):
+        return self.session.lines(self.limit, None)
+
+
+@pytest.fixture
+def stack():
+    with ExitStack() as opened:
+        yield opened
+
+
+@pytest.fixture(params=["rabbitmq_url", "redis_url"])
+def url(request):
+    return request.getfixturevalue(request.param)
+
+
+def test_only_the_tasks_that_can_start_are_called_and_a_refused_one_keeps_its_place(url, stack):
+    worker = Worker(url, stack, at_once=2)
+    worker.park("all-1", "all-2", "all-3")
+    worker.session.acquire(worker.limit, "all")
+    assert worker.call() == (1, Outcome.FULL)
+    worker.store(worker.receive(), is_first=True)
+    assert [worker.next() for _ in range(3)] == ["all-1", "all-2", "all-3"]
+
+
+def test_values_take_turns_and_a_blocked_one_delays_none(url, stack):
+    worker = Worker(url, stack, at_once=1, per="tenant")
+    worker.park("busy-1", "a-1", "a-2", "a-3", "b-1", "b-2")
+    permit = worker.session.acquire(worker.limit, "busy")
+    assert [worker.next() for _ in range(5)] == ["a-1", "b-1", "a-2", "b-2", "a-3"]
+    assert worker.call() == (0, Outcome.BLOCKED)
+    worker.session.release(permit)
+    assert worker.next() == "busy-1"
+
+
+def test_a_line_that_waits_for_a_long_rate_follows_a_changed_limit(url, stack):
+    worker = Worker(url, stack, starts=1, period_s=3600.0, per="tenant")
+    worker.session.acquire(worker.limit, "a")
+    worker.park("a-1")
+    assert worker.call() == (0, Outcome.BLOCKED)
+    worker.limit = worker.limit._replace(starts=2)
+    assert worker.next() == "a-1"
+
+
+def test_many_values_share_a_line_and_one_with_many_tasks_delays_no_other(
+    rabbitmq_url, stack, monkeypatch
+):
+    monkeypatch.setattr(amqp_lines, "LINES_MAX", 3)
+    worker = Worker(rabbitmq_url, stack, at_once=1, per="tenant")
+    small = [f"v{number}-1" for number in range(20)]
+    large = [f"large-{number}" for number in range(30)]
+    worker.park(*small, *large, "last-1")
+    assert sorted(worker.lines().values()) == [1, 1, 1, 20, 17 + amqp_lines.MANY + 1]
+    permit = worker.session.acquire(worker.limit, "large")
+    assert {worker.next() for _ in range(21)} == {*small, "last-1"}
+    worker.session.release(permit)
+    assert {worker.next() for _ in large} == set(large)
+
+
+def test_a_task_stays_in_its_line_while_its_queue_is_full(rabbitmq_url, stack):
+    bounded = {"x-max-length": 1, "x-overflow": "reject-publish"}
+    worker = Worker(rabbitmq_url, stack, bounded, at_once=1)
+    worker.park("all-1")
+    worker.send("other")
+    eventually(lambda: worker.queue.queue_declare(passive=True).message_count, 10)
+    worker.call()
+    eventually(lambda: sum(worker.lines().values()) == 1, 10)
+    assert worker.queue.get(no_ack=True).decode() == "other"
+    assert worker.next() == "all-1"
+
+
+def test_a_spare_permit_is_exchanged_for_that_of_another_value(url, stack):
+    worker = Worker(url, stack, at_once=1, per="tenant", total=2)
+    session, limit = worker.session, worker.limit
+    second = session.acquire(limit, "b", session.acquire(limit, "a"))
+    assert session.acquire(limit, "b", second) == second
+    assert (session.running(limit), session.free(limit, "a", 9)) == (1, 1)
+    assert session.acquire(limit, "b", session.acquire(limit, "a")) is None
+    assert session.running(limit) == 1
