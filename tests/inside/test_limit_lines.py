@@ -198,3 +198,17 @@ def test_other_tasks_go_on_while_the_broker_forbids_the_limit(kind, request, tmp
         else:
             permit(True)
         shop.until(lambda: shop.names("end") == names)
+
+
+def test_waiting_tasks_keep_the_order_of_their_queues(redis_url, tmp_path):
+    options = {"queue_order_strategy": "priority"}
+    with opened(redis_url, tmp_path, broker_transport_options=options) as shop:
+        shop.set_limit(at_once=1)
+        shop.start("prefork", options=["-Q", "urgent,bulk"])
+        hold(shop, queue="bulk")
+        for name in ("bulk-1", "bulk-2", "urgent-1", "urgent-2"):
+            shop.send(name, options={"queue": name[:-2]})
+        shop.until(lambda: shop.usage() == (1, 4))
+        shop.open("holder")
+        shop.until(lambda: len(started(shop)) == 5)
+        assert started(shop)[1:] == ["urgent-1", "urgent-2", "bulk-1", "bulk-2"]

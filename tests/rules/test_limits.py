@@ -1,5 +1,7 @@
 import json
 
+from dataclasses import replace
+
 import pytest
 
 from cyme.errors import InvalidRequest
@@ -109,6 +111,13 @@ def test_waiting_without_a_worker_is_a_fault_unless_its_cause_is_known():
     assert (finding.cause, finding.queue, finding.name) == (Cause.NO_CONSUMER, "q", "call")
     paused = Diagnosis(findings=(Finding(cause=Cause.QUEUE_PAUSED, queue="q", reason="paused"),))
     assert with_limits(paused, unserved).findings == paused.findings
+
+
+def test_a_limit_that_the_broker_does_not_permit_is_a_fault():
+    [permitted] = facts()
+    [finding] = with_limits(Diagnosis(), [replace(permitted, refusal="It needs X.")]).findings
+    assert (finding.cause, finding.app, finding.name) == (Cause.LIMIT_NOT_PERMITTED, "shop", "call")
+    assert finding.reason.endswith("It needs X.")
 
 
 def test_a_parked_task_is_pending_and_its_return_is_no_redelivery():

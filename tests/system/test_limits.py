@@ -1,7 +1,10 @@
 """A limit from the command to the worker: its figures, its explanation, a cancel, its removal."""
 
 import pytest
+import redis
 
+from tests import own_servers
+from tests.system.post_office import PostOffice
 from tests.system.test_cancelling import open_post  # noqa: F401 - a fixture
 from tests.waiting import eventually
 
@@ -51,3 +54,19 @@ def test_waiting_tasks_are_shown_explained_cancelled_and_released(open_post, bro
         assert "holds back 2 tasks" in post.cyme("why post.sort", code=1)
     eventually(lambda: len(post.runs("sorted")) == 5, 30)
     eventually(lambda: post.branch.get("/cluster/limits/") == [], 10)
+
+
+def test_a_missing_permission_is_named(start_branch, room, redis_url):
+    port = own_servers.free_port()
+    server = redis.Redis(port=port)
+    with own_servers.redis_server(room, port=port):
+        eventually(lambda: own_servers.answers(server))
+        post = PostOffice(start_branch(), room, f"redis://127.0.0.1:{port}/0", redis_url)
+        post.cyme("limit post.sort -a post --at-once 1")
+        keys = ["~post*", "~_kombu*", "~unacked*", "~dq.*", "~*pidbox*", "~cyme.[^l]*"]
+        server.execute_command("ACL", "SETUSER", "default", "resetkeys", *keys)
+        assert "~*cyme.limit.*" in post.cyme("limit post.stamp -a post --at-once 1", code=1)
+        assert post.branch.get("/post/limits/") == ["post.sort"]
+        assert "does not permit limits" in post.cyme("get limits")
+        assert "The limit of post.sort holds back all its tasks" in post.cyme("why post", code=1)
+        post.app.close()

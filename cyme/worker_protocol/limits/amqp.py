@@ -2,7 +2,9 @@
 
 * A *counter* is an empty queue, and its value the number of its consumers. RabbitMQ removes the
   consumers of a connection that ends. No message is held, so ``consumer_timeout`` does not apply.
-* The log of starts is a queue with one message for each start, which expires after the period.
+* The log of starts is a queue with one message for each start, which expires after the period. Far
+  from the limit, a stream of tasks logs several starts in advance. Those expire later by the time
+  within which they must be used.
 * A line is a queue. AMQP cannot list queues, so each line has a *ticket* in the queue
   ``<limit>.lines``. One session at a time reads the tickets, and puts them back.
 
@@ -17,6 +19,7 @@ others. So this module uses only names that those have. ``amqp_lines`` has the r
 
 from __future__ import annotations
 
+import itertools
 import socket
 import time
 from collections.abc import Container, Iterator, Mapping, Sequence
@@ -25,7 +28,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any
 
-from amqp import Message
+from amqp import Message, spec
 from amqp.exceptions import ChannelError
 
 from cyme.worker_protocol.limits.definitions import Limit, Line
@@ -40,6 +43,13 @@ UNUSED_S = 120
 #: A session leaves a line, and deletes it, after it has been idle for this long, in seconds.
 IDLE_S = 10.0
 
+#: Starts that are logged in advance must be used within this time, in seconds.
+ADVANCE_S = 0.5
+#: They are at most this many, and at most a quarter of the starts that the stream has had.
+ADVANCE_MAX = 32
+#: An unused one is lost for the period, so only this first part of a rate is logged in advance.
+ADVANCE_PART = 0.1
+
 _PERSISTENT = 2
 _CLASSIC = {"x-queue-type": "classic"}  # the counts of other types are not exact
 
@@ -51,6 +61,15 @@ class _Use:
     tag: str
     used_at: float
     has_ticket: bool = False
+
+
+@dataclass
+class _Stream:
+    """The starts of one log that follow each other within ``ADVANCE_S``."""
+
+    until: float
+    count: int = 0
+    logged_in_advance: int = 0
 
 
 class AmqpSession:
@@ -67,6 +86,8 @@ class AmqpSession:
         self._listed: dict[str, set[Line]] = {}
         self._returned: set[tuple[str, str]] = set()
         self._refused: set[int] = set()
+        self._streams: dict[tuple[Limit, str], _Stream] = {}
+        self._tags = (f"cyme-{number}" for number in itertools.count())
         self._open_messages()
 
     def _open_messages(self) -> None:
@@ -86,11 +107,12 @@ class AmqpSession:
     ) -> dict[str, str] | None:
         counters, spare = limit.counters(key), dict(spare or {})
         permit = {each.name: spare.pop(each.name) for each in counters if each.name in spare}
-        self.release(spare)
+        for tag in spare.values():
+            self._leave_soon(tag)
         for counter in counters:
             if counter.name not in permit:
-                permit[counter.name] = self._join(counter.name)
-                if counter.most is not None and self._count(counter.name) > counter.most:
+                permit[counter.name], value = self._join_and_count(counter.name)
+                if counter.most is not None and value > counter.most:
                     break
         else:
             if limit.starts is None or self._log_start(limit, key, limit.starts):
@@ -146,6 +168,7 @@ class AmqpSession:
         for line, use in list(self._uses.items()):
             if line not in busy and now - use.used_at > IDLE_S:
                 self._messages.basic_cancel(self._uses.pop(line).tag)
+        self._streams = {key: each for key, each in self._streams.items() if each.until > now}
         for moments, kept_s in ((self._declared_at, IDLE_S), (self._unused_since, UNUSED_S)):
             for each in [each for each, at in moments.items() if now - at > kept_s]:
                 del moments[each]  # type: ignore[arg-type]
@@ -187,6 +210,20 @@ class AmqpSession:
         consume = (channel or self._counters).basic_consume
         return str(consume(counter, no_ack=True, callback=lambda _: None))
 
+    def _join_and_count(self, counter: str) -> tuple[str, int]:
+        """Join a counter and read it, with one answer: a channel does its steps in order."""
+        if time.monotonic() - self._declared_at.get(counter, float("-inf")) > IDLE_S:
+            self._count(counter)
+        tag = next(self._tags)
+        # After the tag come no-local, no-ack, exclusive and no-wait.
+        consume = (0, counter, tag, False, True, False, True, {})
+        self._counters.send_method(spec.Basic.Consume, "BssbbbbF", consume)
+        return tag, int(self._counters.queue_declare(counter, passive=True).consumer_count)
+
+    def _leave_soon(self, tag: str) -> None:
+        """Leave a counter without waiting for the answer."""
+        self._counters.send_method(spec.Basic.Cancel, "sb", (tag, True))
+
     @contextmanager
     def _joined(self, counter: str) -> Iterator[int]:
         """Join a counter for a moment, and yield its value."""
@@ -203,11 +240,26 @@ class AmqpSession:
 
     def _log_start(self, limit: Limit, key: str, most: int) -> bool:
         """Log a start if there is room for it and for those that others are about to log."""
-        with self._joined(f"{limit.window(key)}.starting") as starting:
-            has_room = starting + self._started(limit, key) <= most
-            if has_room:
-                entry = Message(b"", expiration=str(round(limit.period_s * 1000)))
-                has_room = self._publish(limit.window(key), entry)
+        now, stream = time.monotonic(), self._streams.get((limit, key))
+        if stream is None or stream.until < now:
+            stream = self._streams[limit, key] = _Stream(now)
+        stream.count += 1
+        if stream.logged_in_advance:
+            stream.logged_in_advance -= 1
+            return True
+        starting = f"{limit.window(key)}.starting"
+        tag, taken = self._join_and_count(starting)
+        taken += self._started(limit, key)
+        advance = min(stream.count // 4, ADVANCE_MAX, max(0, int(ADVANCE_PART * most) - taken))
+        life_ms = round((limit.period_s + (ADVANCE_S if advance else 0)) * 1000)
+        entry = Message(b"", expiration=str(life_ms), delivery_mode=_PERSISTENT)
+        entries = [("", limit.window(key), entry)] * (1 + advance)
+        has_room = taken <= most and all(self._publish_all(entries))
+        # Others have counted this session as one start. So it reads again after it has added.
+        if has_room and advance and self._count(starting) + self._started(limit, key) <= most:
+            stream.logged_in_advance = advance
+        stream.until = now + ADVANCE_S
+        self._leave_soon(tag)
         return has_room
 
     # Lines

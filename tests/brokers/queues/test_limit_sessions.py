@@ -5,7 +5,7 @@ from contextlib import ExitStack
 import pytest
 from kombu import Connection, Queue
 
-from cyme.worker_protocol.limits import amqp_lines
+from cyme.worker_protocol.limits import amqp, amqp_lines
 from cyme.worker_protocol.limits.definitions import Limit
 from cyme.worker_protocol.limits.session import Outcome, Waiter, session_on
 from tests.brokers.tasks.ground import unique
@@ -132,3 +132,10 @@ def test_a_spare_permit_is_exchanged_for_that_of_another_value(url, stack):
     assert (session.running(limit), session.free(limit, "a", 9)) == (1, 1)
     assert session.acquire(limit, "b", session.acquire(limit, "a")) is None
     assert session.running(limit) == 1
+
+
+def test_streams_of_starts_get_the_whole_rate_and_no_more(url, stack):
+    first, second = (Worker(url, stack, starts=300, period_s=3600.0) for _ in range(2))
+    sessions = [first.session, second.session] * 170
+    granted = sum(each.acquire(first.limit, "all") is not None for each in sessions)
+    assert 300 * (1 - amqp.ADVANCE_PART) <= granted <= 300

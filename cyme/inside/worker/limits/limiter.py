@@ -231,9 +231,14 @@ class Limiter(Gate):
             self._wake()
         self._follow_stuck()
         consumer = self._consumer.task_consumer
-        queues = {queue.name for queue in consumer.queues} if consumer else set()
+        queues = [queue.name for queue in consumer.queues] if consumer else []
+        strategy = getattr(consumer and consumer.channel, "queue_order_strategy", None)  # of Redis
+        if strategy == "sorted":
+            queues.sort()
         try:
-            self._lines.call(limits, queues, self._room())
+            self._lines.call(
+                limits, queues, self._room(), in_order=strategy in {"priority", "sorted"}
+            )
             self._lines.survey(limits, queues)
             self._retire(limits.values())
         except NoSession:

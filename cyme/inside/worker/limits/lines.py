@@ -6,9 +6,9 @@ import logging
 import random
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from typing import Any, NamedTuple
+from typing import Any
 
 from cyme.inside.worker.limits.permits import NoSession, Permits
 from cyme.worker_protocol.limits.definitions import Limit
@@ -27,13 +27,6 @@ TURN_S = 0.02
 BATCH = 20
 
 
-class _Waiting(NamedTuple):
-    """The tasks of one limit and one queue: what the last call found, and when the next is due."""
-
-    outcome: Outcome = Outcome.BLOCKED
-    due: float = 0.0
-
-
 class Lines:
     """The event loop calls ``park``, ``survey`` and ``call``. Any thread may call the others.
 
@@ -47,8 +40,9 @@ class Lines:
         self.refused: deque[Waiter] = deque()
         self.stuck_since: float | None = None
         self._refused_keys: set[tuple[str, str]] = set()
-        #: By the name of the limit and the queue, in the order of their turns.
-        self._waiting: dict[tuple[str, str], _Waiting] = {}
+        #: What the last call found, by limit and queue, in the order of their turns.
+        self._waiting: dict[tuple[str, str], Outcome] = {}
+        self._poll_at = 0.0
         self._ended: deque[tuple[str, str]] = deque()
         self._calls: dict[str, tuple[Limit, Call, float]] = {}
         self._surveyed_until: dict[str, float] = {}
@@ -61,8 +55,7 @@ class Lines:
     @property
     def wants_turn(self) -> bool:
         """Whether a limit has got room, or a task waits only for a free worker."""
-        waiting = self._waiting.copy().values()
-        return bool(self._ended) or any(each.outcome is Outcome.MORE for each in waiting)
+        return bool(self._ended) or Outcome.MORE in self._waiting.copy().values()
 
     def has_waiting(self, limit: Limit) -> bool:
         return self.is_busy and any(name == limit.name for name, _ in self._waiting.copy())
@@ -77,7 +70,7 @@ class Lines:
         waiting = self._waiting.get((name, waiter.queue.name))
         with suppress(NoSession), self._permits.session() as session:
             if waiting is not None:
-                return session.must_yield(waiter, is_full=waiting.outcome is Outcome.FULL)
+                return session.must_yield(waiter, is_full=waiting is Outcome.FULL)
         return False
 
     def refuse(self, waiter: Waiter) -> None:
@@ -140,7 +133,7 @@ class Lines:
         for each, is_stored in zip(placed, stored):  # noqa: B905 - Python 3.8
             if is_stored:
                 each.message.ack()
-                self._waiting.setdefault((each.limit.name, each.queue.name), _Waiting())
+                self._waiting.setdefault((each.limit.name, each.queue.name), Outcome.BLOCKED)
             else:
                 left.append(each)
         return left
@@ -155,13 +148,15 @@ class Lines:
             with self._session() as session:
                 found = session.survey(limit, queues)
             for queue in found:
-                self._waiting.setdefault((name, queue), _Waiting())
+                self._waiting.setdefault((name, queue), Outcome.BLOCKED)
             pause_s = max(SURVEY_S, (time.monotonic() - began) / SURVEY_SHARE if found else 0.0)
             # Chance keeps two workers from getting in each other's way again and again.
             self._surveyed_until[name] = began + pause_s * random.uniform(0.5, 1)  # noqa: S311
 
-    def call(self, limits: Mapping[str, Limit], queues: Collection[str], most: int) -> None:
-        """Call at most so many tasks, from the limits and queues in turn."""
+    def call(
+        self, limits: Mapping[str, Limit], queues: Sequence[str], most: int, *, in_order: bool
+    ) -> None:
+        """Call at most so many tasks: from the queues in turn, or from the first that has some."""
         now = time.monotonic()
         ended: dict[str, set[str]] = {}
         while self._ended:
@@ -169,10 +164,18 @@ class Lines:
             ended.setdefault(name, set()).add(key)
         for task_id in [each for each, (*_, until) in self._calls.copy().items() if until < now]:
             self._calls.pop(task_id, None)
-        for (name, queue), waiting in list(self._waiting.items()):
+        for name, queue in list(self._waiting):
             if name not in limits or queue not in queues:
                 del self._waiting[name, queue]
-            elif name in ended or waiting.due <= now or (most and waiting.outcome is Outcome.MORE):
+        turns = list(self._waiting)
+        due = {name for name, _ in turns if name in ended or self._poll_at <= now}
+        due.update(name for (name, _), its in self._waiting.items() if most and its is Outcome.MORE)
+        if self._poll_at <= now:
+            self._poll_at = now + POLL_S
+        if in_order:
+            turns.sort(key=lambda each: queues.index(each[1]))
+        for name, queue in turns:
+            if name in due:
                 most -= self._call(limits[name], queue, most, ended.get(name, ()))
 
     def _call(self, limit: Limit, queue: str, most: int, ended: Collection[str]) -> int:
@@ -183,7 +186,7 @@ class Lines:
         if called or outcome is Outcome.EMPTY:
             del self._waiting[limit.name, queue]  # its next turn comes last
         if outcome is not Outcome.EMPTY:
-            self._waiting[limit.name, queue] = _Waiting(outcome, time.monotonic() + POLL_S)
+            self._waiting[limit.name, queue] = outcome
         return called
 
     @contextmanager
