@@ -23,3 +23,9 @@ def call(number: int, seconds: float) -> None:
     _note("start", number)
     time.sleep(seconds)
     _note("end", number)
+
+
+@app.task(name="early", ignore_result=True, acks_late=False)  # type: ignore[untyped-decorator]
+def early(number: int, seconds: float) -> None:
+    """Like ``call``, and Redis does not deliver it again however long it runs."""
+    call(number, seconds)

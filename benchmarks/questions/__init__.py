@@ -68,6 +68,10 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "longest time below the limit, s": "max <= 2",
         "tasks lost": "max <= 0",
     },
+    limits.values: {
+        "with many values, ms beside with 100 values, ms": "median <= 2",
+        "tasks that the cancel missed": "max <= 0",
+    },
     memory.leak: {"the largest worker, % of its limit": "max <= 110", "tasks lost": "max <= 0"},
     scaling.flood: {
         "until a pool has grown, s": "max <= 15",

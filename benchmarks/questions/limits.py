@@ -1,4 +1,4 @@
-"""The question whether a limit holds over all workers while workers and branches are killed."""
+"""Whether a limit holds while workers and branches are killed, and what waiting values cost."""
 
 from __future__ import annotations
 
@@ -77,6 +77,51 @@ def limit(run: Run) -> None:
     time.sleep(2 * TASK_S[1])
     _judge(run, _calls(run, killed), count)
     run.add("kills", kills)
+
+
+def values(run: Run) -> None:
+    """Does a task that waited for a limit cost more when many values wait?
+
+    One task blocks the total while the others are parked, one for each value. The figure is the
+    worker's processor time for the first of them. Then the others are cancelled.
+    """
+    [branch] = run.branches("one")
+    app = branch.client.add("calls", run.broker, celery_app="benchmarks.calls", workdir=str(ROOT))
+    app.limits.add("early", at_once=1, per="number", total=2)
+    app.instances.add("w1", min_concurrency=4, max_concurrency=4, wait_s=120)
+    (run.directory / "calls").touch()
+    worker, many = psutil.Process(app.instances.get("w1").pids[0]), run.either(10_000, 2_000)
+
+    def count(kind: str) -> int:
+        return (run.directory / "calls").read_text().count(kind)
+
+    def block(celery: Celery) -> list[str]:
+        ids = [celery.send_task("early", (-n, 3600), queue="calls").id for n in (1, 2)]
+        run.wait_until(lambda: app.limits.get("early").in_use == len(ids), "the total is full", 1)
+        return ids
+
+    def park(celery: Celery, numbers: int) -> list[str]:
+        blocking = block(celery)
+        for number in range(numbers):
+            celery.send_task("early", (number, 0), queue="calls")
+        run.wait_until(lambda: app.limits.get("early").waiting == numbers, "all tasks wait", 2)
+        return blocking
+
+    with Celery(broker=run.broker, set_as_current=False) as celery:
+        for figure, numbers in (("with 100 values, ms", 100), ("with many values, ms", many)):
+            blocking = park(celery, numbers)
+            goal, before, began_s = count("end") + 100, count("end"), sum(worker.cpu_times()[:2])
+            celery.control.revoke(blocking, terminate=True)
+            run.wait_until(lambda goal=goal: count("end") >= goal, "100 tasks have run")  # type: ignore[misc]
+            spent_s = sum(worker.cpu_times()[:2]) - began_s
+            run.add(figure, 1000 * spent_s / (count("end") - before))
+    app.instances.get("w1").update(is_enabled=False)
+    run.wait_until(lambda: app.instances.get("w1").state == "stopped", "the worker has stopped", 1)
+    began = time.monotonic()
+    cancelled = branch.client.cancel_matching(app="calls", state="PENDING")["count"]
+    run.add("a cancel, s", time.monotonic() - began)
+    run.add("tasks that the cancel missed", 100 + many - count("end") - cancelled)
+    run.compare("with many values, ms", "with 100 values, ms")
 
 
 def _send(broker: str, count: int) -> None:

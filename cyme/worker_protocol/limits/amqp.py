@@ -216,7 +216,7 @@ class AmqpSession:
             self._count(counter)
         tag = next(self._tags)
         # After the tag come no-local, no-ack, exclusive and no-wait.
-        consume = (0, counter, tag, False, True, False, True, {})
+        consume: tuple[object, ...] = (0, counter, tag, False, True, False, True, {})
         self._counters.send_method(spec.Basic.Consume, "BssbbbbF", consume)
         return tag, int(self._counters.queue_declare(counter, passive=True).consumer_count)
 
