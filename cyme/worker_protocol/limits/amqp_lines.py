@@ -28,8 +28,9 @@ from cyme.worker_protocol.limits.amqp import IDLE_S, ORIGIN_HEADER, UNUSED_S, Am
 from cyme.worker_protocol.limits.definitions import SHARED, Limit, Line, digest
 from cyme.worker_protocol.limits.session import CALL_S, Call, NotParked, Outcome, Waiter
 
-#: The header of a waiting message with its ``_Past``, and that of a called one with its call's key.
+#: The header of a waiting message with its ``_Past``.
 PAST_HEADER = "cyme_waited"
+#: The header of a called message: the key of its call, and the exchange and routing key of its way.
 CALL_HEADER = "cyme_called"
 
 #: A limit has about this many lines before values share one, and at most about twice as many.
@@ -250,7 +251,8 @@ class AmqpLines(AmqpSession):
         messages = [("", name, Message(b"", **entry)) for name in counts]
         for each in called:
             _, key = each.raw.headers.get(ORIGIN_HEADER) or ("", queue)
-            messages.append((exchange, (key or "") if exchange else queue, _called_copy(each)))
+            way = (exchange, key or "") if exchange else ("", queue)
+            messages.append((*way, _called_copy(each, way)))
         stored = self._publish_all(messages)[len(counts) :]
         if self._returned:
             self._exchanges.pop(queue, None)  # somebody has deleted the queue, or its binding
@@ -288,24 +290,25 @@ class AmqpLines(AmqpSession):
 
     @staticmethod
     def lacks_deliveries(message: Any) -> bool:
-        headers = message.headers or {}
-        if CALL_HEADER not in headers or (
-            message.delivery_info.get("redelivered") and not _deliveries_of(message)
-        ):
-            return False  # the second: its queue counts no deliveries
-        return _deliveries_of(message) < _Past.of(headers).deliveries
+        deliveries = _deliveries_of(message)
+        is_counted = deliveries or not message.delivery_info.get("redelivered")
+        if not is_counted or _call_of(message) is None:
+            return False
+        return deliveries < _Past.of(message.headers).deliveries
 
     @staticmethod
     def restore(message: Any) -> Call | None:
         headers, delivery = message.headers or {}, message.delivery_info
         if CALL_HEADER not in headers:
             return None
-        if _Past.of(headers).is_redelivered:
+        call = _call_of(message)
+        if call is not None and ORIGIN_HEADER in headers:
+            delivery["exchange"], delivery["routing_key"] = headers[ORIGIN_HEADER]
+        if call is not None and _Past.of(headers).is_redelivered:
             delivery["redelivered"] = True
-        if ORIGIN_HEADER in headers:
-            delivery["exchange"], delivery["routing_key"] = headers.pop(ORIGIN_HEADER)
-        headers.pop(PAST_HEADER, None)
-        return Call(headers.pop(CALL_HEADER))
+        for name in (ORIGIN_HEADER, PAST_HEADER, CALL_HEADER):
+            headers.pop(name, None)
+        return call
 
     def end_call(self, limit: Limit, call: Call) -> None:
         with self._refusals():
@@ -349,6 +352,13 @@ def _deliveries_of(message: Any) -> int:
     return count if isinstance(count, int) else 0
 
 
+def _call_of(message: Any) -> Call | None:
+    """Return the call of a message. A dead letter has the header too, and comes another way."""
+    mark, delivery = (message.headers or {}).get(CALL_HEADER), message.delivery_info
+    way = [delivery.get("exchange"), delivery.get("routing_key")]
+    return Call(str(mark[0])) if isinstance(mark, list) and mark[1:] == way else None
+
+
 def _count_of(key: str, called: Sequence[_Called]) -> int:
     return sum(each.past.key == key for each in called)
 
@@ -357,9 +367,9 @@ def _counts_of(limit: Limit, call: Call) -> list[str]:
     return [limit.calls(), *([limit.calls(call.key)] if call.key else [])]
 
 
-def _called_copy(called: _Called) -> Any:
+def _called_copy(called: _Called, way: tuple[str, str]) -> Any:
     past, properties = called.past, dict(called.raw.properties)
-    properties["application_headers"] = {**called.raw.headers, CALL_HEADER: called.call.key}
+    properties["application_headers"] = {**called.raw.headers, CALL_HEADER: [called.call.key, *way]}
     properties["delivery_mode"] = past.delivery_mode
     if past.expires_at is not None:
         properties["expiration"] = str(max(0, round((past.expires_at - time.time()) * 1000)))

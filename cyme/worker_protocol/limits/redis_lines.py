@@ -158,6 +158,8 @@ class RedisLines(RedisSession):
         return [True] * len(waiters)
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:
+        if not self._client.exists(self._prefix + list_of(limit.name)):
+            return []
         self._adopt(limit)
         return [
             queue

@@ -139,3 +139,18 @@ def test_streams_of_starts_get_the_whole_rate_and_no_more(url, stack):
     sessions = [first.session, second.session] * 170
     granted = sum(each.acquire(first.limit, "all") is not None for each in sessions)
     assert 300 * (1 - amqp.ADVANCE_PART) <= granted <= 300
+
+
+def test_the_dead_letter_of_a_called_task_is_not_taken_for_a_call(rabbitmq_url, stack):
+    name = unique("dead")
+    arguments = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": name}
+    worker = Worker(rabbitmq_url, stack, arguments, at_once=1)
+    dead = Queue(name)(worker.queue.channel)
+    dead.declare()
+    worker.park("all-1")
+    worker.call()
+    worker.receive().reject()
+    letter = eventually(dead.get, 10)
+    assert worker.session.restore(letter) is None
+    assert letter.delivery_info["routing_key"] == name
+    assert not [header for header in letter.headers if header.startswith("cyme")]
