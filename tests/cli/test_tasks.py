@@ -57,7 +57,7 @@ def test_a_search_says_that_it_skips_arguments(cli, failed, command):
 
 def test_cancels_tasks(cli, branch, failed):
     branch.browser.tasks = [OpenTask("d", "shop.add", "orders")]
-    assert cli("cancel -a foo --dry-run").err == (
+    assert cli("cancel -a foo --dry-run").out == (
         "1 task would be cancelled. 1 more task has started and keeps running; --terminate "
         "ends running tasks.\n"
     )
