@@ -31,7 +31,7 @@ def main() -> None:
 def list_questions() -> None:
     """List the questions."""
     for name, (question, _) in NAMED.items():
-        click.echo(f"{name:<10} {(inspect.getdoc(question) or '').splitlines()[0]}")
+        click.echo(f"{name:<12} {(inspect.getdoc(question) or '').splitlines()[0]}")
 
 
 @main.command()

@@ -6,7 +6,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -98,7 +98,9 @@ class Run:
             time.sleep(period_s)
         raise BenchmarkFailed(f"Waited {waited_s:.0f} s in vain for {what}.")
 
-    def start(self, *arguments: str | Path) -> psutil.Popen:
+    def start(
+        self, *arguments: str | Path, variables: Mapping[str, str] | None = None
+    ) -> psutil.Popen:
         """Start a Python program with pipes for input and output; ``end`` kills it."""
         environment = {name: value for name, value in os.environ.items() if name[:5] != "CYME_"}
         environment.pop("PYTHONDONTWRITEBYTECODE", None)  # an installed package has its bytecode
@@ -108,7 +110,7 @@ class Run:
             process = psutil.Popen(
                 [sys.executable, *arguments],
                 cwd=ROOT,
-                env={**environment, MARK: str(self.directory)},
+                env={**environment, **(variables or {}), MARK: str(self.directory)},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,

@@ -10,6 +10,7 @@ from benchmarks.questions import (
     memory,
     releases,
     scaling,
+    task_cost,
     warm_starts,
     workers,
 )
@@ -43,6 +44,13 @@ QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
         "memory a follower, KB": "median <= 25",
     },
     workers.tasks: {"Cyme, us beside Flower, us": "median <= 0.33"},
+    task_cost.cost: {
+        "Cyme, us beside plain -E -l INFO, us": "median <= 1.05",
+        "Cyme lean, us beside plain -E, us": "median <= 1",
+        "Cyme with a limit, us beside Cyme, us": "median <= 1.3",
+    },
+    task_cost.cost_threads: {},
+    task_cost.cost_gevent: {},
     branch.history: {"a search, ms": "p99 <= 50"},
     cluster.spread: {"until all others show it, ms": "p99 <= 300"},
     cluster.gossip: {

@@ -20,6 +20,7 @@ from celery import bootsteps
 from cyme.inside.worker import (
     cancelled_tasks,
     control,
+    event_batches,
     event_heartbeats,
     events,
     failed_tasks,
@@ -88,6 +89,14 @@ ALL = (
         ),
     ),
     Addition("event-details", events.install, (_ON_EVENT,)),
+    Addition(
+        "event-batches",
+        event_batches.install,
+        (
+            {"celery.events.dispatcher": "_group_buffer _publish mutex"},
+            {"celery.events.dispatcher": "buffer_group buffer_limit on_send_buffered"},
+        ),
+    ),
     Addition("failed-tasks", failed_tasks.install, (_ON_EVENT, _RAW_MESSAGE)),
     Addition(
         "handover",

@@ -1,10 +1,7 @@
-"""Makes a worker's task events more complete and timely.
+"""Makes a worker's task events more complete.
 
 Celery's events name no group, so the progress of a group that a web server sent would be unknown.
 Nor do they name the rest of a chain or the callback of a chord, which a failure leaves unsent.
-
-Celery buffers task events and sends them from its event loop. A solo worker runs tasks in that
-loop, so a task's events would arrive only after it has ended.
 """
 
 from __future__ import annotations
@@ -14,18 +11,13 @@ from contextlib import suppress
 from itertools import islice
 from typing import Any
 
-from celery import bootsteps
-
 from cyme.inside.worker.deliveries import workflow_of
 from cyme.inside.worker.hooks import Hooks
-
-_SOLO = "celery.concurrency.solo"
 
 FOLLOWERS_MAX = 50
 
 
 def install(hooks: Hooks) -> None:
-    hooks.add_step("consumer", PromptEvents)
     hooks.on_event(["task-started"], _add_group)
     hooks.on_event(["task-failed", "task-revoked"], _add_followers)
 
@@ -59,15 +51,3 @@ def _tasks_in(signature: Any, *, is_callback: bool) -> Iterator[tuple[str, str, 
         part = signature["kwargs"].get(key) or ()
         for each in [part] if isinstance(part, dict) else part:
             yield from _tasks_in(each, is_callback=is_callback)
-
-
-class PromptEvents(bootsteps.StartStopStep):  # type: ignore[misc]
-    """A step that runs after each connect, which creates a new event dispatcher."""
-
-    requires = ("celery.worker.consumer.events:Events",)
-
-    def start(self, consumer: Any) -> None:
-        """Turn off the buffering of events in a solo worker."""
-        # A worker that sends neither events nor heartbeats has no dispatcher.
-        if consumer.event_dispatcher and type(consumer.pool).__module__ == _SOLO:
-            consumer.event_dispatcher.buffer_group = frozenset()
