@@ -45,12 +45,10 @@ _MOMENTS: Final = {
 #: The fields that any event may set.
 _TEXTS: Final = ("name", "queue", "app", "url", "root", "parent", "group", "args", "kwargs")
 
-#: The fields that a ``TaskSighting`` gets unchanged, and those in which it gets None for empty.
-_TOLD: Final = (
-    *("uuid", "name", "worker", "state", "at", "sent_at", "received_at", "started_at", "ended_at"),
-    *("runtime_s", "retries", "resent_at"),
+#: The fields of a ``TaskSighting`` that describe one try, without a try.
+_NO_TRY: Final[dict[str, Any]] = dict.fromkeys(
+    ("received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
 )
-_TOLD_IF_KNOWN: Final = ("queue", "exception", "place", "url", "root", "parent", "group", "release")
 
 #: After these events, a worker has the task.
 _HELD: Final = frozenset({TaskEventKind.RECEIVED, TaskEventKind.STARTED})
@@ -169,13 +167,33 @@ class SeenTask:
 
     def sighting(self, *, app: str | None = None, instance: str | None = None) -> TaskSighting:
         """Return the task as a ``TaskSighting``, without its arguments."""
-        told: dict[str, Any] = {field: getattr(self, field) for field in _TOLD}
-        told |= {field: getattr(self, field) or None for field in _TOLD_IF_KNOWN}
-        if self.waits_again:
-            last_try = ("received_at", "started_at", "ended_at", "runtime_s", "exception", "place")
-            told |= dict.fromkeys(last_try)
-            told["sent_at"] = self.resent_at
-        return TaskSighting(app=self.app or app, instance=instance, **told)
+        sighting = TaskSighting(
+            uuid=self.uuid,
+            name=self.name,
+            app=self.app or app,
+            instance=instance,
+            worker=self.worker,
+            queue=self.queue or None,
+            state=self.state,
+            at=self.at,
+            sent_at=self.sent_at,
+            received_at=self.received_at,
+            started_at=self.started_at,
+            ended_at=self.ended_at,
+            runtime_s=self.runtime_s,
+            exception=self.exception or None,
+            retries=self.retries,
+            url=self.url or None,
+            root=self.root or None,
+            parent=self.parent or None,
+            group=self.group or None,
+            resent_at=self.resent_at,
+            release=self.release or None,
+            place=self.place or None,
+        )
+        return (
+            replace(sighting, sent_at=self.resent_at, **_NO_TRY) if self.waits_again else sighting
+        )
 
 
 class RecentTasks:

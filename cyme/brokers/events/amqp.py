@@ -1,13 +1,14 @@
 """Receives events through the branch's own queue, on every broker except Redis.
 
 The broker deletes the queue with the connection. The queue is bounded, so a slow branch cannot fill
-the broker. The branch reads one window at a time, within its time slices. If the backlog grows too
-large, the branch purges the queue, and the broker reports the number of messages.
+the broker. The branch reads within its time slices. If the backlog grows too large, the branch
+purges the queue, and the broker reports the number of messages.
 """
 
 from __future__ import annotations
 
 import time
+from collections import deque
 from typing import Any, Final
 from uuid import uuid4
 
@@ -36,9 +37,14 @@ BYTES_MAX: Final = 32 * 1024 * 1024
 TTL_S: Final = 30.0
 EXPIRES_S: Final = 60.0
 
-#: The queue is purged if it has more messages than this. ``POLL_S`` is the check's interval.
+#: The queue is purged if it has more messages or bytes than this, because the broker does not count
+#: the messages that it drops at the limits above. ``POLL_S`` is the check's interval.
 WAITING_MAX: Final = 5_000
+WAITING_BYTES_MAX: Final = BYTES_MAX // 2
 POLL_S: Final = 0.5
+
+#: The weight of the latest message in the moving average of their sizes.
+_LATEST: Final = 0.05
 
 
 class EventQueue:
@@ -54,7 +60,8 @@ class EventQueue:
         self._turns = turns
         self._connection: Any = None
         self._queue: Any = None
-        self._messages: list[Any] = []
+        self._messages: deque[Any] = deque()
+        self._message_bytes = 0.0  # a moving average
         self._checked_at = 0.0
         self._observed_at = 0.0
 
@@ -90,11 +97,8 @@ class EventQueue:
         self._check()
         if not self._messages and not self._drain(FIRST_WAIT_S):
             return False
-        has_more = True
         with self._turns.turn() as ends_at:
-            while has_more and len(self._messages) < WINDOW and not self._turns.is_over(ends_at):
-                has_more = self._drain(NEXT_WAIT_S)
-            self._take()
+            has_more = self._take(ends_at)
         if has_more:
             self._throw_away()
         return has_more
@@ -117,14 +121,20 @@ class EventQueue:
             return False
         return len(self._messages) > before
 
-    def _take(self) -> None:
-        """Process all received messages, and acknowledge them together."""
-        messages, last = tuple(self._messages), None
-        self._messages.clear()
-        for last in messages:
+    def _take(self, ends_at: float) -> bool:
+        """Process messages until a time, acknowledge them together, and return whether more wait.
+
+        The time is checked after each message, because one may be a batch of a hundred events.
+        """
+        taken, has_more = 0, False
+        while not has_more and (self._messages or self._drain(NEXT_WAIT_S)):
+            last = self._messages.popleft()
             self._intake.message(last.body, last.content_type)
-        if last is not None:
-            last.channel.basic_ack(last.delivery_tag, multiple=True)
+            self._message_bytes += (len(last.body) - self._message_bytes) * _LATEST
+            taken += 1
+            has_more = taken >= WINDOW or self._turns.is_over(ends_at)
+        last.channel.basic_ack(last.delivery_tag, multiple=True)
+        return has_more
 
     def _check(self) -> None:
         """Send a heartbeat if one is due. Raises if the broker's heartbeats have stopped."""
@@ -141,5 +151,5 @@ class EventQueue:
             return
         self._observed_at = now
         _, waiting, _ = self._queue.queue_declare(passive=True)
-        if waiting > WAITING_MAX:
+        if waiting > WAITING_MAX or waiting * self._message_bytes > WAITING_BYTES_MAX:
             self._intake.shed(self._queue.purge() or 0)

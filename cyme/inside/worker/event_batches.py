@@ -8,7 +8,7 @@ Laws:
 * a quiet worker sends each event as soon as Celery would;
 * a busy worker sends an event within ``WAIT_S``, so a killed one loses no older event;
 * a task that can block the event loop (solo, gevent, eventlet) runs only after its start was sent;
-* events keep their order, their times and their clocks, and no heartbeat overtakes one;
+* events keep their order, their times and their clocks, and no periodic heartbeat overtakes one;
 * a batch is Celery's own message ``task.multi``, and Celery keeps it while the broker is away;
 * a worker that stops or loses its connection sends its buffer, and returns to Celery's rules.
 """
@@ -18,6 +18,7 @@ from __future__ import annotations
 import sys
 import time
 from collections import deque
+from collections.abc import Iterator
 from math import inf
 from typing import Any
 
@@ -30,7 +31,7 @@ BUSY_EVENTS = 30
 BUSY_S = 0.5
 
 #: The longest that an event of a busy worker waits for others, in seconds.
-WAIT_S = 0.05
+WAIT_S = 0.1
 
 #: The limits of a batch: its events, and the characters of their ``_TEXTS``. Monitors decode a
 #: message in one piece. An event with longer texts is a batch of its own.
@@ -104,8 +105,10 @@ class Batcher:
         """Send all events of the buffer. Those that the broker does not take, Celery keeps."""
         dispatcher = self._dispatcher
         with dispatcher.mutex:
-            while self._events and dispatcher.producer is not None:
-                batch = first_batch(self._events)
+            if dispatcher.producer is None:  # it is closed
+                return
+            # The events that other threads or greenlets add meanwhile wait for the next flush.
+            for batch in batches_of(self._events[:]):
                 dispatcher._publish(batch, dispatcher.producer, "task.multi")  # noqa: SLF001 - as its flush does
                 del self._events[: len(batch)]
 
@@ -136,13 +139,16 @@ class Batcher:
             call(*arguments)
 
 
-def first_batch(events: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return as many of the first events as fit into one batch, and at least one."""
-    batch, chars = events[:EVENTS_MAX], 0
-    for count, event in enumerate(batch):
-        for name in _TEXTS:
-            if isinstance(text := event.get(name), str):
-                chars += len(text)
-        if chars > CHARS_MAX:
-            return batch[: max(1, count)]
-    return batch
+def batches_of(events: list[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
+    """Split events into batches within the limits."""
+    batch: list[dict[str, Any]] = []
+    chars = 0
+    for event in events:
+        its_chars = sum(len(text) for name in _TEXTS if isinstance(text := event.get(name), str))
+        if batch and (len(batch) >= EVENTS_MAX or chars + its_chars > CHARS_MAX):
+            yield batch
+            batch, chars = [], 0
+        batch.append(event)
+        chars += its_chars
+    if batch:
+        yield batch

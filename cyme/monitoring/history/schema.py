@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import logging
 import os
+import re
 import sqlite3
 from collections.abc import Sequence
 from hashlib import blake2b
@@ -186,17 +187,15 @@ DETAILS: Final = "args, kwargs"
 
 _HASH_BYTES: Final = 8
 
+_UUID: Final = re.compile(r"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+
 #: A task in one of these states may still change.
 _UNDER_WAY: Final = frozenset(state.value for state in TaskState if not state.is_final)
 
 
 def packed_id(uuid: str) -> bytes | str:
     """Return the stored form of an id: 16 bytes if it is a UUID in Celery's format."""
-    try:
-        packed = UUID(uuid)
-    except ValueError:
-        return uuid
-    return packed.bytes if str(packed) == uuid else uuid
+    return bytes.fromhex(uuid.replace("-", "")) if _UUID.fullmatch(uuid) else uuid
 
 
 def told_id(kept: bytes | str) -> str:

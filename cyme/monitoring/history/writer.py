@@ -165,9 +165,9 @@ class HistoryWriter:
 
     def _write_tasks(self, db: sqlite3.Connection, tasks: Sequence[TaskSighting]) -> None:
         whole = [_with_known(db, task) for task in tasks]
-        labels = {_labels(task) for task in whole}
-        db.executemany(_INSERT_LABELS, labels)
-        ids = {each: db.execute(_LABELS_ID, each).fetchone()[0] for each in labels}
+        labels = [_labels(task) for task in whole]
+        db.executemany(_INSERT_LABELS, set(labels))
+        ids = {each: db.execute(_LABELS_ID, each).fetchone()[0] for each in set(labels)}
         texts = {
             (text_id(text), text, int(task.at // DAY_S))
             for task in whole
@@ -175,9 +175,10 @@ class HistoryWriter:
             if text
         }
         db.executemany(_INSERT_TEXT, texts)
-        positions = {position_of(task.at, task.uuid) for task in whole}
+        rows = [_row(task, ids[its]) for task, its in zip(whole, labels, strict=True)]
+        positions = {row[0] for row in rows}
         positions -= {each for (each,) in db.execute(_COUNTED, (json.dumps([*positions]),))}
-        db.executemany(_INSERT, [_row(task, ids[_labels(task)]) for task in whole])
+        db.executemany(_INSERT, rows)
         db.execute(_COUNT, (json.dumps([*positions]),))
 
     # --- figures --------------------------------------------------------------------------------

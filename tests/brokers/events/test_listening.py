@@ -113,6 +113,22 @@ def test_what_is_too_much_is_left_out_and_counted(listen, tell, monkeypatch):
     teller.tell_until(lambda: isinstance(hearing.events[-1], WorkerEvent))  # it goes on
 
 
+@pytest.mark.rabbitmq
+def test_a_backlog_of_few_large_batches_is_dropped_and_counted(rabbitmq_url, monkeypatch):
+    monkeypatch.setattr(amqp, "WAITING_BYTES_MAX", 20_000)
+    monkeypatch.setattr(amqp, "WINDOW", 5)
+    monkeypatch.setattr(amqp, "POLL_S", 0.0)
+    hearing, teller = Hearing(), Teller(rabbitmq_url, batch=100)
+    source = amqp.EventQueue(Broker(rabbitmq_url), "test", Intake(hearing), TimeSlices(turn_s=0.0))
+    source.open()
+    teller.tell_many(10_000)
+    teller.close()
+    assert source.turn()
+    assert len(hearing.events) == 100  # a turn that is over takes no second batch
+    eventually(lambda: source.turn() and hearing.shed)
+    source.close()
+
+
 @pytest.mark.parametrize("fault", ["cut", "freeze"])
 def test_who_lost_the_broker_listens_again_when_it_is_back(fault, proxy, listen, monkeypatch):
     monkeypatch.setattr(listeners, "RETRY_S_FIRST", 0.05)
