@@ -10,7 +10,6 @@ from __future__ import annotations
 import ast
 import logging
 import os
-import signal
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -20,12 +19,11 @@ from pathlib import Path
 from typing import Any, BinaryIO
 
 import gevent
-from gevent.subprocess import DEVNULL, Popen, TimeoutExpired
 from gevent.util import wrap_errors
 
-from cyme.application.environment import COMMAND, check_place, inheritable
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import Interpreter
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.parameters import uncontrolled
@@ -53,9 +51,9 @@ REASON_CHARS_MAX = 500
 class ApplicationLoader:
     """Reads the settings of applications, and caches them in a directory."""
 
-    def __init__(self, directory: Path, environment: Mapping[str, str]) -> None:
+    def __init__(self, directory: Path, interpreter: Interpreter) -> None:
         self._directory = directory
-        self._environment = inheritable(environment)
+        self._interpreter = interpreter
         self._known: dict[ApplicationSource, Application] = {}
         #: Answers that are newer than the known ones, each with its serialized form.
         self._checked: dict[ApplicationSource, tuple[Application, str]] = {}
@@ -130,13 +128,8 @@ class ApplicationLoader:
         return application
 
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
-        workdir = source.workdir or str(self._directory.parent)
-        check_place(source.python, workdir)
-        command = [source.python, str(COMMAND), "--program", _READER, f"{LOAD_TIMEOUT_S}"]
-        env = {**self._environment, **dict(source.env)}
-        answer, output, status = _run(
-            [*command, source.celery_app, *source.arguments], env=env, workdir=workdir
-        )
+        workdir = self._interpreter.directory(source.workdir)
+        answer, output, status = _run_reader(self._interpreter, source)
         self._write(source, ".out", output[-OUTPUT_CHARS_MAX:])
         if status is None:
             raise WorkerStartFailed(
@@ -152,7 +145,8 @@ class ApplicationLoader:
                 "or set the parameter python to an interpreter that has it."
             )
         if "error" in said:
-            reason = masked_text(str(said["error"]), secrets_of(env))[:REASON_CHARS_MAX]
+            secrets = secrets_of(self._interpreter.environment(dict(source.env)))
+            reason = masked_text(str(said["error"]), secrets)[:REASON_CHARS_MAX]
             where = f" ({said['where']})" if said.get("where") else ""
             raise WorkerStartFailed(
                 f"{reason.removesuffix('.')}{where}. Cyme loaded {source.celery_app!r} with "
@@ -232,44 +226,31 @@ def _last_line(output: str, status: int) -> str:
     return f"Its interpreter ended with {status}{said}"
 
 
-def _run(
-    command: Sequence[str], *, env: Mapping[str, str], workdir: str
-) -> tuple[str, str, int | None]:
-    """Run a program; return its standard output, standard error and exit status.
-
-    The status is None after a timeout. The processes that the program started are ended too.
+def _run_reader(interpreter: Interpreter, source: ApplicationSource) -> tuple[str, str, int | None]:
+    """Return the reader's standard output, standard error and exit status; None after a timeout.
 
     Raises:
         WorkerStartFailed: It cannot be executed.
     """
-    began, status = time.monotonic(), None
+    began = time.monotonic()
     # Use files, because pipes stay open as long as any child of the program lives.
     with (
         os.fdopen(os.memfd_create("answer"), "rb") as answer,
         os.fdopen(os.memfd_create("output"), "rb") as output,
     ):
+        reader = interpreter.start(
+            source.python,
+            ["--program", _READER, f"{LOAD_TIMEOUT_S}", source.celery_app, *source.arguments],
+            variables=dict(source.env),
+            workdir=source.workdir,
+            output_fd=answer.fileno(),
+            error_fd=output.fileno(),
+        )
         try:
-            child = Popen(
-                command,
-                env=dict(env),
-                cwd=workdir,
-                stdin=DEVNULL,
-                stdout=answer,
-                stderr=output,
-                start_new_session=True,
-            )
-        except OSError as exc:
-            raise WorkerStartFailed(f"{command[0]!r} cannot be executed: {exc.strerror}.") from exc
-        try:
-            with suppress(TimeoutExpired):
-                status = child.wait(timeout=LOAD_TIMEOUT_S + LAST_WORDS_S)
+            status = reader.ended.wait(LOAD_TIMEOUT_S + LAST_WORDS_S)
+            is_late = time.monotonic() - began >= LOAD_TIMEOUT_S
         finally:
-            if child.returncode is None:
-                child.kill()
-            with suppress(ProcessLookupError):
-                # Cleanup helpers, such as Python's resource tracker, ignore TERM.
-                os.killpg(child.pid, signal.SIGTERM)
-        is_late = time.monotonic() - began >= LOAD_TIMEOUT_S
+            reader.end()
         return _all_of(answer), _all_of(output), None if is_late and status else status
 
 

@@ -17,15 +17,16 @@ from cyme.branch.directory import (
     database_url,
 )
 from cyme.branch.registry import ADMIN_TOKEN_FILE, running
-from cyme.branch.shutdown_stack import ShutdownStack
+from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.system_clock import SystemClock
 from cyme.branch.tokens import TokenFile
 from cyme.errors import DuplicateBranch
 from cyme.events.log import Journal
 from cyme.events.writer import EventWriter, FileEventLog
+from cyme.interpreter.programs import Interpreter
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
-from cyme.settings import Loaded, Settings, shared_dir
+from cyme.settings import Loaded, Settings, shared_dir, worker_environment
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore
 
@@ -50,6 +51,7 @@ class Base:
     records: RecordStore
     default: DefaultBroker  # the broker of apps that name none
     journal: Journal  # records the branch's events
+    interpreter: Interpreter  # runs programs in the interpreters of applications
 
 
 def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
@@ -79,6 +81,8 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     journal = Journal(clock, branch_id)
     event_writer = EventWriter(journal, FileEventLog(directory), clock)
     lifetimes.run(event_writer, "reading past events")
+    interpreter = Interpreter(directory, worker_environment())
+    lifetimes.at_end(partial(interpreter.stop, PART_STOP_TIMEOUT_S))
     return Base(
         settings=settings,
         lifetimes=lifetimes,
@@ -92,6 +96,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
         records=records,
         default=default,
         journal=journal,
+        interpreter=interpreter,
     )
 
 

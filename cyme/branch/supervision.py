@@ -24,7 +24,7 @@ from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
 from cyme.controller.owner_calls import names_told
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.settings import Settings, worker_environment
+from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -51,7 +51,7 @@ STARTS_PER_PROCESSOR = 4
 def start_applications(base: Base) -> KnownApplications:
     """Start the parts that load the Celery applications of apps and watch their code."""
     directory = base.directory / APPLICATIONS_DIR
-    loader = ApplicationLoader(directory, worker_environment())
+    loader = ApplicationLoader(directory, base.interpreter)
     base.lifetimes.at_end(partial(loader.stop, PART_STOP_TIMEOUT_S))
     file = LastGoodFile(directory / "last-good.json")
     known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
@@ -86,7 +86,7 @@ def start_supervisor(
 
     workers = CeleryMulti(
         base.directory / WORKERS_DIR,
-        environment=worker_environment(),
+        base.interpreter,
         log_limits=LogLimits(bytes_max=settings.log_bytes_max, kept=settings.logs_kept),
     )
     lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))

@@ -68,7 +68,7 @@ from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
 from cyme.scheduler.run_watch import RunWatch
 from cyme.scheduler.scheduler import Scheduler
-from cyme.settings import Loaded, worker_environment
+from cyme.settings import Loaded
 from cyme.store.adoptions import AdoptionFile
 from cyme.store.cancelled_tasks import CancelledTasks
 from cyme.store.limit_files import LimitFiles
@@ -162,7 +162,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     def serialize(body: object, broker: Broker) -> Serialized:
         return controller.own_serializers.serialize(body, broker)  # it is made below
 
-    gateway = CeleryTaskGateway(branch_id, base.database, clock, worker_environment(), serialize)
+    gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize)
     base.lifetimes.run(gateway)
     brokers = Brokers(
         partial(CeleryControl, branch_id=branch_id, serialize=serialize),

@@ -6,7 +6,8 @@ from pathlib import Path
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.application.environment import COMMAND, command_line
+from cyme.application.environment import command_line
+from cyme.interpreter.programs import COMMAND
 from cyme.models.workers import Launch
 
 # What a file system and a process take: anything but NUL and lone surrogates.

@@ -11,6 +11,7 @@ import pytest
 from cyme.application import loader
 from cyme.application.loader import ApplicationLoader
 from cyme.errors import WorkerStartFailed
+from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from tests.waiting import eventually
 
@@ -42,7 +43,8 @@ def project(tmp_path):
 
 
 def applications(project, environment=None):
-    return ApplicationLoader(project / "kept", os.environ if environment is None else environment)
+    interpreter = Interpreter(project, os.environ if environment is None else environment)
+    return ApplicationLoader(project / "kept", interpreter)
 
 
 def source(project, **given):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cyme.application.environment import command_line, inheritable
+from cyme.application.environment import command_line
 from cyme.application.launch import (
     WorkerDefaults,
     consumed_queues,
@@ -19,6 +19,7 @@ from cyme.application.launch import (
 )
 from cyme.application.loader import ApplicationLoader
 from cyme.errors import WorkerStartFailed
+from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker
 from tests.rules import records
 
@@ -81,18 +82,18 @@ def started(project, inherited, **parameters):
     (project / "extra.py").write_text(
         "from celery.concurrency.solo import TaskPool as Base\nclass Pool(Base): pass\n"
     )
-    environment = inheritable({**os.environ, "PATH": os.defpath, **inherited})
+    interpreter = Interpreter(project, {**os.environ, "PATH": os.defpath, **inherited})
     app = records.app(broker=None, celery_app="shop", workdir=str(project))
     instance = records.instance(**parameters)
     source = source_of(told_spec(instance, app), sys.executable)
-    application = ApplicationLoader(project / "kept", environment).load(source)
+    application = ApplicationLoader(project / "kept", interpreter).load(source)
     spec = effective_spec(instance, app, None, lambda _: application)
     queues = consumed_queues(instance, [], application)
     defaults = WorkerDefaults(branch="b1", python=sys.executable)
     launch = launch_of(instance, spec, queues, defaults, application)
     ended = subprocess.run(
         command_line(launch, project),
-        env={**environment, **launch.env},
+        env=interpreter.environment(launch.env),
         cwd=project,
         capture_output=True,
         text=True,

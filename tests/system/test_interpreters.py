@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from cyme.application.environment import COMMAND
+from cyme.interpreter.programs import COMMAND
 from tests.house.checkout import ROOT
 from tests.system.clusters import together
 from tests.system.environments import DEPENDENCIES, conda_environment, environment, interpreters

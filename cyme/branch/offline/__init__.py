@@ -46,6 +46,7 @@ from cyme.controller.use_cases import ControllerParts
 from cyme.decoding import decoded
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
 from cyme.events.log import Journal
+from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
@@ -162,7 +163,7 @@ def _served(
     records = RecordStore(database, clock, branch)
     records.load()
     # With may_write, this process holds the branch's lock, so the branch does not run.
-    workers = CeleryMulti(path / WORKERS_DIR, environment={}) if may_write else None
+    workers = CeleryMulti(path / WORKERS_DIR, Interpreter(path, {})) if may_write else None
     supervisor = OfflineSupervisor(workers, records, clock)
     records.listen(supervisor.end_deleted)
     cancelled_tasks = CancelledTasks(path / CANCELLED_TASKS_FILE if may_write else None, clock)

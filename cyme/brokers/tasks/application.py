@@ -8,24 +8,31 @@ and the branch loads none of them.
 from __future__ import annotations
 
 import json
-import sys
+import os
 import time
 from base64 import b64decode
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from math import inf
-from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO, NamedTuple
 
 import gevent
+from gevent import socket
 from gevent.lock import BoundedSemaphore
 from gevent.select import select
-from gevent.subprocess import DEVNULL, PIPE, Popen
 
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.tasks.polling import PolledResults
-from cyme.errors import REPEAT, STILL_LOADING, BrokerUnavailable, InvalidRequest, NotSupported
+from cyme.errors import (
+    REPEAT,
+    STILL_LOADING,
+    BrokerUnavailable,
+    InvalidRequest,
+    NotSupported,
+    WorkerStartFailed,
+)
+from cyme.interpreter.programs import Interpreter, Program
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
@@ -38,8 +45,7 @@ from cyme.models.prepared_tasks import (
 )
 from cyme.models.tasks import TaskRequest
 
-_COMMAND = Path(__file__).resolve().parents[2] / "tasks" / "bin" / "celery"
-_PROGRAM = (str(_COMMAND), "--program", "cyme.inside.programs.sender.main")
+_PROGRAM = ("--program", "cyme.inside.programs.sender.main")
 
 #: The timeout of loading an application and getting its answer, in seconds.
 ANSWER_S = 60.0
@@ -55,9 +61,6 @@ LOADED_S_MAX = 300.0
 #: An application that was loaded within this many seconds is assumed to know all of its tasks.
 NEW_S = 10.0
 
-#: The branch's own variables may contain passwords, so applications do not inherit them.
-_BRANCH_PREFIX = "CYME_"
-
 REASON_CHARS_MAX = 1000
 
 _READY = b'{"ready": null}\n'
@@ -67,14 +70,28 @@ _NOTHING = b'{"error": "its interpreter ended without a word"}'
 ANSWER_BYTES_MAX = 64 * 1024 * 1024
 
 
+class _Sender(NamedTuple):
+    """The running program, the socket to it, and the lines that arrive on that socket."""
+
+    program: Program
+    channel: socket.socket
+    answers: BinaryIO
+
+    def close(self) -> None:
+        try:
+            # A greenlet that waits for an answer must notice the end before the socket is closed.
+            self.channel.shutdown(socket.SHUT_RDWR)
+            self.program.end()
+        finally:
+            self.answers.close()
+            self.channel.close()
+
+
 class ApplicationTasks:
     """Sends one request at a time to an application. The first request starts its program.
 
     It is the ``ResultStore`` of the application, whichever backend that has. ``TaskGateway`` says
     what the other methods raise.
-
-    Args:
-        environment: The environment that its interpreter inherits.
 
     Attributes:
         results: Polls the application for task outcomes, on behalf of all waiting callers.
@@ -82,16 +99,14 @@ class ApplicationTasks:
 
     interval_s = 0.5
 
-    def __init__(
-        self, source: ApplicationSource, environment: Mapping[str, str], clock: Clock
-    ) -> None:
+    def __init__(self, source: ApplicationSource, interpreter: Interpreter, clock: Clock) -> None:
         self.results = PolledResults(self, clock)
         self.url = f"app://{source.celery_app}"
         self.note = ""
         self._source = source
-        self._environment = environment
+        self._interpreter = interpreter
         self._turn = BoundedSemaphore(1)
-        self._process: Any = None
+        self._process: _Sender | None = None
         self._started_at = 0.0  # or when it finished loading the application
         self._is_loading = False
 
@@ -155,7 +170,7 @@ class ApplicationTasks:
 
     @property
     def _is_running(self) -> bool:
-        return self._process is not None and self._process.poll() is None
+        return self._process is not None and not self._process.program.ended.ready()
 
     def prepare(
         self, requests: Sequence[TaskRequest], *, timeout_s: float
@@ -188,12 +203,7 @@ class ApplicationTasks:
         """End the program. A later request starts it again."""
         process, self._process = self._process, None
         if process is not None:
-            with suppress(OSError):  # unwritten input is lost with the process
-                process.stdin.close()
-            if process.poll() is None:
-                process.kill()
-            process.wait()
-            process.stdout.close()
+            process.close()
 
     def close_when_idle(self, timeout_s: float) -> None:
         """End the program after its pending requests. On a timeout, it exits by itself later."""
@@ -236,7 +246,7 @@ class ApplicationTasks:
 
         Raises:
             RuntimeError: The application cannot be loaded, or the request fails.
-            OSError: Its interpreter cannot be run.
+            OSError: The branch has no file descriptor left.
         """
         if not self._turn.acquire(timeout=timeout_s):
             raise RuntimeError("it is still busy with an earlier request")
@@ -254,63 +264,67 @@ class ApplicationTasks:
             self._turn.release()
 
     def _masked(self, text: object) -> str:
-        return masked_text(str(text), secrets_of(dict(self._source.env)))[:REASON_CHARS_MAX]
+        secrets = secrets_of(self._interpreter.environment(dict(self._source.env)))
+        return masked_text(str(text), secrets)[:REASON_CHARS_MAX]
 
     def _answer(self, line: bytes, timeout_s: float) -> bytes:
         """Send a line and return the answering line; empty if the program exits first."""
         deadline = time.monotonic() + timeout_s
-        if not self._is_running:
+        process = self._process
+        if process is None or not self._is_running:
             self.close()
-            self._process = self._start()
+            process = self._process = self._start()
             self._started_at, self._is_loading = time.monotonic(), True
-            with suppress(BrokenPipeError):
-                self._process.stdin.write(_READY)
-                self._process.stdin.flush()
+            with suppress(ConnectionError):
+                process.channel.sendall(_READY)
         if self._is_loading:
-            ready = self._loaded(timeout_s)
+            ready = self._loaded(process, timeout_s)
             if not ready or "error" in json.loads(ready):
                 return ready
-        return self._exchange(line, max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN)))
+        left_s = max(deadline - time.monotonic(), min(timeout_s, SEND_S_MIN))
+        return self._exchange(process, line, left_s)
 
-    def _loaded(self, timeout_s: float) -> bytes:
+    def _loaded(self, process: _Sender, timeout_s: float) -> bytes:
         """Return the program's first answer. A large application may load for several requests."""
-        if not select([self._process.stdout], [], [], timeout_s)[0]:
+        if not select([process.channel], [], [], timeout_s)[0]:
             if time.monotonic() - self._started_at < LOAD_S_MAX:
                 raise RuntimeError(STILL_LOADING)
             self.close()
             raise RuntimeError(f"it did not load within {LOAD_S_MAX:g} s")
         self._started_at, self._is_loading = time.monotonic(), False
-        return self._exchange(b"", SEND_S_MIN)
+        return self._exchange(process, b"", SEND_S_MIN)
 
-    def _exchange(self, line: bytes, timeout_s: float) -> bytes:
+    def _exchange(self, process: _Sender, line: bytes, timeout_s: float) -> bytes:
         answer = b""
         silence = RuntimeError(f"its interpreter gave no answer within {timeout_s:.3g} s")
         try:
-            with gevent.Timeout(timeout_s, silence), suppress(BrokenPipeError):
-                self._process.stdin.write(line)
-                self._process.stdin.flush()
-                answer = self._process.stdout.readline(ANSWER_BYTES_MAX)
+            with gevent.Timeout(timeout_s, silence), suppress(ConnectionError):
+                if line:
+                    process.channel.sendall(line)
+                answer = process.answers.readline(ANSWER_BYTES_MAX)
         finally:
             if not answer.endswith(b"\n"):
                 self.close()  # so that no later request gets this answer
         return answer if answer.endswith(b"\n") else b""
 
-    def _start(self) -> Any:
+    def _start(self) -> _Sender:
         source = self._source
-        inherited = {
-            name: value
-            for name, value in self._environment.items()
-            if not name.startswith(_BRANCH_PREFIX)
-        }
-        return Popen(
-            [source.python or sys.executable, *_PROGRAM, source.celery_app, *source.arguments],
-            env={**inherited, **dict(source.env)},
-            cwd=source.workdir or "/",
-            stdin=PIPE,
-            stdout=PIPE,
-            stderr=DEVNULL,
-            start_new_session=True,
-        )
+        ours, theirs = socket.socketpair()
+        with theirs:
+            os.set_blocking(theirs.fileno(), True)  # gevent's sockets never block
+            try:
+                program = self._interpreter.start(
+                    source.python,
+                    [*_PROGRAM, source.celery_app, *source.arguments],
+                    variables=dict(source.env),
+                    workdir=source.workdir,
+                    input_fd=theirs.fileno(),
+                    output_fd=theirs.fileno(),
+                )
+            except WorkerStartFailed as exc:
+                ours.close()
+                raise RuntimeError(exc.detail) from exc
+        return _Sender(program, ours, ours.makefile("rb"))
 
 
 def _unavailable(what: str, reason: object) -> BrokerUnavailable:

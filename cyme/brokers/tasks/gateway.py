@@ -37,6 +37,7 @@ from cyme.brokers.tasks.stores import RedisStore, reader_of
 from cyme.errors import CymeError
 from cyme.greenlets.late_import import late_import
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
@@ -62,7 +63,6 @@ class CeleryTaskGateway:
     Args:
         branch_id: The branch's id, which is part of task ids and of the reply queue's name.
         kept: Stores the results that a broker delivers only once.
-        environment: The environment that the interpreters of applications inherit.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class CeleryTaskGateway:
         branch_id: str,
         kept: KeptResults,
         clock: Clock,
-        environment: Mapping[str, str] | None = None,
+        interpreter: Interpreter,
         serialize: Serialize = by_stock_serializer,
     ) -> None:
         self._serialize = serialize
@@ -78,7 +78,7 @@ class CeleryTaskGateway:
         self._name = f"cyme-{branch_id}-tasks"
         self._kept = kept
         self._clock = clock
-        self._environment = environment or {}
+        self._interpreter = interpreter
         self._connections = ConnectionCache()
         self._residents = ConnectionCache()
         self._pruner = PeriodicTask(
@@ -119,7 +119,7 @@ class CeleryTaskGateway:
         return PolledResults(RedisStore(place), self._clock)
 
     def _application(self, source: ApplicationSource) -> ApplicationTasks:
-        return ApplicationTasks(source, self._environment, self._clock)
+        return ApplicationTasks(source, self._interpreter, self._clock)
 
     def _run_sender(self, _app: str) -> ResidentApplication:
         return ResidentApplication(self._application, self._clock)

@@ -335,7 +335,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
 
 def main(timeout_s: str, *question: str) -> None:
     sys.dont_write_bytecode = True  # reading leaves no trace in the project
-    # The timeout also ends a hanging load if the branch was killed meanwhile.
+    # The traceback shows the user where a load hangs.
     faulthandler.dump_traceback_later(float(timeout_s), exit=True)
     with os.fdopen(os.dup(1), "w", encoding="utf-8") as output:
         os.dup2(2, 1)

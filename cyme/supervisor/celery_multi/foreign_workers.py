@@ -19,9 +19,10 @@ from typing import Final
 
 import psutil
 
-from cyme.application.environment import COMMAND, MARK
+from cyme.application.environment import MARK
 from cyme.errors import InvalidRequest
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter.programs import COMMAND
 from cyme.models.adoptions import ForeignWorker, node_name_of
 from cyme.models.command_lines import WORKER, celery_words, read_command
 from cyme.models.process_managers import Ancestor, manager_of

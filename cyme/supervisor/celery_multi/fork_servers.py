@@ -15,7 +15,6 @@ from __future__ import annotations
 import json
 import logging
 import os
-import signal
 import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -29,11 +28,13 @@ from gevent.event import Event
 from gevent.pool import Group
 
 from cyme.application.environment import MARK, command_line
+from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
+from cyme.interpreter.children import Child, inherit_orphans
+from cyme.interpreter.programs import Interpreter, Program
 from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text, secrets_of
 from cyme.models.workers import CodeVersion, Launch
-from cyme.supervisor.celery_multi.processes import Child, inherit_orphans, spawn
 
 logger = logging.getLogger(__name__)
 
@@ -126,10 +127,10 @@ class _Server:
     def is_retired(self) -> bool:
         return bool(self._retired.is_set())
 
-    def run(self, env: Mapping[str, str], cwd: str, timeout_s: float) -> None:
+    def run(self, interpreter: Interpreter, variables: Mapping[str, str], timeout_s: float) -> None:
         """Run the process from its start to its end."""
         try:
-            with self._process(env, cwd) as (child, channel, output_fd):
+            with self._process(interpreter, variables) as (child, channel, output_fd):
                 self._refusal = self._await_load(child, channel, output_fd, timeout_s)
                 if not self._refusal and not self.is_retired:
                     self._channel, self._pid = channel, child.pid
@@ -140,6 +141,8 @@ class _Server:
                     child.ended.wait(FORK_TIMEOUT_S)  # it answers the requests that it has
         except OSError as exc:
             self._refusal = f"the fork server could not be started ({exc.strerror or exc})"
+        except WorkerStartFailed as exc:
+            self._refusal = f"the fork server could not be started ({exc.detail})"
         finally:
             self._channel = None
             self._settled.set()
@@ -148,25 +151,28 @@ class _Server:
 
     @contextmanager
     def _process(
-        self, env: Mapping[str, str], cwd: str
-    ) -> Iterator[tuple[Child, socket.socket, int]]:
-        python, program, *arguments = self._shared.command
-        command = [python, program, FLAG.ljust(TITLE_BYTES_MAX), *arguments]
+        self, interpreter: Interpreter, variables: Mapping[str, str]
+    ) -> Iterator[tuple[Program, socket.socket, int]]:
+        python, _, *arguments = self._shared.command
         ours, theirs = socket.socketpair()
         with ours, theirs, os.fdopen(os.memfd_create("output")) as output:
-            child = spawn(
-                command, env=env, cwd=cwd, log_fd=output.fileno(), input_fd=theirs.fileno()
+            child = interpreter.start(
+                python,
+                [FLAG.ljust(TITLE_BYTES_MAX), *arguments],
+                variables=variables,
+                workdir=self._shared.workdir,
+                input_fd=theirs.fileno(),
+                output_fd=output.fileno(),
+                error_fd=output.fileno(),
             )
             theirs.close()
             try:
                 yield child, ours, output.fileno()
             finally:
-                # The group has the processes that the application started, but no worker.
-                with suppress(ProcessLookupError, PermissionError):
-                    os.killpg(child.pid, signal.SIGKILL)
+                child.end()  # its workers have left its process group
 
     def _await_load(
-        self, child: Child, channel: socket.socket, output_fd: int, timeout_s: float
+        self, child: Program, channel: socket.socket, output_fd: int, timeout_s: float
     ) -> str:
         """Return why the server cannot fork; empty if it can, or if it was retired meanwhile."""
         answer = gevent.spawn(_receive_if_open, channel)
@@ -214,11 +220,10 @@ class ForkServers:
 
     Args:
         root: The directory of all workers.
-        environment: The variables that workers inherit.
     """
 
-    def __init__(self, root: Path, environment: Mapping[str, str]) -> None:
-        self._root, self._environment = root, environment
+    def __init__(self, root: Path, interpreter: Interpreter) -> None:
+        self._root, self._interpreter = root, interpreter
         self._servers: dict[_Shared, _Server] = {}
         self._greenlets = Group()
 
@@ -273,10 +278,9 @@ class ForkServers:
 
     def _run(self, shared: _Shared, server: _Server, timeout_s: float) -> None:
         reserve = " " * (len(os.fsencode(self._root)) + _MARK_EXTRA_BYTES)
-        env = {**self._environment, **dict(shared.env), RESERVE: reserve}
         inherit_orphans(is_on=True)
         try:
-            server.run(env, shared.workdir or str(self._root.parent), timeout_s)
+            server.run(self._interpreter, {**dict(shared.env), RESERVE: reserve}, timeout_s)
         finally:
             if self._servers.get(shared) is server:
                 del self._servers[shared]

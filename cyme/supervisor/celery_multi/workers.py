@@ -32,10 +32,12 @@ from pathlib import Path
 
 from gevent.lock import BoundedSemaphore
 
-from cyme.application.environment import MARK, check_place, command_line, inheritable
+from cyme.application.environment import MARK, command_line
 from cyme.application.places import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
+from cyme.interpreter.children import Child, spawn
+from cyme.interpreter.programs import Interpreter, check_place
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
@@ -48,7 +50,7 @@ from cyme.supervisor.celery_multi.log_rotation import (
     tail,
     tend,
 )
-from cyme.supervisor.celery_multi.processes import Child, Processes, spawn
+from cyme.supervisor.celery_multi.processes import Processes
 from cyme.supervisor.celery_multi.room import lack_of_room
 from cyme.supervisor.celery_multi.worker_files import (
     PID_FILE,
@@ -133,20 +135,19 @@ class CeleryMulti:
 
     Args:
         directory: Holds one directory for each instance.
-        environment: The variables that workers inherit, beside those of their launch. Variables
-            meant only for the branch are removed here.
+        interpreter: Has the environment of workers, and starts their fork servers.
         log_limits: How large the logs of workers grow.
     """
 
     def __init__(
         self,
         directory: Path,
+        interpreter: Interpreter,
         *,
-        environment: Mapping[str, str],
         log_limits: LogLimits | None = None,
     ) -> None:
         self._directory = directory
-        self._environment = inheritable(environment)
+        self._interpreter = interpreter
         self._log_limits = log_limits or LogLimits()
         self._tending = BoundedSemaphore()
         self._untended: Set[str] = frozenset()  # instances whose logs could not be written last
@@ -234,8 +235,9 @@ class CeleryMulti:
             if (fork := self._forks.get(launch.instance)) is not None:
                 child = fork.become_worker(place, log_fd)
             else:
-                env = {**self._environment, **launch.env, MARK: str(place)}
-                child = spawn(command_line(launch, place), env=env, cwd=workdir, log_fd=log_fd)
+                env = self._interpreter.environment({**launch.env, MARK: str(place)})
+                command = command_line(launch, place)
+                child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
             os.close(log_fd)
         process = self._processes.identify(child.pid, launch.digest)
@@ -487,7 +489,7 @@ class CeleryMulti:
 
     @cached_property
     def _fork_servers(self) -> ForkServers:
-        return ForkServers(self._root, self._environment)
+        return ForkServers(self._root, self._interpreter)
 
     @cached_property
     def _root(self) -> Path:

@@ -14,6 +14,7 @@ import redis
 
 from cyme.brokers.control.control import CeleryControl
 from cyme.errors import BrokerRefused, BrokerUnavailable, DeadlineExceeded
+from cyme.interpreter.programs import Interpreter
 from cyme.models.records import Broker, BrokerOptions
 from cyme.models.workers import Process, ProcessState
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -63,7 +64,8 @@ class Workers:
 
 @pytest.fixture(scope="module")
 def workers(url, control, tmp_path_factory):
-    multi = CeleryMulti(tmp_path_factory.mktemp("instances"), environment=dict(os.environ))
+    directory = tmp_path_factory.mktemp("instances")
+    multi = CeleryMulti(directory, Interpreter(directory, os.environ))
     launches = [launch(url, pool=pool) for pool in ("prefork", "threads")]
     nodes = [wanted.node for wanted in launches]
     started = [multi.start(wanted) for wanted in launches]
@@ -160,7 +162,7 @@ def test_tells_what_workers_answer_and_refuse(control, workers):
 
 
 def test_ends_workers_that_are_told_to(url, control, workers, tmp_path):
-    multi, told = CeleryMulti(tmp_path, environment=dict(os.environ)), launch(url, pool="solo")
+    multi, told = CeleryMulti(tmp_path, Interpreter(tmp_path, os.environ)), launch(url, pool="solo")
     process = multi.start(told)
     try:
         eventually(lambda: control.poll([told.node], with_limits=False, timeout_s=2.0), 30)

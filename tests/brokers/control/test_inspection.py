@@ -9,6 +9,7 @@ from celery import Celery
 
 from cyme.brokers.control.answers import answer_of
 from cyme.brokers.control.inspection import CeleryInspections
+from cyme.interpreter.programs import Interpreter
 from cyme.models.inspection import NEEDS_PASSWORD, Holding, StraySearch, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.supervisor.celery_multi.workers import CeleryMulti
@@ -23,7 +24,8 @@ NAP_S = 600.000125
 @pytest.fixture(scope="module")
 def node(url, tmp_path_factory):
     """Yield the name of a worker that runs one task, holds one, and one for later."""
-    multi = CeleryMulti(tmp_path_factory.mktemp("instances"), environment=dict(os.environ))
+    directory = tmp_path_factory.mktemp("instances")
+    multi = CeleryMulti(directory, Interpreter(directory, os.environ))
     wanted = launch(url, pool="threads")
     process = multi.start(wanted)
     inspections = CeleryInspections("test")

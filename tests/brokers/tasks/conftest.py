@@ -7,6 +7,7 @@ import pytest
 
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.application import ApplicationTasks
+from cyme.interpreter.programs import Interpreter
 from cyme.models.application import ApplicationSource
 from tests.brokers.tasks.ground import Gateway, Worker, queue, running, unique
 from tests.system.target import http_target
@@ -63,7 +64,7 @@ def load(tmp_path, request):
             settings=settings,
         )
         inherited = {**os.environ, "CYME_BROKER": "redis://:hush@h/"}
-        application = ApplicationTasks(source, inherited, SystemClock())
+        application = ApplicationTasks(source, Interpreter(tmp_path, inherited), SystemClock())
         request.addfinalizer(application.stop)
         return application
 

@@ -14,6 +14,7 @@ from cyme.application.launch import _declarations
 from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
 from cyme.errors import StorageUnavailable
+from cyme.interpreter.programs import Interpreter
 from cyme.models.records import AppName, Broker, Queue, QueueName, Stamp
 from cyme.models.tasks import SendOptions, WebhookRequest
 from tests.launches import unique
@@ -61,7 +62,9 @@ class Gateway:
         self.result_backend = url if url.startswith("redis") else None
         self.kept = Kept() if kept is None else kept
         self.branch = branch or unique("branch")
-        self.gateway = CeleryTaskGateway(self.branch, self.kept, SystemClock())
+        self.gateway = CeleryTaskGateway(
+            self.branch, self.kept, SystemClock(), Interpreter(Path("/"), {})
+        )
         self.gateway.start()
 
     def send(

@@ -1,5 +1,7 @@
 """An application's own interpreter sends its tasks and reads their results, as it says."""
 
+import os
+import signal
 import subprocess
 import sys
 
@@ -106,10 +108,10 @@ def test_tells_what_json_has_no_form_for_as_text(shop, keep, load):
 def test_a_program_that_has_ended_is_started_again(shop, keep):
     keep(RESULTS)
     assert outcomes(shop, "done")
-    first = shop._process
-    first.kill()  # not waited for: that it ended shows when it is asked
+    first = shop._process.program
+    os.kill(first.pid, signal.SIGKILL)  # not waited for: that it ended shows when it is asked
     assert outcomes(shop, "done")
-    assert shop._process.pid != first.pid
+    assert shop._process.program.pid != first.pid
 
 
 @pytest.mark.parametrize(

@@ -2,6 +2,7 @@
 
 import json
 import socket
+from pathlib import Path
 
 import pytest
 
@@ -9,6 +10,7 @@ from cyme.branch.system_clock import SystemClock
 from cyme.brokers.tasks.application import ApplicationTasks
 from cyme.brokers.tasks.resident import ResidentApplication
 from cyme.errors import STILL_LOADING, BrokerUnavailable
+from cyme.interpreter.programs import Interpreter
 from cyme.models.prepared_tasks import RunRequest, has_body, plan_of, prepared_task_of
 from cyme.models.tasks import TaskRequest
 from tests.brokers.tasks import test_application_beat
@@ -188,7 +190,9 @@ def test_each_run_goes_through_the_hooks_as_from_beat(load, acts):
 def test_new_code_replaces_a_resident_application_only_if_it_loads(load, acts, request):
     source = load(SHOP)._source
     clock = SystemClock()
-    resident = ResidentApplication(lambda its: ApplicationTasks(its, {}, clock), clock)
+    resident = ResidentApplication(
+        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+    )
     request.addfinalizer(resident.stop)
     first = resident.updated(source, 1, 60)
     load("import missing")
@@ -215,7 +219,9 @@ def test_a_resident_application_goes_on_loading_when_its_caller_has_no_more_time
     load, acts, request
 ):
     source, clock = load(SHOP + "act('loaded')\nimport time; time.sleep(1)")._source, SystemClock()
-    resident = ResidentApplication(lambda its: ApplicationTasks(its, {}, clock), clock)
+    resident = ResidentApplication(
+        lambda its: ApplicationTasks(its, Interpreter(Path("/"), {}), clock), clock
+    )
     request.addfinalizer(resident.stop)
     with pytest.raises(BrokerUnavailable, match=STILL_LOADING):
         resident.loaded(source, 1, 0.1)

@@ -4,6 +4,7 @@ import os
 
 from celery import Celery
 
+from cyme.interpreter.programs import Interpreter
 from cyme.supervisor.celery_multi.processes import Processes
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from tests.launches import launch
@@ -31,7 +32,7 @@ class Ground:
     def branch(self):
         """Return what a branch that starts on the directory has."""
         environment = {**os.environ, "CYME_BROKER": "secret", "NOTIFY_SOCKET": "/run/x"}
-        multi = CeleryMulti(self.directory, environment=environment)
+        multi = CeleryMulti(self.directory, Interpreter(self.directory.parent, environment))
         multi.notify(self.ended.append)
         return multi
 

@@ -218,16 +218,6 @@ def test_a_load_that_hangs_has_a_deadline(shop):
     assert "did not load the application within 1 s" in shop.why_cold(timeout_s=1)
 
 
-def test_a_load_that_hangs_ends_when_its_branch_is_gone(shop, monkeypatch):
-    shop.write("import os, time; open('loads', 'w').write(str(os.getpid())); time.sleep(99)")
-    monkeypatch.setattr(os, "killpg", lambda *_: None)  # a killed branch only closes its sockets
-    start = gevent.spawn(shop.why_cold)
-    (server,) = eventually(lambda: (shop.place / "loads").exists() and shop.servers(), WAIT_S)
-    start.kill()
-    shop.multi.stop(5)
-    eventually(lambda: not lives(server), 20)
-
-
 def test_starts_share_one_server_which_ends_by_itself(shop, monkeypatch):
     monkeypatch.setattr(fork_servers, "LIFE_S", 2.0)
     starts = [gevent.spawn(shop.why_cold, name) for name in ("w1", "w2", "w3")]

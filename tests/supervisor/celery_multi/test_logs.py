@@ -8,6 +8,7 @@ from datetime import datetime
 import pytest
 
 from cyme.errors import InvalidRequest
+from cyme.interpreter.programs import Interpreter
 from cyme.models.worker_log import LINE_BYTES_MAX, PIECE_BYTES_MAX, LogPiece
 from cyme.supervisor.celery_multi.log_rotation import LogLimits, open_output, tail, tend
 from cyme.supervisor.celery_multi.log_since import TIMES_FILE
@@ -221,7 +222,7 @@ def test_a_worker_that_prints_and_prints_fills_no_disk(log):
 
 
 def test_a_log_that_cannot_be_tended_is_told_of_once(log, caplog):
-    multi = CeleryMulti(log.place.parent, environment={})
+    multi = CeleryMulti(log.place.parent, Interpreter(log.place, {}))
     told = []
     for is_broken in (True, True, False, True):
         if is_broken:

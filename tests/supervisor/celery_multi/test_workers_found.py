@@ -9,6 +9,7 @@ import gevent
 import pytest
 
 from cyme.errors import InvalidRequest
+from cyme.interpreter.programs import Interpreter
 from cyme.models.workers import ProcessState
 from cyme.supervisor.celery_multi import log_rotation, workers
 from cyme.supervisor.celery_multi.log_rotation import LogLimits, _add_output
@@ -149,7 +150,9 @@ def test_observing_costs_next_to_nothing(shared):
 
 def test_a_worker_and_its_pool_go_on_logging_when_the_log_is_rotated(shared):
     instance, place = shared.instance, shared.place(shared.instance)
-    small = CeleryMulti(shared.directory, environment={}, log_limits=LogLimits(bytes_max=1))
+    small = CeleryMulti(
+        shared.directory, Interpreter(shared.directory, {}), log_limits=LogLimits(bytes_max=1)
+    )
     small.tend_logs()
     assert READY in (place / "worker.log.1").read_text()
     assert (place / "worker.log").read_text() == ""
@@ -168,7 +171,7 @@ def test_those_of_many_instances_that_never_ran_are_looked_for_at_once(tmp_path,
     looks = []
     monkeypatch.setattr(Processes, "carrying", lambda *_: looks.append(1) or {})
     monkeypatch.setattr(workers, "LOOK_S", 60.0)
-    multi = CeleryMulti(tmp_path, environment={})
+    multi = CeleryMulti(tmp_path, Interpreter(tmp_path, {}))
     for name in ("w1", "w2", "w3"):
         multi.log(name, "its application could not be loaded")
         assert multi.find(name) is None

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import _socket
 import array
-import fcntl
 import gc
 import json
 import os
@@ -34,6 +33,7 @@ def serve(run: Callable[[], Any]) -> None:
         run: Runs Celery's command.
     """
     branch = _socket.socket(fileno=posix.dup(0))
+    branch.setblocking(True)
     with open(os.devnull, "rb") as nothing:
         posix.dup2(nothing.fileno(), 0)
     try:
@@ -50,13 +50,6 @@ def serve(run: Callable[[], Any]) -> None:
 
 
 def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, LoadedCode]:
-    # If the branch dies now, SIGIO ends this process, even in an import that never returns.
-    flags = fcntl.fcntl(branch, fcntl.F_GETFL) & ~os.O_NONBLOCK
-    fcntl.fcntl(branch, fcntl.F_SETOWN, os.getpid())
-    fcntl.fcntl(branch, fcntl.F_SETFL, flags | os.O_ASYNC)
-    with suppress(BlockingIOError):
-        branch.recv(1, _socket.MSG_DONTWAIT)  # it returns if the branch has died already
-        _end(0)
     hazards = Hazards()
     with hazards.traced():
         app = preload(run)
@@ -68,7 +61,6 @@ def _load(branch: _socket.socket, run: Callable[[], Any]) -> tuple[Inheritance, 
         set_title(f"cyme fork server for {sys.argv[sys.argv.index('-A') + 1]}")
     except OSError as exc:
         hazard = hazard or f"this system does not let a process change its title ({exc.strerror})"
-    fcntl.fcntl(branch, fcntl.F_SETFL, flags)
     _send(branch, pid=os.getpid(), hazard=hazard)
     if hazard:
         _end(0)

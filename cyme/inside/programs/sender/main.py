@@ -34,7 +34,7 @@ These act:
 ``{"ran": {name: seconds}}``
     ``{}``: the rows of django-celery-beat record when each ran last.
 
-The program exits when it has been idle for a while, and with the branch that started it.
+The program exits when it has been idle for a while, and at the end of its input.
 """
 
 from __future__ import annotations
@@ -90,10 +90,10 @@ ANSWERS: dict[str, Callable[[Any, Any], dict[str, Any]]] = {
 }
 
 
-def serve(output: TextIO, name: str, *arguments: str) -> None:
+def serve(requests: TextIO, output: TextIO, name: str, *arguments: str) -> None:
     app = None
-    while select.select([sys.stdin], [], [], IDLE_S)[0]:
-        line = sys.stdin.readline()
+    while select.select([requests], [], [], IDLE_S)[0]:
+        line = requests.readline()
         if not line:
             return
         try:
@@ -109,8 +109,11 @@ def serve(output: TextIO, name: str, *arguments: str) -> None:
 
 def main(*arguments: str) -> None:
     sys.dont_write_bytecode = True  # a request must leave no file in the project
-    with os.fdopen(os.dup(1), "w", encoding="utf-8") as answered:
-        os.dup2(2, 1)
-        serve(answered, *arguments)
+    requests = os.fdopen(os.dup(0), encoding="utf-8")
+    answers = os.fdopen(os.dup(1), "w", encoding="utf-8")
+    # The application and its child processes must not read a request or write an answer.
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    os.dup2(2, 1)
+    serve(requests, answers, *arguments)
     # Do not wait for threads that the application has started.
     os._exit(0)

@@ -7,7 +7,7 @@ import sys
 
 import gevent
 
-from cyme.supervisor.celery_multi.processes import spawn
+from cyme.interpreter.children import spawn
 from tests.waiting import eventually
 
 PRINT_ALL = """
@@ -30,7 +30,8 @@ def start(tmp_path, code, *arguments, cwd=None):
             [sys.executable, "-c", code, *arguments],
             env={"COLOUR": "red", "PATH": os.environ["PATH"]},
             cwd=str(cwd if cwd is not None else tmp_path),
-            log_fd=log_fd,
+            output_fd=log_fd,
+            error_fd=log_fd,
         )
     finally:
         os.close(log_fd)

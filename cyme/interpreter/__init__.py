@@ -1,0 +1,1 @@
+"""Starts processes in the interpreters of applications: Cyme's programs, and workers."""

@@ -1,0 +1,207 @@
+"""The one way to run a program of Cyme in an application's interpreter.
+
+The programs are the settings reader, the sender and the fork server (``cyme.inside.programs``).
+
+Laws:
+
+* a program gets the variables that a worker inherits, and those of its application;
+* without a ``workdir``, it runs in the branch's directory;
+* it leads a process group, which also has the processes that the application starts;
+* the group ends with the program, and both end with the branch, even if the branch is killed.
+"""
+
+from __future__ import annotations
+
+import fcntl
+import os
+import signal
+import time
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import gevent
+from gevent.event import Event
+from gevent.pool import Group
+
+from cyme.errors import WorkerStartFailed
+from cyme.interpreter.children import Child, spawn
+
+#: The script that runs workers and programs in an application's interpreter.
+COMMAND = Path(__file__).resolve().parents[1] / "tasks" / "bin" / "celery"
+
+#: The processes of an application have this long between TERM and KILL, in seconds. Cleanup
+#: helpers, such as Python's resource tracker, ignore TERM and do their work in that time.
+GRACE_S = 2.0
+POLL_S = 0.02
+
+#: Variables meant for the branch itself, not for its workers (sd_notify(3), sd_listen_fds(3)).
+_BRANCH_ONLY = frozenset(
+    {
+        *("NOTIFY_SOCKET", "WATCHDOG_PID", "WATCHDOG_USEC", "MAINPID", "INVOCATION_ID"),
+        *("LISTEN_FDS", "LISTEN_PID", "LISTEN_FDNAMES", "FDSTORE", "JOURNAL_STREAM"),
+        "__PYVENV_LAUNCHER__",
+    }
+)
+#: The branch's own settings may contain passwords.
+_BRANCH_PREFIX = "CYME_"
+
+
+class Interpreter:
+    """Starts programs in the interpreters of applications, and ends them.
+
+    Args:
+        directory: The working directory of applications that name none; an absolute path.
+        environment: The branch's environment.
+    """
+
+    def __init__(self, directory: Path, environment: Mapping[str, str]) -> None:
+        self._directory = directory
+        self._inherited = _inheritable(environment)
+        self._watchers = Group()
+        self._is_stopped = False
+
+    def environment(self, variables: Mapping[str, str]) -> dict[str, str]:
+        """Return the environment of a program or a worker that has some variables of its own."""
+        return {**self._inherited, **variables}
+
+    def directory(self, workdir: str | None) -> str:
+        """Return the working directory of a program."""
+        return workdir or str(self._directory)
+
+    def start(
+        self,
+        python: str,
+        arguments: Sequence[str],
+        *,
+        variables: Mapping[str, str],
+        workdir: str | None,
+        input_fd: int | None = None,
+        output_fd: int | None = None,
+        error_fd: int | None = None,
+    ) -> Program:
+        """Run ``COMMAND`` with arguments. A file that is not given is ``/dev/null``.
+
+        Raises:
+            WorkerStartFailed: The interpreter or the directory is missing, or no process starts.
+        """
+        if self._is_stopped:
+            raise WorkerStartFailed("This branch is stopping.")
+        cwd = self.directory(workdir)
+        check_place(python, cwd)
+        try:
+            child = spawn(
+                [python, str(COMMAND), *arguments],
+                env=self.environment(variables),
+                cwd=cwd,
+                input_fd=input_fd,
+                output_fd=output_fd,
+                error_fd=error_fd,
+            )
+            program = Program(child)
+        except OSError as exc:
+            raise WorkerStartFailed(f"{python!r} cannot be executed: {exc.strerror}.") from exc
+        self._watchers.spawn(program.watch)
+        return program
+
+    def stop(self, timeout_s: float) -> None:
+        """End all programs that still run, and start no more."""
+        self._is_stopped = True
+        self._watchers.kill(timeout=timeout_s)
+
+
+class Program:
+    """A running program.
+
+    Attributes:
+        ended: Set to its exit code, or to minus its signal.
+    """
+
+    def __init__(self, child: Child) -> None:
+        self.pid, self.ended = child.pid, child.ended
+        self._child = child
+        self._is_gone = Event()
+        try:
+            self._lifeline = _lifeline(child.pid)
+        except OSError:
+            child.abandon()
+            raise
+
+    def end(self) -> None:
+        """Kill the program, and wait until its process group has ended."""
+        self._child.abandon()
+        self._is_gone.wait(2 * GRACE_S)
+
+    def watch(self) -> None:
+        """Wait for the end of the program, or of this greenlet, and end the process group."""
+        try:
+            self.ended.wait()
+        finally:
+            self._child.abandon()
+            self._end_group()
+
+    def _end_group(self) -> None:
+        deadline = time.monotonic() + GRACE_S
+        try:
+            with suppress(ProcessLookupError, PermissionError):  # the group is empty
+                os.killpg(self.pid, signal.SIGTERM)
+                while time.monotonic() < deadline:
+                    gevent.sleep(POLL_S)
+                    os.killpg(self.pid, 0)
+        finally:
+            for fd in self._lifeline:
+                os.close(fd)
+            self._is_gone.set()
+
+
+def _lifeline(group: int) -> tuple[int, int]:
+    """Return a pipe whose closing kills a process group. A killed branch closes it too.
+
+    When one end of a pipe closes, the kernel sends a signal to the owner of the other end: see
+    ``O_ASYNC``, ``F_SETOWN`` and ``F_SETSIG`` in fcntl(2). Either end may close first.
+    """
+    ends = os.pipe()
+    for fd in ends:
+        fcntl.fcntl(fd, fcntl.F_SETOWN, -group)
+        fcntl.fcntl(fd, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(fd, fcntl.F_SETFL, os.O_ASYNC)
+    return ends
+
+
+def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables of the branch's environment that workers inherit."""
+    return {
+        **{
+            name: value
+            for name, value in inherited.items()
+            if not name.startswith(_BRANCH_PREFIX) and name not in _BRANCH_ONLY
+        },
+        # The package setproctitle, where the user has it, would overwrite the environment that
+        # the kernel shows, and with it the mark.
+        "SPT_NOENV": "1",
+    }
+
+
+def check_place(python: str, workdir: str) -> None:
+    """Make sure that an interpreter and a working directory exist.
+
+    Raises:
+        WorkerStartFailed: One is not, or the interpreter may not be executed.
+    """
+    path = Path(python)
+    if not path.is_absolute():
+        raise WorkerStartFailed(f"The interpreter {python!r} must be named by its absolute path.")
+    try:
+        path.stat()
+    except OSError as exc:
+        raise WorkerStartFailed(
+            f"There is no interpreter {python!r} on this machine ({exc.strerror}). Create the "
+            "virtual environment, or set the parameter python to one that exists."
+        ) from exc
+    if not path.is_file() or not os.access(path, os.X_OK):
+        raise WorkerStartFailed(f"{python!r} is not a program that this branch may execute.")
+    if not Path(workdir).is_dir():
+        raise WorkerStartFailed(
+            f"The working directory {workdir!r} does not exist on this machine. Create it, "
+            "or set the parameter workdir to one that exists."
+        )
