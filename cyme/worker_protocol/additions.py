@@ -12,7 +12,7 @@ DISABLED = "disabled_additions names it"
 ADDITIONS = {
     "cancel": "a cancelled task may still run",
     "control": "an application that sends no JSON cannot be supervised",
-    "event-batches": "task events cost more processor time",
+    "event-batches": "task events cost more, and a solo worker reports a task only after its end",
     "event-details": "events name no group, and no later task of a workflow",
     "failed-tasks": "failed tasks cannot be retried",
     "fresh-memory": "max_memory may overestimate a fresh worker",
