@@ -186,11 +186,11 @@ def test_events_that_wait_outlast_a_lost_connection(scene, pool, redis_url):
         stack.enter_context(scene.running(pool, NEVER_S, proxy.url))
         ids = scene.run(20)
         eventually(lambda: scene.worker.log.read_text().count(" succeeded in ") == len(ids))
-        assert not scene.kinds(ids[-1])
+        assert "task-succeeded" not in scene.kinds(ids[-1])
         proxy.cut()
-        eventually(lambda: scene.kinds(ids[-1]), 60)
+        eventually(lambda: "task-succeeded" in scene.kinds(ids[-1]), 60)
         later = scene.run(20)  # the new connection has batches too
-        assert not scene.kinds(later[-1])
+        assert "task-succeeded" not in scene.kinds(later[-1])
 
 
 def test_a_batch_is_bounded_by_its_events_and_by_their_texts():
