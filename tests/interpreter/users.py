@@ -3,6 +3,7 @@
 import os
 import sys
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from cyme.application.loader import ApplicationLoader
@@ -37,7 +38,8 @@ def reader(interpreter, directory, _timeout_s):
 
 
 def sender(interpreter, directory, timeout_s):
-    tasks = ApplicationTasks(source_in(directory), interpreter, SystemClock())
+    source = replace(source_in(directory), python="")  # as for an app that names no interpreter
+    tasks = ApplicationTasks(source, interpreter, SystemClock())
     with suppress(CymeError):
         tasks.load(timeout_s=timeout_s)
         tasks.stop()

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import sys
 import time
 from base64 import b64decode
 from collections.abc import Collection, Mapping, Sequence
@@ -314,7 +315,7 @@ class ApplicationTasks:
             os.set_blocking(theirs.fileno(), True)  # gevent's sockets never block
             try:
                 program = self._interpreter.start(
-                    source.python,
+                    source.python or sys.executable,
                     [*_PROGRAM, source.celery_app, *source.arguments],
                     variables=dict(source.env),
                     workdir=source.workdir,
