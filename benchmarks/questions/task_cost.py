@@ -17,7 +17,11 @@ from cyme.branch.directory import TASKS_FILE
 SLOTS = 2
 
 #: The options of the plain workers, and the parameters of Cyme's.
-PLAIN = {"plain": (), "plain -E": ("-E",), "plain -E -l INFO": ("-E", "-l", "INFO")}
+PLAIN: dict[str, tuple[str, ...]] = {
+    "plain": (),
+    "plain -E": ("-E",),
+    "plain -E -l INFO": ("-E", "-l", "INFO"),
+}
 CYME: dict[str, dict[str, Any]] = {
     "Cyme": {},
     "Cyme lean": {"arguments": "--loglevel=WARNING"},
@@ -95,7 +99,7 @@ class _Sides:
         for side, options in PLAIN.items():
             name = _name_of(side)
             worker = ("-m", "celery", "-A", "benchmarks.empties", "worker", "-n", f"{name}@here")
-            own = ("-P", pool, "-c", f"{SLOTS}", "-f", run.directory / f"{name}.log", *options)
+            own = ("-P", pool, "-c", f"{SLOTS}", "-f", f"{run.directory}/{name}.log", *options)
             self._workers[side] = run.start(*worker, *own, variables={"SIDE": name})
         for side, parameters in CYME.items():
             name = _name_of(side)
