@@ -164,7 +164,8 @@ def test_a_task_that_blocks_its_worker_is_seen_to_start(scene, pool):
         ids = scene.run(20)
         blocking = scene.send("spin")
         eventually(lambda: scene.kinds(blocking) == KINDS[:2])
-        assert scene.has_all(ids)
+        # A greenlet may end while that start is sent, and its last event then waits.
+        assert all(scene.kinds(uuid)[:2] == KINDS[:2] for uuid in ids)
 
 
 @on(("redis", "prefork"))
