@@ -66,7 +66,7 @@ def cost_gevent(run: Run) -> None:
 
 
 def compare_costs(run: Run, pool: str) -> None:
-    rounds, tasks = run.either((4, 1_200), (1, 300))
+    rounds, tasks = run.either((4, 1_200), (1, 600))
     sides = _Sides(run)
     sides.start(pool)
     order = [*PLAIN, *CYME]
