@@ -42,11 +42,13 @@ class QueuePass(Protocol):
 
     Attributes:
         unread: How many messages of each queue were not read; complete when the pass is over.
+        unreadable: Those of these queues that no pass reads, each with the reason as a sentence.
         shows_taken: Whether the pass also yields the tasks that workers have taken and not
             acknowledged.
     """
 
     unread: Mapping[str, int]
+    unreadable: Mapping[str, str]
     shows_taken: bool
 
     def __iter__(self) -> Iterator[OpenTask]:
@@ -63,7 +65,7 @@ class QueueBrowser(Protocol):
 
         Args:
             may_take: RabbitMQ shows a message only to a consumer. If this is true the pass takes
-                the messages and returns them at the end of the block, which marks them as
+                the messages and returns them by the end of the block, which marks them as
                 redelivered. Otherwise they are only counted, as ``unread``.
 
         Raises:

@@ -3,7 +3,7 @@
 Laws:
 
 * a dry run changes nothing, so it takes no message from RabbitMQ;
-* RabbitMQ's messages go back to their queues only when the workers know the ids;
+* RabbitMQ's messages go back only when the workers know the ids, unless they could expire by then;
 * a task is counted once: as cancelled, as running, as missed, or as out of reach.
 """
 
@@ -90,6 +90,7 @@ class CancelRun:
         self._nodes: dict[str, Broker] = {}
         self._holdings: Mapping[str, Holdings] = {}
         self._unread: Counter[str] = Counter()
+        self._unreadable: dict[str, str] = {}
         self._has_read_all = False
         self._shows_taken = False
 
@@ -187,6 +188,7 @@ class CancelRun:
                 waiting = passes.enter_context(browsing)
                 search.add_waiting(waiting)
                 self._unread.update(waiting.unread)
+                self._unreadable.update(waiting.unreadable)
                 self._shows_taken = waiting.shows_taken
             self._read_lines(search, passes, deadline, may_take=may_take)
         except CymeError as exc:
@@ -353,13 +355,15 @@ class CancelRun:
     # --- warnings --------------------------------------------------------------------------------
 
     def _unread_report(self, search: CancelSearch) -> Cancelled:
-        request, unread = self._request, self._unread.total()
+        request = self._request
         if undated := len(search.undated):
             why = "Their messages do not record when they were sent; leave out since and until."
             self._reports.append(
                 shortfall(f"Not cancelled: {counted(undated, 'waiting task')}. {why}", undated)
             )
-        if not unread:
+        if request.lasting_id is None:
+            self._report_unreadable()
+        if not (unread := self._unread.total()):
             return Cancelled()
         where = f"{counted(unread, 'message')} in {names_told(sorted(self._unread))}"
         if request.dry_run and not self._shows_taken:
@@ -370,6 +374,18 @@ class CancelRun:
         if request.lasting_id is not None:
             return Cancelled(unread=unread)
         return shortfall(f"Not read, and not cancelled: {where}. Cancel again.", unread)
+
+    def _report_unreadable(self) -> None:
+        """Move the messages that no cancel can read from the unread ones into a warning."""
+        for why in dict.fromkeys(self._unreadable.values()):
+            queues = sorted(each for each in self._unread if self._unreadable.get(each) == why)
+            if count := sum(self._unread.pop(each) for each in queues):
+                warning = (
+                    f"Not read, and not cancelled: {counted(count, 'message')} in "
+                    f"{names_told(queues)}. {why} Cancel such tasks by their id or their group's "
+                    "id, or purge the queue."
+                )
+                self._reports.append(shortfall(warning, count))
 
     def _matches_every_message(self) -> bool:
         """Return whether the depth of the unread queues is the number of their matches."""

@@ -56,6 +56,7 @@ class FakeBrowser:
     Attributes:
         tasks: The tasks in all queues.
         must_take: Whether it shows them only to a consumer, as RabbitMQ does.
+        unreadable: The queues that it never reads, each with the reason.
         taken: How often messages were taken.
         failure: Raised instead of a pass, unless it is None.
     """
@@ -63,6 +64,7 @@ class FakeBrowser:
     def __init__(self) -> None:
         self.tasks: list[OpenTask] = []
         self.must_take = False
+        self.unreadable: dict[str, str] = {}
         self.taken = 0
         self.failure: CymeError | None = None
 
@@ -74,17 +76,28 @@ class FakeBrowser:
             raise self.failure
         self.taken += self.must_take and may_take
         tasks = [each for each in self.tasks if each.queue in queues]
+        is_shown = may_take or not self.must_take
         yield FakePass(
-            tasks, is_shown=may_take or not self.must_take, shows_taken=not self.must_take
+            tasks, is_shown=is_shown, shows_taken=not self.must_take, unreadable=self.unreadable
         )
 
 
 class FakePass:
     """The ``QueuePass`` port; made by ``FakeBrowser``."""
 
-    def __init__(self, tasks: Sequence[OpenTask], *, is_shown: bool, shows_taken: bool) -> None:
-        self._tasks = tasks if is_shown else ()
-        self.unread: Mapping[str, int] = Counter(() if is_shown else (each.queue for each in tasks))
+    def __init__(
+        self,
+        tasks: Sequence[OpenTask],
+        *,
+        is_shown: bool,
+        shows_taken: bool,
+        unreadable: Mapping[str, str] | None = None,
+    ) -> None:
+        self.unreadable: Mapping[str, str] = unreadable or {}
+        self.unread: Mapping[str, int] = Counter(
+            each.queue for each in tasks if not is_shown or each.queue in self.unreadable
+        )
+        self._tasks = [each for each in tasks if each.queue not in self.unread]
         self.shows_taken = shows_taken
 
     def __iter__(self) -> Iterator[OpenTask]:

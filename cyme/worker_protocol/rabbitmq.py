@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from amqp.exceptions import PreconditionFailed
@@ -11,7 +11,7 @@ from kombu.compression import compress
 
 #: How RabbitMQ names the first argument in which a declaration differs from its queue.
 _DIFFERENCE = re.compile(
-    r"inequivalent arg '(?P<name>x-[\w-]+)'.* but current is "
+    r"inequivalent arg '(?P<name>[\w-]+)'.* but current is "
     r"(?:none|(?:the value )?'(?P<value>.*?)'(?: of type '(?P<type>\w+)')?)$"
 )
 #: A queue has fewer arguments that RabbitMQ compares.
@@ -42,28 +42,41 @@ def is_absent(not_found: Exception) -> bool:
 
 
 def is_quorum(connection: Any, name: str, arguments: Mapping[str, Any] | None = None) -> bool:
-    """Return whether an existing queue is a quorum queue.
+    """Return whether an existing queue is a quorum queue."""
+    found = differences(connection, name, arguments)
+    return next((value for key, value in found if key == "x-queue-type"), None) == "quorum"
 
-    AMQP reveals the type only when it refuses to declare the queue as a classic one. A refusal
-    names one argument, so each is corrected until the type's turn comes.
+
+def differences(
+    connection: Any, name: str, arguments: Mapping[str, Any] | None = None
+) -> Iterator[tuple[str, Any]]:
+    """Yield how an existing queue differs from a durable classic one, and its ``x-queue-type``.
+
+    AMQP reveals a flag or an argument only when it refuses a declaration. A refusal names one, so
+    each is corrected in turn. The type is missing if a refusal cannot be understood. Nothing
+    reveals what a policy has set.
     """
-    classic = {**(arguments or {}), "x-queue-type": "classic"}
+    flags: dict[str, Any] = {"durable": True, "auto_delete": False}
+    tried = {**(arguments or {}), "x-queue-type": "classic"}
     for _ in range(_ARGUMENTS_MAX):
-        with connection.channel() as channel:
-            try:
-                channel.queue_declare(name, durable=True, auto_delete=False, arguments=classic)
-            except PreconditionFailed as exc:
-                found = _DIFFERENCE.search(exc.reply_text or "")
-            else:
-                found = None
-        if found is None or found["name"] == "x-queue-type":
-            return found is not None and found["value"] == "quorum"
-        before = classic.pop(found["name"], None)
-        if found["value"] is not None:
-            classic[found["name"]] = _typed(found["value"], found["type"])
-        if classic.get(found["name"]) == before:
-            break
-    return False
+        try:
+            with connection.channel() as channel:
+                channel.queue_declare(name, arguments=tried, **flags)
+        except PreconditionFailed as exc:
+            found = _DIFFERENCE.search(exc.reply_text or "")
+        else:
+            yield "x-queue-type", tried.get("x-queue-type", "classic")
+            return
+        if found is None:
+            return
+        key = found["name"]
+        value = None if found["value"] is None else _typed(found["value"], found["type"])
+        yield key, "classic" if key == "x-queue-type" and value is None else value
+        corrected = flags if key in flags else tried
+        if corrected.pop(key, None) == value:
+            return
+        if value is not None:
+            corrected[key] = value
 
 
 def _typed(value: str, kind: str | None) -> object:

@@ -85,6 +85,18 @@ def test_a_dry_run_takes_no_message_and_says_how_many_it_did_not_read(town):
     assert cancel(town, names=("shop.mail",)).count == 2
 
 
+@pytest.mark.parametrize("dry_run", [True, False])
+def test_a_queue_that_must_not_be_read_makes_a_cancel_by_filter_incomplete(town, dry_run):
+    browser = town["b2"].browser
+    browser.must_take, browser.tasks = True, list(mails("a", "b", groups=("g",)))
+    browser.unreadable = {"orders": "It is fragile."}
+    done = cancel(town, queues=("orders",), dry_run=dry_run)
+    assert (done.count, done.out_of_reach, done.is_complete) == (0, 2, False)
+    (warning,) = done.warnings
+    assert "2 messages in orders. It is fragile. Cancel such tasks by their id" in warning
+    assert town["b1"].operator.task_cancelling.cancel("g").is_complete
+
+
 def test_a_message_without_a_time_is_not_cancelled_by_time(town):
     town["b2"].browser.tasks = [
         *mails("undated"),

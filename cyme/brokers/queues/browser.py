@@ -2,9 +2,8 @@
 
 Laws:
 
-* no task is lost or changed, and those of a queue keep their order;
-* a quorum queue drops a message after some deliveries, so a message that was returned before is
-  replaced by a copy at the end of its queue;
+* no task is lost or changed, and those of a queue keep their order, even if the branch is killed;
+* so on RabbitMQ, a pass takes messages only from a queue that is known to lose none by it;
 * a task that waits from the beginning of a pass to its end is yielded, or counted as unread.
 """
 
@@ -12,18 +11,16 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 import time
 from collections import deque
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import field
-from functools import partial
 from itertools import islice
 from typing import Any, Final
 
 import gevent
 import redis
-from amqp import spec
 from amqp.exceptions import ChannelError, NotFound
 from kombu import Connection
 
@@ -32,10 +29,9 @@ from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to,
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
-from cyme.worker_protocol.rabbitmq import copy_of, is_absent, is_worn
+from cyme.worker_protocol.rabbitmq import differences, is_absent
 
 CONNECT_S: Final = 5.0
 #: The timeout of one step, in seconds.
@@ -53,13 +49,13 @@ SILENCE_S: Final = 0.5
 DELAY_LEVELS: Final = 28
 DELAY_QUEUES: Final = tuple(f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS)))
 
-#: A queue has this long to take its messages back, in seconds.
-RETURN_S: Final = 10.0
+#: The queues have this long to take their messages back, in seconds.
+RETURN_S: Final = 30.0
 
-#: Messages are replaced by copies for at most this long, in seconds, and up to this much memory.
-REPLACE_S: Final = 15.0
-WORN_BYTES_MAX: Final = 64 * 1024 * 1024
-_MESSAGE_BYTES: Final = 3_000
+#: A pass keeps a message from its workers for at most this part of the message's time to live.
+KEPT_PART: Final = 0.1
+#: The block of a pass ends within this time after the reading, in seconds.
+BLOCK_S: Final = 30.0
 
 #: A pass gets the messages before the workers do.
 _FIRST: Final = {"x-priority": 1_000}
@@ -82,7 +78,7 @@ class KombuBrowser:
                 connect(connection)
                 reader = _reader(connection, sorted(queues), may_take, deadline)
             yield _Pass(reader, broker)
-            with answering(broker, REPLACE_S + RETURN_S + ANSWER_S):
+            with answering(broker, RETURN_S):
                 reader.give_back()
         finally:
             leave(connection, LEAVE_S)
@@ -93,7 +89,7 @@ def _reader(
 ) -> _AmqpReader | _RedisReader:
     kind = connection.transport.driver_type
     if kind == "amqp":
-        return _AmqpReader(connection, queues, deadline if may_take else 0.0)
+        return _AmqpReader(connection, queues, deadline, may_take=may_take)
     if kind == "redis":
         return _RedisReader(connection, queues, deadline)
     raise NotSupported(f"Cyme cannot read the queues of a {kind} broker.")
@@ -106,6 +102,7 @@ class _Pass:
         self._reader = reader
         self._broker = broker
         self.unread: Mapping[str, int] = reader.unread
+        self.unreadable: Mapping[str, str] = reader.unreadable
         self.shows_taken = isinstance(reader, _RedisReader)
 
     def __iter__(self) -> Iterator[OpenTask]:
@@ -119,116 +116,76 @@ class _Pass:
             gevent.sleep(PAUSE_S)
 
 
-@dataclass(slots=True)
-class _Taken:
-    """The messages that a channel has taken from a queue; a window ends with a delivery tag."""
-
-    queue: str
-    channel: Any
-    count: int = 0
-    window_ends: list[int] = field(default_factory=list)
-
-
 class _AmqpReader:
     """Takes messages without acknowledging them, so that no worker gets one meanwhile."""
 
-    def __init__(self, connection: Connection, queues: Sequence[str], deadline: float) -> None:
+    def __init__(
+        self, connection: Connection, queues: Sequence[str], deadline: float, *, may_take: bool
+    ) -> None:
         self.unread: dict[str, int] = {}
+        self.unreadable: dict[str, str] = {}
         self._connection = connection
         self._queues = queues
         self._deadline = deadline
+        self._may_take = may_take
         # A broker closes a channel on which it refuses something, and returns its messages.
         self._asking = connection.channel()
-        self._taken: list[_Taken] = []
-        self._worn: list[tuple[Any, str]] = []
-        self._worn_bytes = 0
+        self._taking: list[Any] = []
 
     def read(self) -> Iterator[OpenTask | None]:
         has_delays = False
         with suppress(ChannelError):  # this user may not look at those queues
-            has_delays = self._depth(DELAY_QUEUES[0]) is not None
+            has_delays = self._counts(DELAY_QUEUES[0]) is not None
         for queue in (*(DELAY_QUEUES if has_delays else ()), *self._queues):
             yield from self._read_queue(queue)
 
     def give_back(self) -> None:
-        if self._worn:
-            self._replace_worn()
-        for taken in self._taken:
-            # RabbitMQ would return the messages of several windows in any order. Unlike the end of
-            # a channel, a nack counts as no failed delivery since RabbitMQ 4.3.
-            for tag in taken.window_ends:
-                taken.channel.send_method(spec.Basic.Nack, "Lbb", (tag, True, True))
-            taken.channel.close()
-            self._await_return(taken.queue, taken.count)
-
-    def _await_return(self, queue: str, expected: int) -> None:
-        """Wait while a queue takes its messages back; until then its depth is too low."""
-        deadline = time.monotonic() + RETURN_S
-        highest, grew_at = -1, 0.0
-        while (now := time.monotonic()) < deadline:
-            depth = self._depth(queue) or 0
-            if depth > highest:
-                highest, grew_at = depth, now
-            # Workers take some meanwhile.
-            if depth > expected - WINDOW // 2 or now - grew_at > 2 * SILENCE_S:
-                return
-            gevent.sleep(SILENCE_S / 5)
-
-    def _replace_worn(self) -> None:
-        """Publish copies, and acknowledge each original once the broker has confirmed its copy."""
-        unconfirmed: dict[int, Any] = {}
-
-        def settle(tag: int, multiple: bool, *, is_taken: bool) -> None:
-            for each in [each for each in unconfirmed if each == tag or (multiple and each < tag)]:
-                original = unconfirmed.pop(each)
-                if is_taken:
-                    original.ack()
-
-        channel = self._connection.channel()
-        channel.confirm_select()
-        channel.events["basic_ack"].add(partial(settle, is_taken=True))
-        channel.events["basic_nack"].add(partial(settle, is_taken=False))
-        deadline = time.monotonic() + REPLACE_S
-        for tag, (message, queue) in enumerate(self._worn, start=1):
-            unconfirmed[tag] = message
-            # Not the channel's basic_publish, which waits for each confirm if the app asks for it.
-            channel._basic_publish(copy_of(channel, message), "", queue)  # noqa: SLF001
-            if tag % PAGE == 0 or tag == len(self._worn):
-                while unconfirmed:
-                    self._connection.drain_events()
-                if time.monotonic() > deadline:
-                    return
-
-    def _note_if_worn(self, message: Any, queue: str) -> bool:
-        # The copy of a delayed message would wait anew.
-        if not is_worn(message) or queue in DELAY_QUEUES or self._worn_bytes >= WORN_BYTES_MAX:
-            return False
-        self._worn_bytes += len(message.body) + _MESSAGE_BYTES
-        self._worn.append((message.channel.message_to_python(message), queue))
-        return True
+        while self._taking:
+            self._taking.pop().close()  # a classic queue puts each message back in its place
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:
-        depth = at_first = self._depth(queue) or 0
+        depth, consumers = self._counts(queue) or (0, 0)
         if depth and time.monotonic() < self._deadline:
-            taken = _Taken(queue, self._connection.channel())
-            taken.channel.auto_decode = False
-            self._taken.append(taken)
-        while depth and time.monotonic() < self._deadline:
-            before, last_tag = taken.count, 0
-            with suppress(ChannelError):  # an exclusive consumer has the queue
-                for message in self._window(taken.channel, queue, min(depth, WINDOW)):
-                    taken.count += 1
-                    if not self._note_if_worn(message, queue):
-                        last_tag = message.delivery_tag
-                    yield self._task(message, queue)
-            taken.window_ends += [last_tag] if last_tag else []
-            depth = self._depth(queue) or 0
-            if taken.count == before:
-                break  # a single active consumer gets them all
-            if before >= at_first and depth < PAGE:
-                return  # these were sent since the pass began
+            declared: dict[str, Any] = {}
+            with suppress(ChannelError):  # this user may not declare the queue
+                declared.update(differences(self._connection, queue))
+            if harm := _harm_of_reading(declared, consumers):
+                self.unreadable[queue] = harm
+            elif self._may_take:
+                yield from self._take(queue, depth, declared, has_workers=consumers > 0)
+                return
         if depth:
             self.unread[queue] = depth
+
+    def _take(
+        self, queue: str, depth: int, declared: Mapping[str, Any], *, has_workers: bool
+    ) -> Iterator[OpenTask | None]:
+        began_at, at_first, count = time.monotonic(), depth, 0
+        life_s = _seconds(declared.get("x-message-ttl"))
+        channel = self._connection.channel()
+        channel.auto_decode = False
+        self._taking.append(channel)
+
+        def due_at() -> float:
+            """Return when the messages must be back, so that workers get them in time."""
+            return began_at + KEPT_PART * life_s if has_workers else math.inf
+
+        while depth and time.monotonic() < min(self._deadline, due_at()):
+            before = count
+            with suppress(ChannelError):  # an exclusive consumer has the queue
+                for message in self._window(channel, queue, min(depth, WINDOW)):
+                    count += 1
+                    life_s = min(life_s, _seconds(message.properties.get("expiration")))
+                    yield self._task(message, queue)
+            depth, _ = self._counts(queue) or (0, 0)
+            if count == before:
+                break  # a single active consumer gets them all
+            if before >= at_first and depth < PAGE:
+                depth = 0  # these were sent since the pass began
+        if depth:
+            self.unread[queue] = depth
+        if due_at() < self._deadline + BLOCK_S:
+            self._taking.pop().close()
 
     def _window(self, channel: Any, queue: str, size: int) -> Iterator[Any]:
         came: deque[Any] = deque()
@@ -249,13 +206,37 @@ class _AmqpReader:
                 return None
         return _task(message.headers or {}, message.properties, message.body, queue)
 
-    def _depth(self, queue: str) -> int | None:
+    def _counts(self, queue: str) -> tuple[int, int] | None:
+        """Return the numbers of a queue's messages and consumers; None if it does not exist."""
         try:
-            return int(self._asking.queue_declare(queue, passive=True).message_count)
+            _, messages, consumers = self._asking.queue_declare(queue, passive=True)
         except NotFound as exc:  # the channel opens itself again
             if is_absent(exc):
                 return None
             raise  # the node that has the queue is down
+        return messages, consumers
+
+
+def _harm_of_reading(declared: Mapping[str, Any], consumers: int) -> str | None:
+    """Return why a queue of RabbitMQ must not be read; None if it loses nothing by that."""
+    kind = declared.get("x-queue-type")
+    if kind == "quorum":
+        # A policy may set the limit to 0, and AMQP does not show policies.
+        return "A quorum queue counts a read towards its delivery limit, and may drop the message."
+    if kind == "stream":
+        return "A stream does not show which of its messages still wait."
+    if kind != "classic":
+        return "The broker does not report the queue's type, and some types drop what is read."
+    if declared.get("auto_delete") and not consumers:
+        return "The broker would delete an auto-delete queue after the read."
+    if consumers and KEPT_PART * _seconds(declared.get("x-message-ttl")) < SILENCE_S:
+        return "With so short an x-message-ttl, messages could expire during the read."
+    return None
+
+
+def _seconds(milliseconds: object) -> float:
+    """Return a time to live, which is endless if there is none."""
+    return int(str(milliseconds)) / 1000 if str(milliseconds).isdecimal() else math.inf
 
 
 class _RedisReader:
@@ -263,6 +244,7 @@ class _RedisReader:
 
     def __init__(self, connection: Connection, queues: Sequence[str], deadline: float) -> None:
         self.unread: dict[str, int] = {}
+        self.unreadable: dict[str, str] = {}
         self._channel = connection.default_channel
         # Not kombu's own client: it adds the `global_keyprefix` to the keys of some commands only.
         self._client: Any = redis.Redis(connection_pool=self._channel.pool)

@@ -1,13 +1,17 @@
 """The tasks in queues are read, and stay there as they are."""
 
+from contextlib import suppress
+
 import celery
 import kombu
 import pytest
 from kombu.transport import native_delayed_delivery as delays
 
 from cyme.brokers.queues import browser
+from cyme.errors import BrokerUnavailable
 from cyme.models.records import Broker
 from tests.launches import unique
+from tests.proxy import FreezingProxy
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
@@ -16,9 +20,9 @@ pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
 class Line:
     """A queue on a real broker."""
 
-    def __init__(self, url, **arguments):
+    def __init__(self, url, *, auto_delete=False, **arguments):
         self.broker = Broker(url)
-        self.queue = kombu.Queue(unique("q"), queue_arguments=arguments)
+        self.queue = kombu.Queue(unique("q"), auto_delete=auto_delete, queue_arguments=arguments)
         self.app = celery.Celery(broker=url, set_as_current=False)
         self.app.conf.broker_transport_options = {"confirm_publish": True}
 
@@ -26,10 +30,13 @@ class Line:
         sent = [self.app.send_task("mail", (n,), queue=self.queue, **options) for n in range(count)]
         return [each.id for each in sent]
 
-    def read(self, *, may_take=True, timeout_s=30.0):
+    def browse(self, *, may_take=True, timeout_s=30.0):
         queues = [self.queue.name, "missing"]
         browsing = browser.KombuBrowser("test").browse
-        with browsing(self.broker, queues, may_take=may_take, timeout_s=timeout_s) as tasks:
+        return browsing(self.broker, queues, may_take=may_take, timeout_s=timeout_s)
+
+    def read(self, **options):
+        with self.browse(**options) as tasks:
             return list(tasks), dict(tasks.unread)
 
     def waits(self, count):
@@ -68,14 +75,70 @@ def test_a_dry_run_marks_no_message_as_redelivered(rabbitmq_url):
     assert [each.delivery_info["redelivered"] for each in line.take_all()] == [False] * 3
 
 
-def test_a_quorum_queue_drops_no_message_however_often_it_is_read(rabbitmq_url):
-    line = Line(rabbitmq_url, **{"x-queue-type": "quorum", "x-delivery-limit": 1})
-    ids = line.send(5, compression="gzip")
-    for _ in range(5):
+@pytest.mark.parametrize(
+    ("arguments", "why"),
+    [
+        ({"x-queue-type": "quorum", "x-delivery-limit": 0}, "quorum"),
+        ({"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-max-length": 9}, "quorum"),
+        ({"x-queue-type": "quorum"}, "quorum"),  # a policy may give it any delivery limit
+        ({"auto_delete": True}, "auto-delete"),
+    ],
+)
+def test_a_queue_that_could_lose_a_message_is_not_read(rabbitmq_url, arguments, why):
+    line = Line(rabbitmq_url, **arguments)
+    ids = line.send(5)
+    for may_take in (True, False):
         line.waits(5)
-        assert [each.uuid for each in line.read()[0]] == ids
-    line.waits(5)
-    assert [each.payload[0] for each in line.take_all()] == [[n] for n in range(5)]
+        with line.browse(may_take=may_take) as tasks:
+            assert (list(tasks), tasks.unread) == ([], {line.queue.name: 5})
+            assert why in tasks.unreadable[line.queue.name]
+    left = line.take_all()
+    assert [each.headers["id"] for each in left] == ids
+    assert not any(each.delivery_info["redelivered"] for each in left)
+
+
+def test_a_stream_is_not_read(rabbitmq_url):
+    line = Line(rabbitmq_url, **{"x-queue-type": "stream"})
+    line.send(2)
+    line.waits(2)
+    with line.browse() as tasks:
+        assert list(tasks) == []
+        assert "stream" in tasks.unreadable[line.queue.name]
+
+
+def test_a_classic_queue_keeps_its_order_however_a_pass_ends(rabbitmq_url, monkeypatch):
+    monkeypatch.setattr(browser, "WINDOW", 4)
+    arguments = {"x-max-priority": 5, "x-max-length": 12, "x-message-ttl": 3_600_000}
+    line = Line(rabbitmq_url, **arguments, **{"x-dead-letter-exchange": "nowhere"})
+    low, high = line.send(6, priority=1), line.send(6, priority=4)
+    for _ in range(25):  # more than RabbitMQ's default delivery limit
+        line.waits(12)
+        assert [each.uuid for each in line.read()[0]] == high + low
+    proxy = FreezingProxy(rabbitmq_url)
+    proxy.start()
+    line.broker = Broker(proxy.url)
+    with suppress(BrokerUnavailable), line.browse() as tasks:
+        assert len(list(tasks)) == 12
+        proxy.stop()  # as when the branch is killed
+    line.broker = Broker(rabbitmq_url)
+    line.waits(12)
+    assert [each.headers["id"] for each in line.take_all()] == high + low
+
+
+@pytest.mark.parametrize(
+    ("arguments", "options", "kept"),
+    [({}, {}, 3), ({}, {"expires": 300}, 0), ({"x-message-ttl": 300_000}, {}, 0)],
+)
+def test_messages_that_expire_are_not_kept_from_workers(rabbitmq_url, arguments, options, kept):
+    line = Line(rabbitmq_url, **arguments)
+    line.send(4, **options)
+    with kombu.Connection(rabbitmq_url) as busy_worker:
+        busy_worker.default_channel.basic_qos(0, 1, False)
+        busy_worker.default_channel.basic_consume(line.queue.name, callback=print)
+        line.waits(3)
+        with line.browse() as tasks:
+            assert len(list(tasks)) == 3
+            line.waits(3 - kept)
 
 
 def test_tasks_that_wait_for_their_eta_in_celerys_delay_queues_are_found(rabbitmq_url):
