@@ -1,0 +1,1 @@
+"""A worker under Cyme beside a plain ``celery worker``."""

@@ -1,0 +1,132 @@
+"""Celery's own integration tests end the same way on a worker of Cyme as on a plain one."""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import tarfile
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from importlib.metadata import version
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import pytest
+
+from tests.parity.brokers import BROKERS, own_broker
+from tests.parity.table import rows
+from tests.system.branches import clean_environment
+from tests.system.clusters import show, together
+from tests.system.environments import CACHE, environment
+from tests.waiting import eventually
+
+SUITE_S = 3600
+START_S = 120
+NODE = "w1@branch1"
+
+#: The modules whose tests can use a worker in another process.
+MODULES = ("beat", "canvas", "group_chains", "inspect", "redis_backend", "tasks", "worker")
+
+#: Tests that fail under Cyme alone, and the rows of ``docs/differences.rst`` that explain why.
+INTENDED = {"t/integration/test_inspect.py::test_Inspect::test_active_queues": "queue and task"}
+
+
+@pytest.fixture(scope="module")
+def suite():
+    """Return the source distribution of the installed Celery, and an interpreter for its tests."""
+    pinned = [f"{name}=={version(name)}" for name in ("celery", "kombu", "redis", "pytest")]
+    archive = CACHE / f"celery-{version('celery')}.tar.gz"
+    download = ["download", "-qq", "--no-deps", "--no-binary", "celery", "-d", CACHE, pinned[0]]
+    packages = [*pinned, "pip", "pydantic", "pytest-rerunfailures", "pytest-timeout"]
+    try:
+        python = environment("celery-suite", sys.executable, packages)
+        if not archive.exists():
+            subprocess.run([python, "-m", "pip", *download], check=True, timeout=START_S)
+    except subprocess.SubprocessError as exc:
+        pytest.skip(f"no package index has Celery's source distribution: {exc}")
+    return archive, python
+
+
+@contextmanager
+def plain_worker(python, code, env):
+    log = code / "worker.log"
+    with log.open("wb") as output:
+        process = subprocess.Popen(
+            [python, "-m", "celery", "-A", "celery_suite_app", "worker", "-n", NODE, "-l", "INFO"],
+            cwd=code,
+            env={**clean_environment(code), **env},
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        eventually(lambda: " ready." in log.read_text(), START_S)
+        yield
+    finally:
+        os.killpg(process.pid, signal.SIGKILL)
+        process.wait()
+
+
+@contextmanager
+def worker_of_cyme(python, code, env):
+    with together(branch1=()) as (branch,):
+        parameters = {"python": str(python), "workdir": str(code), "env": env}
+        branch.put("/suite/", celery_app="celery_suite_app", **parameters)
+        branch.put("/suite/instances/w1/")
+        branch.running("suite", "w1", START_S)
+        yield
+
+
+def outcomes_on(worker, broker, suite, place):
+    """Run the suite, and return the outcome of each test. ``pytest.log`` has its output."""
+    archive, python = suite
+    with tarfile.open(archive) as files:
+        # Without the package itself, so that the installed one is used.
+        wanted = [each for each in files if each.name.split("/")[1:2] == ["t"]]
+        files.extractall(place, wanted, filter="data")
+    (code,) = place.iterdir()
+    for name in ("celery_suite_app.py", "celery_suite_plugin.py"):
+        shutil.copy(Path(__file__).with_name(name), code)
+    command = [python, "-m", "pytest", "-p", "celery_suite_plugin", "-p", "celery.contrib.pytest"]
+    command += ["-o", "python_classes=test_*", "-v", "--tb=short", "--timeout=300"]
+    command += [f"t/integration/test_{name}.py" for name in MODULES]
+    with own_broker(broker, place) as (url, backend), (place / "pytest.log").open("wb") as log:
+        env = {"TEST_BROKER": url, "TEST_BACKEND": backend, "REDIS_HOST": "127.0.0.1"}
+        env["REDIS_PORT"] = str(urlsplit(backend).port)
+        with worker(python, code, env):
+            env |= {"NODE": NODE, "OUTCOMES": str(place / "outcomes.json"), "PYTEST_ADDOPTS": ""}
+            subprocess.run(
+                command,
+                cwd=code,
+                env={**clean_environment(code), **env},
+                stdout=log,
+                stderr=log,
+                check=False,
+                timeout=SUITE_S,
+            )
+    return json.loads((place / "outcomes.json").read_text())
+
+
+@pytest.mark.soak
+@pytest.mark.timeout(SUITE_S + 600)
+@pytest.mark.parametrize("broker", BROKERS)
+def test_celerys_tests_end_the_same_way_under_cyme(suite, broker, tmp_path_factory):
+    with ThreadPoolExecutor() as pool:
+        runs = [
+            pool.submit(outcomes_on, each, broker, suite, tmp_path_factory.mktemp(each.__name__))
+            for each in (plain_worker, worker_of_cyme)
+        ]
+    plain, managed = (each.result() for each in runs)
+    for side, outcomes in {"plain": plain, "Cyme": managed}.items():
+        for outcome, count in Counter(outcomes.values()).items():
+            show(f"{broker}, {side}, {outcome}", count, "tests")
+    # Some tests look into the worker's process, and fail on both sides.
+    assert Counter(plain.values())["passed"] > 0.8 * len(plain)
+    assert managed == {**plain, **dict.fromkeys(INTENDED, "failed")}
+
+
+def test_each_intended_failure_has_a_row_in_the_documentation():
+    assert set(INTENDED.values()) <= rows()
