@@ -17,6 +17,7 @@ from tests.system.branches import clean_environment, lives
 from tests.system.clusters import together
 from tests.waiting import eventually
 
+PYTHON = os.environ.get("CYME_TEST_APP_PYTHON", sys.executable)
 WORKERS = ("aux", "main")
 #: The upper limit of ``aux``, which is above that of its autoscaler.
 AUX_MAX = PROCESSES_MAX + 2
@@ -67,7 +68,7 @@ class Plain(Side):
 
     def _launch(self, name):
         node = f"{name}@{len(self._started)}"
-        command = [sys.executable, "-m", "celery", "-A", "awkward", "worker", "-l", "INFO"]
+        command = [PYTHON, "-m", "celery", "-A", "awkward", "worker", "-l", "INFO"]
         command += ["-n", node, "-Q", ",".join(self.queues_of(name))]
         command += [f"--autoscale={AUX_MAX},1"] if name == "aux" else []
         log = self.run.place / f"{node}.log"
@@ -130,7 +131,7 @@ class Cyme(Side):
     def open(self):
         self.branches = self.stack.enter_context(together(**dict.fromkeys(self.branch_names, ())))
         self.branch = self.branches[0]
-        code = {"celery_app": "awkward", "workdir": str(self.run.code("1"))}
+        code = {"celery_app": "awkward", "workdir": str(self.run.code("1")), "python": PYTHON}
         self.branch.put("/awkward/", **code, env=self.env_of("aux"), **dict(self.parameters))
         self.app = Client(self.branch.url, token=self.branch.admin_token).apps.get("awkward")
         for name in WORKERS:
