@@ -69,17 +69,17 @@ def rabbitmq():
         missing("rabbitmq", exc)
     name = f"cyme-test-{uuid4().hex[:12]}"
     user = unquote(urlsplit(url).username or "guest")
-    if not _rabbitmqctl("add_vhost", name):
+    if not rabbitmqctl("add_vhost", name):
         yield url
         return
     try:
-        _rabbitmqctl("set_permissions", "-p", name, user, ".*", ".*", ".*")
+        rabbitmqctl("set_permissions", "-p", name, user, ".*", ".*", ".*")
         yield urlunsplit(urlsplit(url)._replace(path=f"/{name}"))
     finally:
-        _rabbitmqctl("delete_vhost", name)
+        rabbitmqctl("delete_vhost", name)
 
 
-def _rabbitmqctl(*arguments):
+def rabbitmqctl(*arguments):
     """Run rabbitmqctl; return False where it is not installed or not allowed."""
     program = shutil.which("rabbitmqctl") or shutil.which("rabbitmqctl", path="/usr/sbin")
     if program is None:

@@ -66,7 +66,8 @@ class QueueBrowser(Protocol):
         Args:
             may_take: RabbitMQ shows a message only to a consumer. If this is true the pass takes
                 the messages and returns them by the end of the block, which marks them as
-                redelivered. Otherwise they are only counted, as ``unread``.
+                redelivered or replaces them by copies. Otherwise they are only counted, as
+                ``unread``.
 
         Raises:
             BrokerUnavailable: The broker cannot be reached.

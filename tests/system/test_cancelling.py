@@ -95,20 +95,25 @@ def test_a_group_is_cancelled_by_its_id(open_post, broker):
     assert post.runs("mail") == ["wanted"] * 11
 
 
-def test_a_cancel_costs_a_quorum_queue_no_message(open_post):
+@pytest.mark.parametrize("delivery_limit", [0, 1])
+def test_a_cancel_costs_a_quorum_queue_no_message(open_post, delivery_limit):
     post = open_post("rabbitmq")
-    arguments = {"x-queue-type": "quorum", "x-delivery-limit": 0}
+    arguments = {"x-queue-type": "quorum", "x-delivery-limit": delivery_limit}
     with post.stopped(), post.app.connection_for_write() as connection:
         connection.default_channel.queue_delete(post.queue)
         post.app.amqp.queues.add(post.queue, queue_arguments=arguments)
-        ids = [post.send("mail", number) for number in range(3)]
+        _, unwanted, _ = post.send("mail", 0), post.send("stamp", 1), post.send("mail", 2)
         declare = connection.default_channel.queue_declare
         eventually(lambda: declare(post.queue, passive=True).message_count == 3)
-        printed = post.cyme("cancel -a post --name post.stamp --yes", code=8)
-        assert f"not cancelled: 3 messages in {post.queue}. A quorum queue" in printed
-        post.cyme(f"cancel {ids[1]}")
+        by_name = "cancel -a post --name post.stamp --yes"
+        if delivery_limit:
+            printed = [post.cyme(by_name) for _ in range(3)]
+            assert printed == ["1 task is cancelled.", *["0 tasks are cancelled."] * 2]
+        else:
+            assert f"not cancelled: 3 messages in {post.queue}." in post.cyme(by_name, code=8)
+            post.cyme(f"cancel {unwanted}")
     release(post)
-    assert post.runs("mail") == ["0", "2"]
+    assert (post.runs("mail"), post.runs("stamp")) == (["0", "2"], ["after-first"])
 
 
 def test_terminate_ends_a_task_that_ignores_term_and_its_child(open_post):

@@ -2,8 +2,9 @@
 
 Laws:
 
-* no task is lost or changed, and those of a queue keep their order, even if the branch is killed;
-* so on RabbitMQ, a pass takes messages only from a queue that is known to lose none by it;
+* no task is lost, and those that are read from a queue keep their order;
+* so on RabbitMQ, a pass takes no message from a queue that is known to lose it by that, and it
+  replaces those of a quorum queue by copies (``copies``), however its block ends;
 * a task that waits from the beginning of a pass to its end is yielded, or counted as unread.
 """
 
@@ -14,8 +15,8 @@ import json
 import math
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from itertools import islice
 from typing import Any, Final
 
@@ -26,9 +27,11 @@ from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
+from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.worker_protocol.rabbitmq import differences, is_absent
@@ -49,8 +52,12 @@ SILENCE_S: Final = 0.5
 DELAY_LEVELS: Final = 28
 DELAY_QUEUES: Final = tuple(f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS)))
 
-#: The queues have this long to take their messages back, in seconds.
+#: A queue has this long to take its messages back, or a batch of their copies, in seconds.
 RETURN_S: Final = 30.0
+
+#: A pass keeps about this many bytes of messages for copies. That also bounds the time of copying.
+COPIED_BYTES_MAX: Final = 160 * 1024 * 1024
+_MESSAGE_BYTES: Final = 3_000
 
 #: A pass keeps a message from its workers for at most this part of the message's time to live.
 KEPT_PART: Final = 0.1
@@ -77,9 +84,8 @@ class KombuBrowser:
             with answering(broker, CONNECT_S):
                 connect(connection)
                 reader = _reader(connection, sorted(queues), may_take, deadline)
-            yield _Pass(reader, broker)
-            with answering(broker, RETURN_S):
-                reader.give_back()
+            with closing(_Pass(reader, broker)) as tasks:
+                yield tasks
         finally:
             leave(connection, LEAVE_S)
 
@@ -115,6 +121,29 @@ class _Pass:
             yield from filter(None, page)
             gevent.sleep(PAUSE_S)
 
+    def close(self) -> None:
+        steps = self._reader.give_back()
+        while True:
+            with answering(self._broker, RETURN_S):
+                if not list(islice(steps, 1)):
+                    return
+            gevent.sleep(PAUSE_S)
+
+
+@dataclass(slots=True)
+class _Taken:
+    """What a channel has taken from a queue.
+
+    Attributes:
+        originals: The messages that copies must replace; None if they can be returned.
+        consumer: The tag of the channel's consumer, while it has one.
+    """
+
+    queue: str
+    channel: Any
+    originals: deque[Any] | None
+    consumer: str | None = None
+
 
 class _AmqpReader:
     """Takes messages without acknowledging them, so that no worker gets one meanwhile."""
@@ -130,7 +159,9 @@ class _AmqpReader:
         self._may_take = may_take
         # A broker closes a channel on which it refuses something, and returns its messages.
         self._asking = connection.channel()
-        self._taking: list[Any] = []
+        self._taken: list[_Taken] = []
+        self._copier = Copier(connection, self._may_exist)
+        self._copied_bytes = 0
 
     def read(self) -> Iterator[OpenTask | None]:
         has_delays = False
@@ -139,9 +170,14 @@ class _AmqpReader:
         for queue in (*(DELAY_QUEUES if has_delays else ()), *self._queues):
             yield from self._read_queue(queue)
 
-    def give_back(self) -> None:
-        while self._taking:
-            self._taking.pop().close()  # a classic queue puts each message back in its place
+    def give_back(self) -> Iterator[None]:
+        for taken in self._taken:
+            self._stop_consuming(taken)
+        for taken in self._taken:
+            if taken.originals:
+                yield from self._copier.replace(taken.queue, taken.originals)
+            taken.channel.close()  # a classic queue puts each message back in its place
+            yield
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:
         depth, consumers = self._counts(queue) or (0, 0)
@@ -149,55 +185,98 @@ class _AmqpReader:
             declared: dict[str, Any] = {}
             with suppress(ChannelError):  # this user may not declare the queue
                 declared.update(differences(self._connection, queue))
-            if harm := _harm_of_reading(declared, consumers):
+            if harm := _harm_of_reading(queue, declared, consumers):
                 self.unreadable[queue] = harm
-            elif self._may_take:
-                yield from self._take(queue, depth, declared, has_workers=consumers > 0)
-                return
+            elif self._may_take and (taken := self._prepare(queue, declared)):
+                # A copy has a new time to live.
+                may_expire = consumers > 0 and taken.originals is None
+                life_s = _seconds(declared.get("x-message-ttl")) if may_expire else None
+                depth = yield from self._take(taken, depth, life_s)
         if depth:
             self.unread[queue] = depth
 
+    def _prepare(self, queue: str, declared: Mapping[str, Any]) -> _Taken | None:
+        is_copied = declared["x-queue-type"] == "quorum"
+        if is_copied:
+            try:
+                self._copier.open()
+            except ChannelError:
+                self.unreadable[queue] = "The broker's user may not put copies into a quorum queue."
+                return None
+        taken = _Taken(queue, self._connection.channel(), deque() if is_copied else None)
+        taken.channel.auto_decode = False
+        self._taken.append(taken)
+        return taken
+
     def _take(
-        self, queue: str, depth: int, declared: Mapping[str, Any], *, has_workers: bool
-    ) -> Iterator[OpenTask | None]:
-        began_at, at_first, count = time.monotonic(), depth, 0
-        life_s = _seconds(declared.get("x-message-ttl"))
-        channel = self._connection.channel()
-        channel.auto_decode = False
-        self._taking.append(channel)
+        self, taken: _Taken, depth: int, life_s: float | None
+    ) -> Generator[OpenTask | None, None, int]:
+        """Yield the tasks of a queue, and return how many stay unread.
 
-        def due_at() -> float:
-            """Return when the messages must be back, so that workers get them in time."""
-            return began_at + KEPT_PART * life_s if has_workers else math.inf
-
-        while depth and time.monotonic() < min(self._deadline, due_at()):
-            before = count
+        Args:
+            life_s: The queue's time to live; None if no message can expire because it is taken.
+        """
+        began_at, at_first, count, due_at = time.monotonic(), depth, 0, math.inf
+        while depth and time.monotonic() < min(self._deadline, due_at):
+            before, size = count, min(depth, WINDOW, self._room(taken))
+            if size <= 0:
+                break
             with suppress(ChannelError):  # an exclusive consumer has the queue
-                for message in self._window(channel, queue, min(depth, WINDOW)):
+                for message in self._window(taken, size):
                     count += 1
-                    life_s = min(life_s, _seconds(message.properties.get("expiration")))
-                    yield self._task(message, queue)
-            depth, _ = self._counts(queue) or (0, 0)
+                    if life_s is not None:
+                        life_s = min(life_s, _seconds(message.properties.get("expiration")))
+                        due_at = began_at + KEPT_PART * life_s
+                    yield self._task(message, taken.queue)
+            depth, _ = self._counts(taken.queue) or (0, 0)
             if count == before:
                 break  # a single active consumer gets them all
             if before >= at_first and depth < PAGE:
                 depth = 0  # these were sent since the pass began
-        if depth:
-            self.unread[queue] = depth
-        if due_at() < self._deadline + BLOCK_S:
-            self._taking.pop().close()
+        if due_at < self._deadline + BLOCK_S:  # workers must get the messages in time
+            self._taken.pop().channel.close()
+        return depth
 
-    def _window(self, channel: Any, queue: str, size: int) -> Iterator[Any]:
+    def _room(self, taken: _Taken) -> int:
+        """Return how many more messages fit into memory, judged by the queue's latest one."""
+        if taken.originals is None:
+            return WINDOW
+        left = COPIED_BYTES_MAX - self._copied_bytes
+        return left // _bytes_of(taken.originals[-1]) if taken.originals else min(left, 1)
+
+    def _window(self, taken: _Taken, size: int) -> Iterator[Any]:
         came: deque[Any] = deque()
-        channel.basic_qos(0, size, False)
-        tag = channel.basic_consume(queue, callback=came.append, arguments=dict(_FIRST))
+
+        def on_message(message: Any) -> None:
+            came.append(message)
+            if taken.originals is not None:
+                taken.originals.append(message)
+                self._copied_bytes += _bytes_of(message)
+
+        taken.channel.basic_qos(0, size, False)
+        consume = taken.channel.basic_consume
+        taken.consumer = consume(taken.queue, callback=on_message, arguments=dict(_FIRST))
         with suppress(TimeoutError):
             for _ in range(size):
                 while not came:
                     self._connection.drain_events(timeout=SILENCE_S)
                 yield came.popleft()
-        channel.basic_cancel(tag)
-        yield from came
+        self._stop_consuming(taken)
+        while came:
+            yield came.popleft()
+
+    @staticmethod
+    def _stop_consuming(taken: _Taken) -> None:
+        tag, taken.consumer = taken.consumer, None
+        if on_message := taken.channel.callbacks.get(tag):
+            taken.channel.basic_cancel(tag)
+            taken.channel.callbacks[tag] = on_message  # py-amqp would return a late delivery
+
+    def _may_exist(self, queue: str) -> bool:
+        try:
+            return self._counts(queue) is not None
+        except ChannelError:
+            return True
 
     def _task(self, message: Any, queue: str) -> OpenTask | None:
         if queue in DELAY_QUEUES:  # the routing key has a digit for each level, and then the queue
@@ -217,12 +296,11 @@ class _AmqpReader:
         return messages, consumers
 
 
-def _harm_of_reading(declared: Mapping[str, Any], consumers: int) -> str | None:
+def _harm_of_reading(queue: str, declared: Mapping[str, Any], consumers: int) -> str | None:
     """Return why a queue of RabbitMQ must not be read; None if it loses nothing by that."""
     kind = declared.get("x-queue-type")
     if kind == "quorum":
-        # A policy may set the limit to 0, and AMQP does not show policies.
-        return "A quorum queue counts a read towards its delivery limit, and may drop the message."
+        return _harm_of_copying(queue, declared)
     if kind == "stream":
         return "A stream does not show which of its messages still wait."
     if kind != "classic":
@@ -232,6 +310,18 @@ def _harm_of_reading(declared: Mapping[str, Any], consumers: int) -> str | None:
     if consumers and KEPT_PART * _seconds(declared.get("x-message-ttl")) < SILENCE_S:
         return "With so short an x-message-ttl, messages could expire during the read."
     return None
+
+
+def _harm_of_copying(queue: str, declared: Mapping[str, Any]) -> str | None:
+    if queue in DELAY_QUEUES:
+        return "A read would use up a delivery of a delayed task, or begin its delay anew."
+    if declared.get("x-delivery-limit") == 0:
+        return "With x-delivery-limit=0, an interrupted read would drop the messages."
+    return None
+
+
+def _bytes_of(message: Any) -> int:
+    return len(message.body) + _MESSAGE_BYTES
 
 
 def _seconds(milliseconds: object) -> float:
@@ -261,8 +351,8 @@ class _RedisReader:
                 yield from self._waiting(queue, f"{self._prefix}{key}")
         yield from self._taken()
 
-    def give_back(self) -> None:
-        """Do nothing: no message was taken."""
+    def give_back(self) -> Iterator[None]:
+        return iter(())  # no message was taken
 
     def _waiting(self, queue: str, key: str) -> Iterator[OpenTask | None]:
         """Yield the tasks of a list, the oldest first.

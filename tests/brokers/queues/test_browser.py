@@ -1,5 +1,6 @@
 """The tasks in queues are read, and stay there as they are."""
 
+import json
 from contextlib import suppress
 
 import celery
@@ -7,11 +8,12 @@ import kombu
 import pytest
 from kombu.transport import native_delayed_delivery as delays
 
-from cyme.brokers.queues import browser
+from cyme.brokers.queues import browser, copies
 from cyme.errors import BrokerUnavailable
 from cyme.models.records import Broker
 from tests.launches import unique
 from tests.proxy import FreezingProxy
+from tests.servers import rabbitmqctl
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.rabbitmq, pytest.mark.redis]
@@ -78,9 +80,7 @@ def test_a_dry_run_marks_no_message_as_redelivered(rabbitmq_url):
 @pytest.mark.parametrize(
     ("arguments", "why"),
     [
-        ({"x-queue-type": "quorum", "x-delivery-limit": 0}, "quorum"),
-        ({"x-queue-type": "quorum", "x-dead-letter-exchange": "", "x-max-length": 9}, "quorum"),
-        ({"x-queue-type": "quorum"}, "quorum"),  # a policy may give it any delivery limit
+        ({"x-queue-type": "quorum", "x-delivery-limit": 0, "x-max-length": 9}, "x-delivery-limit"),
         ({"auto_delete": True}, "auto-delete"),
     ],
 )
@@ -95,6 +95,64 @@ def test_a_queue_that_could_lose_a_message_is_not_read(rabbitmq_url, arguments, 
     left = line.take_all()
     assert [each.headers["id"] for each in left] == ids
     assert not any(each.delivery_info["redelivered"] for each in left)
+
+
+@pytest.fixture
+def strict_line(rabbitmq_url):
+    """Return a quorum queue that drops each returned message, by a policy that AMQP hides."""
+    dead = kombu.Queue(unique("dead"), kombu.Exchange(unique("dead")), "to.strict")
+    line = Line(rabbitmq_url, **{"x-queue-type": "quorum"})
+    line.queue.exchange, line.queue.routing_key = kombu.Exchange(unique("x"), "topic"), "to.strict"
+    line.dead = dead
+    policy = json.dumps({"delivery-limit": 0, "dead-letter-exchange": dead.exchange.name})
+    place = kombu.Connection(rabbitmq_url).virtual_host
+    if not rabbitmqctl("set_policy", "-p", place, dead.name, f"^{line.queue.name}$", policy):
+        pytest.skip("rabbitmqctl cannot set a policy")
+    with kombu.Connection(rabbitmq_url) as connection:
+        dead(connection).declare()
+    return line
+
+
+def test_a_quorum_queue_loses_nothing_however_often_it_is_read(strict_line, monkeypatch):
+    monkeypatch.setattr(browser, "WINDOW", 4)
+    monkeypatch.setattr(copies, "UNCONFIRMED_MAX", 3)
+    line = strict_line
+    ids = line.send(10, compression="gzip")
+    for _ in range(25):  # more than RabbitMQ's default delivery limit
+        line.waits(10)
+        assert [each.uuid for each in line.read()[0]] == ids
+    line.waits(10)
+    with kombu.Connection(line.broker.url) as connection:
+        line.queue(connection).get().reject()
+        assert eventually(line.dead(connection).get).headers["id"] == ids[0], "routed by its key"
+    assert [each.payload[0] for each in line.take_all()] == [[n] for n in range(1, 10)]
+
+
+def test_a_quorum_queue_loses_nothing_when_a_pass_ends_early(strict_line, monkeypatch):
+    monkeypatch.setattr(browser, "WINDOW", 4)
+    monkeypatch.setattr(browser, "PAGE", 1)
+    line = strict_line
+    ids = line.send(10)
+    line.waits(10)
+    with pytest.raises(ZeroDivisionError), line.browse() as tasks:
+        _ = [1 / 0 for _ in tasks]
+    line.waits(10)
+    monkeypatch.setattr(browser, "COPIED_BYTES_MAX", 14_000)
+    tasks, unread = line.read()
+    assert (len(tasks), unread) == (4, {line.queue.name: 6})
+    line.waits(10)
+    assert sorted(each.headers["id"] for each in line.take_all()) == sorted(ids)
+
+
+def test_a_copy_reaches_no_queue_that_is_named_like_its_routing_key(rabbitmq_url):
+    line, other = Line(rabbitmq_url, **{"x-queue-type": "quorum"}), Line(rabbitmq_url)
+    line.queue.exchange = kombu.Exchange(unique("x"), "topic")
+    line.queue.routing_key = other.queue.name
+    ids, own = line.send(2), other.send(1)
+    line.waits(2)
+    assert [each.uuid for each in line.read()[0]] == ids
+    line.waits(2)
+    assert [each.headers["id"] for each in other.take_all()] == own
 
 
 def test_a_stream_is_not_read(rabbitmq_url):
