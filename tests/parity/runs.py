@@ -1,6 +1,7 @@
 """One run of the awkward application: sends its tasks, and records what became of them."""
 
 import json
+import os
 import shutil
 import time
 from collections import defaultdict
@@ -17,6 +18,9 @@ from tests.waiting import eventually
 #: A run waits this long for what a plain worker does. After a miss it is less patient.
 WAIT_S = 90.0
 WAIT_AGAIN_S = 5.0
+
+#: The pool of the worker ``main``.
+POOL = os.environ.get("CYME_TEST_APP_POOL", "prefork")
 
 #: The label of tasks that only pace a run, and are not compared.
 PACING = "pacing"
@@ -89,7 +93,7 @@ class Run:
         return [json.loads(line) for line in lines]
 
     def times(self, label):
-        return sum(each["label"] == label for each in self.journal())
+        return (self.place / "journal").read_text().count(f'{{"label": "{label}"')
 
     def inspect(self):
         return self.app.control.inspect(limit=2, timeout=WAIT_S)

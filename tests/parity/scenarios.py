@@ -10,6 +10,7 @@ from enum import Enum, auto
 from celery import chain, chord, group
 
 from tests.parity.awkward import PROCESSES_MAX
+from tests.parity.runs import POOL
 
 
 class Moment(Enum):
@@ -157,10 +158,11 @@ def expiry(run):
 def revokes(run):
     run.revoke("revokes/before it is sent")
     run.revoke("revokes/before a restart")
-    run.runs(run.send("revokes/running", "late", "hang"))
-    run.until("it is active", lambda: run.held("revokes/running") == "active")
-    run.revoke("revokes/running", terminate=True)
-    run.drain()
+    if POOL != "threads":
+        run.runs(run.send("revokes/running", "late", "hang"))
+        run.until("it is active", lambda: run.held("revokes/running") == "active")
+        run.revoke("revokes/running", terminate=True)
+        run.drain()
     yield Moment.BUSY
     run.revoke(run.send("revokes/waiting", "early"))
     run.revoke(run.send("revokes/with a countdown", "late", countdown=1))
@@ -198,6 +200,8 @@ def time_limits(run):
 
 @scenario
 def lost_processes(run):
+    if POOL != "prefork":
+        return
     yield Moment.BUSY
     tasks = ("early", "late", "stubborn")
     labels = [run.send(f"lost process/{task}", task, "kill process") for task in tasks]

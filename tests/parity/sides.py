@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from cyme.client import Client
 from tests.parity.awkward import MAIN_QUEUES, PROCESSES_MAX
-from tests.parity.runs import WAIT_S
+from tests.parity.runs import POOL, WAIT_S
 from tests.system.branches import clean_environment, lives
 from tests.system.clusters import together
 from tests.waiting import eventually
@@ -70,7 +70,7 @@ class Plain(Side):
         node = f"{name}@{len(self._started)}"
         command = [PYTHON, "-m", "celery", "-A", "awkward", "worker", "-l", "INFO"]
         command += ["-n", node, "-Q", ",".join(self.queues_of(name))]
-        command += [f"--autoscale={AUX_MAX},1"] if name == "aux" else []
+        command += [f"--autoscale={AUX_MAX},1"] if name == "aux" else ["-P", POOL]
         log = self.run.place / f"{node}.log"
         with log.open("wb") as output:
             process = subprocess.Popen(
@@ -136,7 +136,7 @@ class Cyme(Side):
         self.app = Client(self.branch.url, token=self.branch.admin_token).apps.get("awkward")
         for name in WORKERS:
             limits = {"min_concurrency": 1, "max_concurrency": AUX_MAX}
-            own = limits if name == "aux" else {"env": self.env_of(name)}
+            own = limits if name == "aux" else {"env": self.env_of(name), "pool": POOL}
             self.put(name, queues=self.queues_of(name), branch=self.branch.name, **own)
         self._earlier = []
         self._main = [self.pid_of(name) for name in WORKERS][-1]
