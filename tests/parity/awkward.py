@@ -4,14 +4,17 @@ A run copies this file into a directory of its own, beside ``settings.json``. Ea
 label. A task's first argument names what it does, so that one limit covers many kinds of tasks.
 """
 
+import gc
 import json
 import os
+import resource
 import signal
+import sys
 import time
 from datetime import UTC, datetime
 from pathlib import Path
 
-from celery import Celery
+from celery import Celery, signals
 from celery.exceptions import Ignore, Reject
 from celery.worker.autoscale import Autoscaler
 from celery.worker.request import Request
@@ -45,7 +48,7 @@ def configured(app, *, broker, backend, quorum):
         task_queues=list(queues_of(quorum=quorum).values()),
         task_default_queue="urgent",
         worker_concurrency=1,
-        worker_prefetch_multiplier=1,
+        worker_prefetch_multiplier=2,
         worker_autoscaler="awkward:CarefulAutoscaler",
         worker_lost_wait=1.0,
     )
@@ -79,6 +82,8 @@ def note_run(request, *args):
         priority=delivery["priority"] or 0,
         redelivered=bool(delivery["redelivered"]),
         headers=request.headers or {},
+        app_id=(request.properties or {}).get("app_id"),
+        has_expiry=bool(request.expires),
     )
 
 
@@ -126,7 +131,23 @@ def _kill_worker(task, _):
         os.killpg(0, signal.SIGKILL)
 
 
+def _describe_process(*_):
+    """Return what a task, and each program that it starts, inherits from its worker."""
+    status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines())
+    return {
+        **{name: status[name].strip() for name in ("Umask", "SigBlk", "SigIgn")},
+        "open files": resource.getrlimit(resource.RLIMIT_NOFILE),
+        "niceness": os.nice(0),
+        "collects garbage": (gc.isenabled(), gc.get_threshold()),
+        "is in its directory": Path("awkward.py").exists(),
+        "is celery": "celery" in sys.argv[0],
+        "has gevent": "gevent.monkey" in sys.modules,
+        "stdout": type(sys.stdout).__name__,
+    }
+
+
 ACTIONS = {
+    "describe process": _describe_process,
     "return": lambda _, value: value,
     "fail": lambda *_: _raise(ValueError("awkward")),
     "ignore": lambda *_: _raise(Ignore()),
@@ -176,6 +197,16 @@ class CarefulAutoscaler(Autoscaler):
         return min(super().qty, PROCESSES_MAX)
 
 
+def _note_signal(name, request):
+    if request.id.startswith("signals/"):
+        note(f"{request.id} {name}")
+
+
+if __name__ == "awkward":
+    for each in (signals.task_received, signals.task_revoked):
+        each.connect(lambda request, signal, **_: _note_signal(signal.name, request), weak=False)
+
+
 def _task(name, **options):
     return app.task(name=name, bind=True, shared=False, **options)
 
@@ -202,7 +233,7 @@ def mourn(_task, failed_id):
     note(f"{failed_id} errback")
 
 
-@_task("occupy")
+@_task("occupy", acks_late=True)
 def occupy(task):
     """Keep the one process of ``main`` busy, and take much memory on request."""
     note(task.request.id)

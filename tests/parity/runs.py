@@ -5,7 +5,7 @@ import os
 import shutil
 import time
 from collections import defaultdict
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import count
 
 import redis
@@ -18,14 +18,18 @@ from tests.waiting import eventually
 #: A run waits this long for what a plain worker does. After a miss it is less patient.
 WAIT_S = 90.0
 WAIT_AGAIN_S = 5.0
+#: Remote control with these options waits for the answers of both workers.
+BOTH_WORKERS = {"limit": 2, "timeout": WAIT_S}
 
 #: The pool of the worker ``main``.
 POOL = os.environ.get("CYME_TEST_APP_POOL", "prefork")
 
 #: The label of tasks that only pace a run, and are not compared.
 PACING = "pacing"
-#: More tasks than a busy worker reserves from one queue.
-FILLERS = 4
+#: The label of tasks that a busy worker may reserve. Whether they are redelivered is left open.
+RESERVED = "reserved"
+#: More tasks than a busy worker and its successor reserve from one queue.
+FILLERS = 7
 
 
 class Run:
@@ -42,7 +46,7 @@ class Run:
         self.app = Celery(set_as_current=False)
         awkward.configured(self.app, **self._settings, quorum=self.is_amqp)
         self.missed = []
-        self._numbers = count()
+        self._numbers = defaultdict(count)
         self._sent = set()
         self._facts = {}
 
@@ -75,8 +79,17 @@ class Run:
         self.signature(label, task, *args, **options).apply_async()
         return label
 
+    def send_in_first_protocol(self, label, task):
+        with closing(Celery(set_as_current=False)) as app:
+            awkward.configured(app, **self._settings, quorum=False)
+            app.conf.task_protocol = 1
+            return app.send_task(task, task_id=label).id
+
     def pace(self, task, *args, **options):
-        return self.send(f"{PACING}/{next(self._numbers)}", task, *args, **options)
+        return self.send(self._label(PACING), task, *args, **options)
+
+    def _label(self, scenario):
+        return f"{scenario}/{next(self._numbers[scenario])}"
 
     def priority(self, urgency):
         """Return the priority for an urgency from 0 to 9; Redis counts the other way."""
@@ -84,7 +97,7 @@ class Run:
 
     def revoke(self, label, **options):
         """Revoke a task as an application does, and wait until both workers have answered."""
-        self.app.control.revoke(label, reply=True, limit=2, timeout=WAIT_S, **options)
+        self.app.control.revoke(label, reply=True, **BOTH_WORKERS, **options)
 
     # --- waiting ---------------------------------------------------------------------------------
 
@@ -96,7 +109,7 @@ class Run:
         return (self.place / "journal").read_text().count(f'{{"label": "{label}"')
 
     def inspect(self):
-        return self.app.control.inspect(limit=2, timeout=WAIT_S)
+        return self.app.control.inspect(**BOTH_WORKERS)
 
     def held(self, label):
         """Return whether a worker has a task as ``reserved`` or as ``active``; None if none has."""
@@ -137,13 +150,13 @@ class Run:
         (self.place / name).unlink()
 
     @contextmanager
-    def busy(self):
+    def busy(self, scenario):
         """Keep ``main`` and any successor busy, so that the tasks sent meanwhile stay queued."""
+        first = self.priority(9)
         with self.gate("main.gate"):
-            self.runs(self.pace("occupy"))
-            for queue in ("urgent", "bulk"):
-                for _ in range(FILLERS):
-                    self.pace("unlimited", queue=queue, priority=self.priority(9))
+            self.runs(self.send(self._label(scenario), "occupy"))
+            for queue in ("urgent", "bulk") * FILLERS:
+                self.send(self._label(scenario), "unlimited", queue=queue, priority=first)
             yield
 
     # --- the record ------------------------------------------------------------------------------
@@ -171,7 +184,7 @@ class Run:
                 record[f"{label}: runs"] = len(runs[label])
                 record[f"{label}: result"] = self._result(label)
                 record[f"{label}: message"] = places[label]
-                for number, entry in enumerate(runs[label], start=1):
+                for number, entry in enumerate(() if RESERVED in label else runs[label], start=1):
                     record |= {f"{label}: {key} in run {number}": entry[key] for key in entry}
         return record
 

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from celery import chain, chord, group
 
 from tests.parity.awkward import PROCESSES_MAX
-from tests.parity.runs import POOL
+from tests.parity.runs import BOTH_WORKERS, POOL, RESERVED
 
 
 class Moment(Enum):
@@ -45,7 +45,7 @@ def play(run, side):
                 waiting[each] = next(each, "ended")
 
     reach(None)
-    with side.busy():
+    with side.busy(RESERVED):
         reach(Moment.BUSY)
         side.interfere()
     side.await_earlier_workers()
@@ -83,6 +83,9 @@ def outcomes(run):
     run.send("outcomes/ignore", "late", "ignore")
     labels.append(run.send("outcomes/unknown", "nobody knows"))
     labels.append(run.send("outcomes/compressed", "early", "return", "é", compression="gzip"))
+    labels.append(run.send("outcomes/properties", "late", app_id="web", shadow="other name"))
+    labels.append(run.send("outcomes/process", "early", "describe process"))
+    labels.append(run.send_in_first_protocol("outcomes/first protocol", "late"))
     run.send("outcomes/unserved", "early", queue="unserved")
     for _ in range(2):
         run.send("outcomes/sent twice", "early")
@@ -174,6 +177,26 @@ def revokes(run):
     run.ends(run.send("revokes/witness", "late", countdown=1), *(each.id for each in members))
     yield Moment.RESTARTED
     run.send("revokes/before a restart", "early")
+
+
+@scenario
+def revokes_by_stamp(run):
+    yield Moment.BUSY_AGAIN
+    for tenant in ("gone", "paying"):
+        stamps = {"stamped_headers": ["tenant"], "tenant": tenant}
+        run.send(f"stamps/{tenant}", "late", **stamps)
+    run.app.control.revoke_by_stamped_headers({"tenant": "gone"}, reply=True, **BOTH_WORKERS)
+    yield Moment.FREE_AGAIN
+    run.ends("stamps/gone", "stamps/paying")
+
+
+@scenario
+def worker_signals(run):
+    yield Moment.BUSY_AGAIN
+    labels = [run.send("signals/runs", "early"), run.send("signals/expired", "early", **_expired())]
+    run.revoke(run.send("signals/revoked", "early"))
+    yield Moment.FREE_AGAIN
+    run.ends(*labels)
 
 
 @scenario

@@ -12,7 +12,7 @@ from contextlib import ExitStack, contextmanager, suppress
 
 from cyme.client import Client
 from tests.parity.awkward import MAIN_QUEUES, PROCESSES_MAX
-from tests.parity.runs import POOL, WAIT_S
+from tests.parity.runs import PACING, POOL, WAIT_S
 from tests.system.branches import clean_environment, lives
 from tests.system.clusters import together
 from tests.waiting import eventually
@@ -43,9 +43,9 @@ class Side:
     def env_of(self, name):
         return {"AWKWARD_QUORUM": "yes" if name == "aux" and self.run.is_amqp else "no"}
 
-    def busy(self):
+    def busy(self, scenario=PACING):
         """Return a block in which the tasks that are sent have to wait."""
-        return self.run.busy()
+        return self.run.busy(scenario)
 
     def interfere(self):
         """Use the feature, while ``main`` runs a task and others wait."""
@@ -191,12 +191,12 @@ class Limited(Cyme):
         return [each[name] for each in self.branch.get("/awkward/limits/?details=1")]
 
     @contextmanager
-    def busy(self):
+    def busy(self, scenario=PACING):
         run = self.run
         with run.gate("limit.gate") as gate:
             run.runs(*[run.pace(task, "wait", gate, queue="aux") for task in self.tasks])
             eventually(lambda: self._figures("in_use") == [1] * len(self.tasks), WAIT_S)
-            with run.busy():
+            with run.busy(scenario):
                 yield
             run.drain()
             eventually(lambda: any(self._figures("waiting")), WAIT_S)

@@ -38,7 +38,10 @@ class Intended(NamedTuple):
     features: tuple[str, ...] = tuple(FEATURES)
 
 
-INTENDED = (Intended("revokes after a restart", "revokes/before a restart: *"),)
+INTENDED = (
+    Intended("revokes after a restart", "revokes/before a restart: *"),
+    Intended("waiting for a limit", "signals/runs task_received: runs", ("limit",)),
+)
 
 
 def sides_of(feature):
