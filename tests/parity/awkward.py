@@ -135,7 +135,9 @@ def _describe_process(*_):
     """Return what a task, and each program that it starts, inherits from its worker."""
     status = dict(line.split(":", 1) for line in Path("/proc/self/status").read_text().splitlines())
     return {
-        **{name: status[name].strip() for name in ("Umask", "SigBlk", "SigIgn")},
+        "umask": status["Umask"].strip(),
+        # The signals from 32 on include those of the C library.
+        "blocked and ignored": [int(status[name], 16) % 2**31 for name in ("SigBlk", "SigIgn")],
         "open files": resource.getrlimit(resource.RLIMIT_NOFILE),
         "niceness": os.nice(0),
         "collects garbage": (gc.isenabled(), gc.get_threshold()),
