@@ -14,7 +14,7 @@ from tests.parity.scenarios import play
 from tests.parity.table import rows
 
 #: A run waits most of the time.
-RUNS_AT_ONCE = 3
+RUNS_AT_ONCE = 4
 
 FEATURES = {
     "none": sides.Cyme,
