@@ -19,7 +19,7 @@ import pytest
 from tests.parity.brokers import BROKERS, own_broker
 from tests.parity.table import rows
 from tests.system.branches import clean_environment
-from tests.system.clusters import show, together
+from tests.system.clusters import together
 from tests.system.environments import CACHE, environment
 from tests.waiting import eventually
 
@@ -120,9 +120,7 @@ def test_celerys_tests_end_the_same_way_under_cyme(suite, broker, tmp_path_facto
             for each in (plain_worker, worker_of_cyme)
         ]
     plain, managed = (each.result() for each in runs)
-    for side, outcomes in {"plain": plain, "Cyme": managed}.items():
-        for outcome, count in Counter(outcomes.values()).items():
-            show(f"{broker}, {side}, {outcome}", count, "tests")
+    print(f"plain: {Counter(plain.values())}, Cyme: {Counter(managed.values())}")  # noqa: T201
     # Some tests look into the worker's process, and fail on both sides.
     assert Counter(plain.values())["passed"] > 0.8 * len(plain)
     assert managed == {**plain, **dict.fromkeys(INTENDED, "failed")}
