@@ -2,9 +2,9 @@
 
 Laws:
 
-* no task is lost or changed, and those of a queue keep their order;
-* a quorum queue drops a message after some deliveries, so a message that was returned before is
-  replaced by a copy at the end of its queue;
+* no task is lost, and those that are read from a queue keep their order;
+* so on RabbitMQ, a pass takes no message from a queue that is known to lose it by that, and it
+  replaces those of a quorum queue by copies (``copies``), however its block ends;
 * a task that waits from the beginning of a pass to its end is yielded, or counted as unread.
 """
 
@@ -12,30 +12,29 @@ from __future__ import annotations
 
 import base64
 import json
+import math
 import time
 from collections import deque
-from collections.abc import Collection, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
-from dataclasses import field
-from functools import partial
+from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
+from contextlib import closing, contextmanager, suppress
 from itertools import compress, islice
 from typing import Any, Final
 
 import gevent
 import redis
-from amqp import spec
 from amqp.exceptions import ChannelError, NotFound
 from kombu import Connection
 
 from cyme.brokers.connection.calls import answering
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
+from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
-from cyme.worker_protocol.rabbitmq import copy_of, is_absent, is_worn
+from cyme.worker_protocol.rabbitmq import differences, is_absent
 
 CONNECT_S: Final = 5.0
 #: The timeout of one step, in seconds.
@@ -53,13 +52,17 @@ SILENCE_S: Final = 0.5
 DELAY_LEVELS: Final = 28
 DELAY_QUEUES: Final = tuple(f"celery_delayed_{level}" for level in reversed(range(DELAY_LEVELS)))
 
-#: A queue has this long to take its messages back, in seconds.
-RETURN_S: Final = 10.0
+#: A queue has this long to take its messages back, or a batch of their copies, in seconds.
+RETURN_S: Final = 30.0
 
-#: Messages are replaced by copies for at most this long, in seconds, and up to this much memory.
-REPLACE_S: Final = 15.0
-WORN_BYTES_MAX: Final = 64 * 1024 * 1024
+#: A pass keeps about this many bytes of messages for copies. That also bounds the time of copying.
+COPIED_BYTES_MAX: Final = 160 * 1024 * 1024
 _MESSAGE_BYTES: Final = 3_000
+
+#: A pass keeps a message from its workers for at most this part of the message's time to live.
+KEPT_PART: Final = 0.1
+#: The block of a pass ends within this time after the reading, in seconds.
+BLOCK_S: Final = 30.0
 
 #: A pass gets the messages before the workers do.
 _FIRST: Final = {"x-priority": 1_000}
@@ -81,9 +84,8 @@ class KombuBrowser:
             with answering(broker, CONNECT_S):
                 connect(connection)
                 reader = _reader(connection, sorted(queues), may_take, deadline)
-            yield _Pass(reader, broker)
-            with answering(broker, REPLACE_S + RETURN_S + ANSWER_S):
-                reader.give_back()
+            with closing(_Pass(reader, broker)) as tasks:
+                yield tasks
         finally:
             leave(connection, LEAVE_S)
 
@@ -93,7 +95,7 @@ def _reader(
 ) -> _AmqpReader | _RedisReader:
     kind = connection.transport.driver_type
     if kind == "amqp":
-        return _AmqpReader(connection, queues, deadline if may_take else 0.0)
+        return _AmqpReader(connection, queues, deadline, may_take=may_take)
     if kind == "redis":
         return _RedisReader(connection, queues, deadline)
     raise NotSupported(f"Cyme cannot read the queues of a {kind} broker.")
@@ -106,6 +108,7 @@ class _Pass:
         self._reader = reader
         self._broker = broker
         self.unread: Mapping[str, int] = reader.unread
+        self.unreadable: Mapping[str, str] = reader.unreadable
         self.shows_taken = isinstance(reader, _RedisReader)
 
     def __iter__(self) -> Iterator[OpenTask]:
@@ -118,129 +121,162 @@ class _Pass:
             yield from filter(None, page)
             gevent.sleep(PAUSE_S)
 
+    def close(self) -> None:
+        steps = self._reader.give_back()
+        while True:
+            with answering(self._broker, RETURN_S):
+                if not list(islice(steps, 1)):
+                    return
+            gevent.sleep(PAUSE_S)
+
 
 @dataclass(slots=True)
 class _Taken:
-    """The messages that a channel has taken from a queue; a window ends with a delivery tag."""
+    """What a channel has taken from a queue.
+
+    Attributes:
+        originals: The messages that copies must replace; None if they can be returned.
+        consumer: The tag of the channel's consumer, while it has one.
+    """
 
     queue: str
     channel: Any
-    count: int = 0
-    window_ends: list[int] = field(default_factory=list)
+    originals: deque[Any] | None
+    consumer: str | None = None
 
 
 class _AmqpReader:
     """Takes messages without acknowledging them, so that no worker gets one meanwhile."""
 
-    def __init__(self, connection: Connection, queues: Sequence[str], deadline: float) -> None:
+    def __init__(
+        self, connection: Connection, queues: Sequence[str], deadline: float, *, may_take: bool
+    ) -> None:
         self.unread: dict[str, int] = {}
+        self.unreadable: dict[str, str] = {}
         self._connection = connection
         self._queues = queues
         self._deadline = deadline
+        self._may_take = may_take
         # A broker closes a channel on which it refuses something, and returns its messages.
         self._asking = connection.channel()
         self._taken: list[_Taken] = []
-        self._worn: list[tuple[Any, str]] = []
-        self._worn_bytes = 0
+        self._copier = Copier(connection, self._may_exist)
+        self._copied_bytes = 0
 
     def read(self) -> Iterator[OpenTask | None]:
         has_delays = False
         with suppress(ChannelError):  # this user may not look at those queues
-            has_delays = self._depth(DELAY_QUEUES[0]) is not None
+            has_delays = self._counts(DELAY_QUEUES[0]) is not None
         for queue in (*(DELAY_QUEUES if has_delays else ()), *self._queues):
             yield from self._read_queue(queue)
 
-    def give_back(self) -> None:
-        if self._worn:
-            self._replace_worn()
+    def give_back(self) -> Iterator[None]:
         for taken in self._taken:
-            # RabbitMQ would return the messages of several windows in any order. Unlike the end of
-            # a channel, a nack counts as no failed delivery since RabbitMQ 4.3.
-            for tag in taken.window_ends:
-                taken.channel.send_method(spec.Basic.Nack, "Lbb", (tag, True, True))
-            taken.channel.close()
-            self._await_return(taken.queue, taken.count)
-
-    def _await_return(self, queue: str, expected: int) -> None:
-        """Wait while a queue takes its messages back; until then its depth is too low."""
-        deadline = time.monotonic() + RETURN_S
-        highest, grew_at = -1, 0.0
-        while (now := time.monotonic()) < deadline:
-            depth = self._depth(queue) or 0
-            if depth > highest:
-                highest, grew_at = depth, now
-            # Workers take some meanwhile.
-            if depth > expected - WINDOW // 2 or now - grew_at > 2 * SILENCE_S:
-                return
-            gevent.sleep(SILENCE_S / 5)
-
-    def _replace_worn(self) -> None:
-        """Publish copies, and acknowledge each original once the broker has confirmed its copy."""
-        unconfirmed: dict[int, Any] = {}
-
-        def settle(tag: int, multiple: bool, *, is_taken: bool) -> None:
-            for each in [each for each in unconfirmed if each == tag or (multiple and each < tag)]:
-                original = unconfirmed.pop(each)
-                if is_taken:
-                    original.ack()
-
-        channel = self._connection.channel()
-        channel.confirm_select()
-        channel.events["basic_ack"].add(partial(settle, is_taken=True))
-        channel.events["basic_nack"].add(partial(settle, is_taken=False))
-        deadline = time.monotonic() + REPLACE_S
-        for tag, (message, queue) in enumerate(self._worn, start=1):
-            unconfirmed[tag] = message
-            # Not the channel's basic_publish, which waits for each confirm if the app asks for it.
-            channel._basic_publish(copy_of(channel, message), "", queue)  # noqa: SLF001
-            if tag % PAGE == 0 or tag == len(self._worn):
-                while unconfirmed:
-                    self._connection.drain_events()
-                if time.monotonic() > deadline:
-                    return
-
-    def _note_if_worn(self, message: Any, queue: str) -> bool:
-        # The copy of a delayed message would wait anew.
-        if not is_worn(message) or queue in DELAY_QUEUES or self._worn_bytes >= WORN_BYTES_MAX:
-            return False
-        self._worn_bytes += len(message.body) + _MESSAGE_BYTES
-        self._worn.append((message.channel.message_to_python(message), queue))
-        return True
+            self._stop_consuming(taken)
+        for taken in self._taken:
+            if taken.originals:
+                yield from self._copier.replace(taken.queue, taken.originals)
+            taken.channel.close()  # a classic queue puts each message back in its place
+            yield
 
     def _read_queue(self, queue: str) -> Iterator[OpenTask | None]:
-        depth = at_first = self._depth(queue) or 0
+        depth, consumers = self._counts(queue) or (0, 0)
         if depth and time.monotonic() < self._deadline:
-            taken = _Taken(queue, self._connection.channel())
-            taken.channel.auto_decode = False
-            self._taken.append(taken)
-        while depth and time.monotonic() < self._deadline:
-            before, last_tag = taken.count, 0
-            with suppress(ChannelError):  # an exclusive consumer has the queue
-                for message in self._window(taken.channel, queue, min(depth, WINDOW)):
-                    taken.count += 1
-                    if not self._note_if_worn(message, queue):
-                        last_tag = message.delivery_tag
-                    yield self._task(message, queue)
-            taken.window_ends += [last_tag] if last_tag else []
-            depth = self._depth(queue) or 0
-            if taken.count == before:
-                break  # a single active consumer gets them all
-            if before >= at_first and depth < PAGE:
-                return  # these were sent since the pass began
+            declared: dict[str, Any] = {}
+            with suppress(ChannelError):  # this user may not declare the queue
+                declared.update(differences(self._connection, queue))
+            if harm := _harm_of_reading(queue, declared, consumers):
+                self.unreadable[queue] = harm
+            elif self._may_take and (taken := self._prepare(queue, declared)):
+                # A copy has a new time to live.
+                may_expire = consumers > 0 and taken.originals is None
+                life_s = _seconds(declared.get("x-message-ttl")) if may_expire else None
+                depth = yield from self._take(taken, depth, life_s)
         if depth:
             self.unread[queue] = depth
 
-    def _window(self, channel: Any, queue: str, size: int) -> Iterator[Any]:
+    def _prepare(self, queue: str, declared: Mapping[str, Any]) -> _Taken | None:
+        is_copied = declared["x-queue-type"] == "quorum"
+        if is_copied:
+            try:
+                self._copier.open()
+            except ChannelError:
+                self.unreadable[queue] = "The broker's user may not put copies into a quorum queue."
+                return None
+        taken = _Taken(queue, self._connection.channel(), deque() if is_copied else None)
+        taken.channel.auto_decode = False
+        self._taken.append(taken)
+        return taken
+
+    def _take(
+        self, taken: _Taken, depth: int, life_s: float | None
+    ) -> Generator[OpenTask | None, None, int]:
+        """Yield the tasks of a queue, and return how many stay unread.
+
+        Args:
+            life_s: The queue's time to live; None if no message can expire because it is taken.
+        """
+        began_at, at_first, count, due_at = time.monotonic(), depth, 0, math.inf
+        while depth and time.monotonic() < min(self._deadline, due_at):
+            before, size = count, min(depth, WINDOW, self._room(taken))
+            if size <= 0:
+                break
+            with suppress(ChannelError):  # an exclusive consumer has the queue
+                for message in self._window(taken, size):
+                    count += 1
+                    if life_s is not None:
+                        life_s = min(life_s, _seconds(message.properties.get("expiration")))
+                        due_at = began_at + KEPT_PART * life_s
+                    yield self._task(message, taken.queue)
+            depth, _ = self._counts(taken.queue) or (0, 0)
+            if count == before:
+                break  # a single active consumer gets them all
+            if before >= at_first and depth < PAGE:
+                depth = 0  # these were sent since the pass began
+        if due_at < self._deadline + BLOCK_S:  # workers must get the messages in time
+            self._taken.pop().channel.close()
+        return depth
+
+    def _room(self, taken: _Taken) -> int:
+        """Return how many more messages fit into memory, judged by the queue's latest one."""
+        if taken.originals is None:
+            return WINDOW
+        left = COPIED_BYTES_MAX - self._copied_bytes
+        return left // _bytes_of(taken.originals[-1]) if taken.originals else min(left, 1)
+
+    def _window(self, taken: _Taken, size: int) -> Iterator[Any]:
         came: deque[Any] = deque()
-        channel.basic_qos(0, size, False)
-        tag = channel.basic_consume(queue, callback=came.append, arguments=dict(_FIRST))
+
+        def on_message(message: Any) -> None:
+            came.append(message)
+            if taken.originals is not None:
+                taken.originals.append(message)
+                self._copied_bytes += _bytes_of(message)
+
+        taken.channel.basic_qos(0, size, False)
+        consume = taken.channel.basic_consume
+        taken.consumer = consume(taken.queue, callback=on_message, arguments=dict(_FIRST))
         with suppress(TimeoutError):
             for _ in range(size):
                 while not came:
                     self._connection.drain_events(timeout=SILENCE_S)
                 yield came.popleft()
-        channel.basic_cancel(tag)
-        yield from came
+        self._stop_consuming(taken)
+        while came:
+            yield came.popleft()
+
+    @staticmethod
+    def _stop_consuming(taken: _Taken) -> None:
+        tag, taken.consumer = taken.consumer, None
+        if on_message := taken.channel.callbacks.get(tag):
+            taken.channel.basic_cancel(tag)
+            taken.channel.callbacks[tag] = on_message  # py-amqp would return a late delivery
+
+    def _may_exist(self, queue: str) -> bool:
+        try:
+            return self._counts(queue) is not None
+        except ChannelError:
+            return True
 
     def _task(self, message: Any, queue: str) -> OpenTask | None:
         if queue in DELAY_QUEUES:  # the routing key has a digit for each level, and then the queue
@@ -249,13 +285,48 @@ class _AmqpReader:
                 return None
         return _task(message.headers or {}, message.properties, message.body, queue)
 
-    def _depth(self, queue: str) -> int | None:
+    def _counts(self, queue: str) -> tuple[int, int] | None:
+        """Return the numbers of a queue's messages and consumers; None if it does not exist."""
         try:
-            return int(self._asking.queue_declare(queue, passive=True).message_count)
+            _, messages, consumers = self._asking.queue_declare(queue, passive=True)
         except NotFound as exc:  # the channel opens itself again
             if is_absent(exc):
                 return None
             raise  # the node that has the queue is down
+        return messages, consumers
+
+
+def _harm_of_reading(queue: str, declared: Mapping[str, Any], consumers: int) -> str | None:
+    """Return why a queue of RabbitMQ must not be read; None if it loses nothing by that."""
+    kind = declared.get("x-queue-type")
+    if kind == "quorum":
+        return _harm_of_copying(queue, declared)
+    if kind == "stream":
+        return "A stream does not show which of its messages still wait."
+    if kind != "classic":
+        return "The broker does not report the queue's type, and some types drop what is read."
+    if declared.get("auto_delete") and not consumers:
+        return "The broker would delete an auto-delete queue after the read."
+    if consumers and KEPT_PART * _seconds(declared.get("x-message-ttl")) < SILENCE_S:
+        return "With so short an x-message-ttl, messages could expire during the read."
+    return None
+
+
+def _harm_of_copying(queue: str, declared: Mapping[str, Any]) -> str | None:
+    if queue in DELAY_QUEUES:
+        return "A read would use up a delivery of a delayed task, or begin its delay anew."
+    if declared.get("x-delivery-limit") == 0:
+        return "With x-delivery-limit=0, an interrupted read would drop the messages."
+    return None
+
+
+def _bytes_of(message: Any) -> int:
+    return len(message.body) + _MESSAGE_BYTES
+
+
+def _seconds(milliseconds: object) -> float:
+    """Return a time to live, which is endless if there is none."""
+    return int(str(milliseconds)) / 1000 if str(milliseconds).isdecimal() else math.inf
 
 
 class _RedisReader:
@@ -263,6 +334,7 @@ class _RedisReader:
 
     def __init__(self, connection: Connection, queues: Sequence[str], deadline: float) -> None:
         self.unread: dict[str, int] = {}
+        self.unreadable: dict[str, str] = {}
         self._channel = connection.default_channel
         # Not kombu's own client: it adds the `global_keyprefix` to the keys of some commands only.
         self._client: Any = redis.Redis(connection_pool=self._channel.pool)
@@ -289,8 +361,8 @@ class _RedisReader:
             yield None
         yield from self._taken()
 
-    def give_back(self) -> None:
-        """Do nothing: no message was taken."""
+    def give_back(self) -> Iterator[None]:
+        return iter(())  # no message was taken
 
     def _waiting(self, queue: str, key: str) -> Iterator[OpenTask | None]:
         """Yield the tasks of a list, the oldest first.
