@@ -224,8 +224,8 @@ class CancelRun:
                     for each in waiting
                     if each.queue in lines
                 )
-                for name, count in waiting.unread.items():
-                    unread[lines.get(name, name)] += count
+                for name in lines.keys() & waiting.unread.keys():  # not Celery's delay queues
+                    unread[lines[name]] += waiting.unread[name]
         return unread
 
     def _ask_workers(self, search: CancelSearch) -> None:

@@ -213,9 +213,11 @@ class ProcessScaling:
 
     @property
     def qty(self) -> int:
+        count = len(state.reserved_requests)
+        if count >= self.max_concurrency:  # Celery asks twice for each message
+            return count
         # Up to Celery 5.5 a reconnect removes the running tasks from the reserved ones.
-        uncounted = sum(each not in state.reserved_requests for each in state.active_requests)
-        return len(state.reserved_requests) + uncounted
+        return count + sum(each not in state.reserved_requests for each in state.active_requests)
 
     def update(self, max: int | None = None, min: int | None = None) -> Any:  # noqa: A002 - Celery's names
         limits = super().update(max, min)  # type: ignore[misc]
