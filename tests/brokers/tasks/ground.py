@@ -143,7 +143,7 @@ class Worker:
             "CELERY_RESULT_BACKEND": url if url.startswith("redis") else "rpc://",
             "CYME_WEBHOOK_ALLOW": "loopback",
             "CYME_WORKER": "1",
-            **_declarations([found for found in queues if not found.is_plain]),
+            **_declarations(queues, plain),
             "PYTHONPATH": str(CHECKOUT),
         }
         with self.log.open("wb") as log:
