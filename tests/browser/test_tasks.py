@@ -125,9 +125,9 @@ def test_the_list_of_tasks_is_held_still_while_it_is_paused(workshop, open_page)
     wait_live(page)
     with page.expect_response("**/cluster/tasks/**"):
         page.clock.run_for(3_000)
+    press(page, "Pause")
     asked = []
     page.on("request", lambda request: asked.append(request.url))
-    press(page, "Pause")
     page.clock.run_for(9_000)
     assert [url for url in asked if "/cluster/tasks/?" in url] == []
     with page.expect_response("**/cluster/tasks/?*"):

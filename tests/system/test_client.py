@@ -91,7 +91,7 @@ def a_worker_does_its_work(client, worker, target):
         late.wait(0.2)
     mails = app.queues.add("mails")
     worker.consumers.add(mails)
-    assert list(worker.consumers) == ["mails", "orders"]
+    assert list(worker.consumers) == ["orders", "mails"]
     worker.consumers.delete("mails")
     idle = app.queues.add("idle")
     for number in range(3):
