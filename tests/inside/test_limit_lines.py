@@ -108,7 +108,8 @@ def test_a_task_that_waits_between_its_crashes_reaches_the_delivery_limit(rabbit
 def test_waiting_tasks_start_by_priority_and_then_by_age(url, tmp_path):
     with opened(url, tmp_path, task_queue_max_priority=9) as shop:
         shop.set_limit(at_once=1)
-        shop.start("prefork", "threads")
+        # On RabbitMQ two workers may each call a task at the same moment, and either may start.
+        shop.start(*(["prefork"] if url.startswith("amqp") else ["prefork", "threads"]))
         hold(shop)
         low, high = (0, 9) if url.startswith("amqp") else (9, 0)
         tasks = [("low-1", low), ("high-1", high), ("low-2", low), ("high-2", high)]
