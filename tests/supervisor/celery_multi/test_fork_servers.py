@@ -157,6 +157,7 @@ def test_a_worker_gets_the_code_that_is_on_the_disk_now(shop):
     before = (shop.place / "prices.py").stat()
     shop.write("PRICE = 22")
     os.utime(shop.place / "prices.py", ns=(before.st_atime_ns, before.st_mtime_ns))
+    time.sleep(0.02)  # a change in the tick in which a server starts counts as a later one
     shop.start("w")
     assert shop.report("w")["price"] == 22
     (shop.place / "local_settings.py").touch()
