@@ -132,9 +132,16 @@ def _prefer_command_line() -> None:
         for name in app.loader.cmdline_config_parser(argv, namespace):
             app.conf.get(name)  # which loads the settings, and with them their prefix
             if app.conf.prefix and name in app.conf.changes:
-                app.conf.changes[app.conf._to_keys(name)[0]] = app.conf.changes[name]  # noqa: SLF001 - as Celery spells it
+                app.conf.changes[in_namespace(app.conf, name)] = app.conf.changes[name]
 
     Celery.config_from_cmdline = config_from_cmdline
+
+
+def in_namespace(conf: Any, name: str) -> str:
+    """Return the name of a setting as an application with a namespace spells it."""
+    prefix: str = conf.prefix or ""
+    whole = name if name.startswith(prefix) else prefix + name
+    return whole.upper() if prefix.isupper() else whole.lower()
 
 
 def _keep_overrides() -> None:

@@ -78,6 +78,15 @@ def test_commands_name_the_additions_that_a_worker_lacks(open_post, tmp_path):
     assert "w1 runs without the addition cancel, failed-tasks and limits" in post.cyme("why w1")
 
 
+@pytest.mark.parametrize("name", ["_to_keys", "_keys"])
+def test_an_application_with_a_namespace_runs_without_a_private_name(open_post, tmp_path, name):
+    code = 'app.config_from_object({"CELERY_WORKER_CONCURRENCY": 2}, namespace="CELERY")'
+    post = open_post(code=code, env={"PYTHONPATH": later_celery.without(name, tmp_path)})
+    post.send("mail", "hello")
+    assert eventually(lambda: post.runs("mail"), 30) == ["hello"]
+    assert post.branch.instance("post", "w1")["max_concurrency"] == 2
+
+
 def test_a_task_with_its_own_strategy_is_cancelled_or_named(open_post):
     post = open_post(code=OWN_PARTS)
     assert "has its own Strategy" in post.cyme("limit post.bundle -a post --at-once 1")

@@ -14,6 +14,7 @@ import sys
 import traceback
 from typing import Any
 
+from cyme.inside.celery_command import in_namespace
 from cyme.inside.loading import Loaded, accepts_pickle, load
 from cyme.inside.programs.lifecycle import lifecycle_hooks
 from cyme.inside.programs.loaded_files import LoadedFiles
@@ -172,7 +173,8 @@ def options_added(app: Any) -> list[str]:
 def is_set(conf: Any, name: str) -> bool:
     """Return whether the application has a setting, also in a namespace or by its old name."""
     # Celery's own value_set_for may miss both.
-    keys = (*conf._to_keys(name), *(rename(name) for rename in conf._keys or ()))  # noqa: SLF001
+    renamed = [rename(name) for rename in getattr(conf, "_keys", None) or ()]
+    keys = (in_namespace(conf, name), name, *renamed)
     return any(key in each for each in conf.maps[:-1] for key in keys)  # the last has the defaults
 
 
