@@ -176,7 +176,10 @@ def forbidding(kind, request, directory):
         names = [".*" if may else r"^(?!cyme\.limit\.)"] * 3
         servers.rabbitmqctl("set_permissions", "-p", parts.path[1:], parts.username, *names)
 
-    yield url, permit
+    try:
+        yield url, permit
+    finally:
+        permit(True)  # the other tests share this virtual host
 
 
 @pytest.mark.parametrize("kind", ["redis", "classic", "quorum"])

@@ -25,6 +25,8 @@ SURVEY_SHARE = 0.05
 TURN_S = 0.02
 #: The broker confirms this many parked messages at a time.
 BATCH = 20
+#: Refusals of the broker are logged at most this often, in seconds.
+WARNING_S = 60.0
 
 
 class Lines:
@@ -46,7 +48,7 @@ class Lines:
         self._ended: deque[tuple[str, str]] = deque()
         self._calls: dict[str, tuple[Limit, Call, float]] = {}
         self._surveyed_until: dict[str, float] = {}
-        self._refusal = ""
+        self._quiet_until = 0.0
 
     @property
     def is_busy(self) -> bool:
@@ -191,11 +193,11 @@ class Lines:
 
     @contextmanager
     def _session(self) -> Iterator[Session]:
-        """Lend the session. A step that the broker refuses ends the block, and is logged once."""
+        """Lend the session. A step that the broker refuses ends the block, and is logged."""
         try:
             with self._permits.session() as session:
                 yield session
         except NotParked as exc:
-            if str(exc) != self._refusal:
+            if time.monotonic() >= self._quiet_until:
+                self._quiet_until = time.monotonic() + WARNING_S
                 logger.warning("The broker has refused a step of a limit: %s", exc)
-            self._refusal = str(exc)

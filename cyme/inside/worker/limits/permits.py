@@ -5,7 +5,7 @@ runs a task, while the worker reconnects, and while it finishes its last tasks.
 
 A permit whose task has ended is *spare* for a moment, and the worker's next task of that limit
 takes it. So a stream of short tasks needs few calls of the broker. A worker keeps no spare permit
-while it knows of waiting tasks, and asks the broker anew after ``REUSE_S``. So it starves no other.
+while it knows of waiting tasks, and asks the broker anew after ``REUSE_S``.
 """
 
 from __future__ import annotations
