@@ -20,7 +20,7 @@ import functools
 import re
 import typing
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, TypedDict, TypeVar
 from urllib.parse import unquote_to_bytes
@@ -35,7 +35,6 @@ from cyme.api.parameters import BODY_BYTES_MAX, PUBLIC_BODY_BYTES_MAX, Parameter
 from cyme.api.replies import created, encode, path_of
 from cyme.controller.controller import Controller
 from cyme.controller.results import Written
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record
 

@@ -18,10 +18,10 @@ import secrets
 import time
 from collections import OrderedDict
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 from cyme.errors import Forbidden
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller
 
 #: Maximum number of sessions, in total and for each token. The longest idle session is evicted.

@@ -12,6 +12,7 @@ import logging
 import os
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import dataclass
 from typing import Final
 
 from gevent.pool import Pool
@@ -21,7 +22,6 @@ from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 

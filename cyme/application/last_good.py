@@ -13,9 +13,8 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import WorkerSpec
 

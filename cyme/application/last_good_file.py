@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import msgspec
 
 from cyme.application.last_good import LastGood, User
 from cyme.greenlets.threads import in_thread
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.store.files import replace_file
 

@@ -15,13 +15,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from hashlib import sha256
 
 from cyme.brokers.urls import result_url, settled, worker_settings
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application, ApplicationSource, Said, nothing_said
 from cyme.models.names import direct_queue, node_name
 from cyme.models.parameters import check_options

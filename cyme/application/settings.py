@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 from ast import literal_eval
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from enum import Enum
 
 from cyme.application.launch import effective_spec, result_backend_of, settings_told, usual_settings
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import harmless_options
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec

@@ -7,6 +7,7 @@ import shlex
 import socket
 import textwrap
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from cyme.branch.base import Base
@@ -15,7 +16,6 @@ from cyme.branch.cluster_setup import ClusterSetup, is_exposed
 from cyme.branch.directory import DATABASE_FILE
 from cyme.branch.registry import RunningBranch, start_mark
 from cyme.build import build_version
-from cyme.lazy_dataclasses import dataclass
 from cyme.settings import Loaded
 from cyme.urls import masked
 

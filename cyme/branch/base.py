@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
@@ -24,7 +25,6 @@ from cyme.errors import DuplicateBranch
 from cyme.events.log import Journal
 from cyme.events.writer import EventWriter, FileEventLog
 from cyme.interpreter.programs import Interpreter
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.settings import Loaded, Settings, shared_dir, worker_environment
 from cyme.store.database.store import Database

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 
 import gevent
@@ -20,7 +20,6 @@ from cyme.brokers.monitor import Brokers
 from cyme.errors import EmbeddedBrokerFailed
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import App, Broker, Instance
 from cyme.settings import Loaded, shared_dir

@@ -13,11 +13,10 @@ import contextlib
 import json
 import os
 from collections.abc import Callable, Mapping
-from dataclasses import asdict, fields
+from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
 from cyme.decoding import decoded
-from cyme.lazy_dataclasses import dataclass
 from cyme.store.files import replace_file, usual_state_dir
 
 BRANCHES_DIR = "branches"

@@ -19,7 +19,7 @@ import secrets
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from cyme.errors import (
@@ -31,7 +31,6 @@ from cyme.errors import (
     StorageUnavailable,
     TooLarge,
 )
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade
 from cyme.models.names import check_name
 from cyme.store.files import lock_file, replace_file

@@ -12,7 +12,7 @@ import os
 import socket
 import ssl
 from collections.abc import Callable
-from dataclasses import asdict
+from dataclasses import asdict, dataclass
 from functools import partial
 
 import psutil
@@ -56,7 +56,6 @@ from cyme.controller.owner_calls import names_told
 from cyme.controller.use_cases import ControllerParts
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import HttpServer
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Broker
 from cyme.monitoring.alerts.conditions import AlertSources
 from cyme.monitoring.alerts.monitor import AlertMonitor

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, cast
 
@@ -25,7 +26,6 @@ from cyme.brokers.measures import BrokerMeasures
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.workers import Report

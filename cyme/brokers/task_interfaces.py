@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from cyme.brokers.connection.serializers import Serialized
 from cyme.greenlets.part import Part
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.models.prepared_tasks import (
     AppCode,

@@ -7,7 +7,7 @@ that the worker could have reconnected.
 
 from __future__ import annotations
 
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
 import gevent
 from gevent.lock import Semaphore
@@ -19,7 +19,6 @@ from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
 from cyme.cluster.protocol.ownership_policy import Verdict
 from cyme.errors import BrokerUnavailable, DeadlineExceeded, Overloaded, WorkerStartFailed
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import node_name
 from cyme.models.records import Broker, Instance, WorkerSpec
 from cyme.store.records import RecordStore

@@ -9,12 +9,11 @@ from __future__ import annotations
 import json
 import logging
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from itertools import islice, repeat
 from pathlib import Path
 
 from cyme.errors import StorageUnavailable
-from cyme.lazy_dataclasses import dataclass
 from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import TypeVar
 
@@ -27,7 +27,6 @@ from cyme.errors import (
     WorkerStartFailed,
 )
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure

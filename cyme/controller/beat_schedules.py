@@ -10,11 +10,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Record

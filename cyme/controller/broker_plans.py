@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from cyme.brokers.keys import broker_key, queues_at
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import Broker, Instance
 from cyme.monitoring.leader import brokers_in_use

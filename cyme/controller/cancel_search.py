@@ -11,12 +11,11 @@ later tasks. The search therefore collects ids, from three sources:
 from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from cyme.controller.broker_plans import BrokerPlan
 from cyme.controller.task_reports import SELECTED_MAX
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import Holdings, OpenTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher

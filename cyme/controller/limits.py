@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
@@ -12,7 +13,6 @@ from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
 from cyme.models.policies import policy_name, value_of

@@ -9,12 +9,11 @@ also load the application first, where the judgement needs it.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar, cast
 
 from cyme.application.launch import effective_spec, settings_told, told_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.changes import instance_spec_with, spec_with, what_changed

@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 from uuid import uuid4
 
@@ -22,7 +22,6 @@ from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, DeadlineExceeded
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource

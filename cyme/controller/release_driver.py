@@ -10,7 +10,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING
 
 from gevent.pool import Pool
@@ -21,7 +21,6 @@ from cyme.controller.use_cases import UseCases, is_alive, remote
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models import releases
 from cyme.models.records import (
     App,

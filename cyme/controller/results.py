@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App, Instance, Policy, Queue, Schedule
 from cyme.models.status import InstanceStatus
 

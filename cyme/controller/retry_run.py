@@ -11,6 +11,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from itertools import islice
 from typing import Final
@@ -19,7 +20,6 @@ import gevent
 
 from cyme.brokers.task_interfaces import FailedTask, FailedTasks, KeptDetails, TaskGateway
 from cyme.errors import BrokerUnavailable
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 

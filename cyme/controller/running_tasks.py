@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
 
 from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.workers import ASKABLE
 from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Remedy
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
 from cyme.models.pools import pool_named

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterator, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from math import inf
@@ -25,7 +25,6 @@ from cyme.controller.scaling_facts import Question, Queues, ScalingFacts
 from cyme.controller.use_cases import UseCases, is_alive, remote
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, Unavailable
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.releases import OPEN

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import TYPE_CHECKING, Final
 
@@ -12,7 +12,6 @@ from cyme.application.launch import effective_spec, told_spec
 from cyme.brokers.keys import shares_queues
 from cyme.controller.schedule_runs import queue_of
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application
 from cyme.models.names import direct_queue
 from cyme.models.pools import pool_named

@@ -6,6 +6,7 @@ Only the task of a run is stored. Its due time is computed, and its id is derive
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
 import gevent
@@ -13,7 +14,6 @@ import gevent
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import TASKS_MAX
 from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule

@@ -5,14 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
 

@@ -7,13 +7,12 @@ An answer with the old worker's pid shows that both use one broker. Nothing here
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
 from cyme.controller.owner_calls import names_told
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotSupported
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text, secrets_of
 from cyme.models.adoptions import Adoption, AdoptionState, ForeignWorker, inherited, twin_queues
 from cyme.models.application import Application

@@ -10,6 +10,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
@@ -18,7 +19,6 @@ from cyme.controller.broker_plans import BrokerPlan, broker_plans
 from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import CymeError
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile

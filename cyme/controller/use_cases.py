@@ -10,6 +10,7 @@ from __future__ import annotations
 import functools
 import inspect
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar, cast, get_type_hints
 
 from cyme.application.known import KnownApplications
@@ -19,7 +20,6 @@ from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
 from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
 from cyme.controller.interfaces import Supervision
 from cyme.events.log import Journal
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members

@@ -12,9 +12,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
-
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass, field
 
 #: The prefix of the kinds of events about branches.
 _OF_BRANCHES = "branch."

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from dataclasses import dataclass
 
 from cyme.errors import CymeError
 from cyme.events.event import Cursor, Event, EventFilter, Page
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
 

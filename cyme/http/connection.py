@@ -13,6 +13,7 @@ from __future__ import annotations
 import select
 import socket
 import time
+from dataclasses import dataclass
 from typing import Any
 
 import gevent
@@ -20,7 +21,6 @@ from gevent.monkey import get_original
 
 from cyme.http.problems import Refusal
 from cyme.http.request_head import find_head_end
-from cyme.lazy_dataclasses import dataclass
 
 _RECEIVE_BYTES = 64 * 1024
 _CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"

@@ -10,8 +10,9 @@ Laws:
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from cyme.http.problems import Refusal
-from cyme.lazy_dataclasses import dataclass
 
 REQUEST_LINE_BYTES_MAX = 16 * 1024
 HEAD_BYTES_MAX = 64 * 1024

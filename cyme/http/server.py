@@ -15,6 +15,7 @@ import sys
 from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from dataclasses import dataclass
 from operator import attrgetter
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,6 @@ from gevent.pywsgi import WSGIServer
 from cyme.errors import AddressUnavailable, Overloaded, SettingsError
 from cyme.http.connection import Connection, Timeouts
 from cyme.http.requests import RequestHandler, refusal_bytes
-from cyme.lazy_dataclasses import dataclass
 
 logger = logging.getLogger(__name__)
 

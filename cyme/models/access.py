@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import Enum, IntEnum
 
 from cyme.errors import Forbidden, Remedy
-from cyme.lazy_dataclasses import dataclass
 
 
 class Role(IntEnum):

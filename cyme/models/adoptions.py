@@ -11,11 +11,10 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application
 from cyme.models.command_lines import CeleryCommand
 from cyme.models.process_managers import ProcessManager

@@ -7,10 +7,8 @@ branch that was away does not bring it back.
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 TARGETS_MAX: Final = 20
 TOMBSTONES_MAX: Final = 1_000

@@ -13,10 +13,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import PLAIN, Broker, BrokerOptions, Queue, WorkerSpec
 
 #: Placeholder for the name in the declaration of a queue that the application does not list.

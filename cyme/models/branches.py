@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId
 
 #: Default maximum number of instances on one branch.

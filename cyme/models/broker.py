@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from ast import literal_eval
-from dataclasses import field
+from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, quote, unquote
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.urls import masked, parts_of, password_in
 
 _DEFAULT_PORTS = {

@@ -12,11 +12,10 @@ import re
 import shlex
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.pools import POOLS, pool_name
 from cyme.models.worker_options import BEAT, OPTIONS, Option, OptionKind, checked_value, is_integer

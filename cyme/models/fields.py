@@ -9,12 +9,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import field, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from functools import cache
 from typing import Any
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 from cyme.models.sizes import SIZE_BYTES_MAX
 

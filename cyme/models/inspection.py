@@ -3,10 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
-
-from cyme.lazy_dataclasses import dataclass
 
 #: Maximum number of tasks that are kept from one worker's answer. The rest are only counted.
 TASKS_MAX = 200

@@ -13,7 +13,8 @@ the branch, so that the deletion wins over all earlier statements.
 
 from __future__ import annotations
 
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass
+
 from cyme.models.branches import INSTANCES_MAX, BranchState
 from cyme.models.records import BranchId
 

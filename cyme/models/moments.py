@@ -8,12 +8,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 from heapq import nlargest
 from operator import itemgetter
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App
 
 #: Maximum number of moments. Beyond it, the oldest are dropped.

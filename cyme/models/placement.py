@@ -11,11 +11,10 @@ from __future__ import annotations
 import math
 from collections import Counter, deque
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.labels import Labels, labels_told
 from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
 

@@ -8,9 +8,7 @@ These facts were read from Celery 5.7 and tested with it. ``threads`` and ``solo
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
-
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,12 +13,11 @@ from __future__ import annotations
 import json
 from base64 import b64decode, b64encode
 from collections.abc import Mapping
-from dataclasses import asdict, field, fields, replace
+from dataclasses import asdict, dataclass, field, fields, replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.models.tasks import SENT_AT_HEADER, TaskRequest
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 import shlex
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.command_lines import PYTHON
 
 #: A descendant of one of these was started by a person or a job, regardless of higher ancestors.

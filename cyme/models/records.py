@@ -17,11 +17,10 @@ When branches disagree, their records merge in one of three ways:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import MISSING, field, replace
+from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
 from typing import NewType
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions

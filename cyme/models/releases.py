@@ -35,12 +35,11 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any
 
 from cyme.errors import Conflict, InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.changes import next_version, what_changed
 from cyme.models.fields import Effect
 from cyme.models.records import (

@@ -7,9 +7,9 @@ lock or a file.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Application
 from cyme.models.records import WorkerSpec
 

@@ -8,11 +8,10 @@ with a fleet file.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance, WorkerSpec
 

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: The file of Celery in which every task is called.
 _TRACER: Final = "celery/app/trace.py"

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
-
-from cyme.lazy_dataclasses import dataclass
 
 #: Cyme 0.1 has no ``ChangeState``. Its command searches a reason for these two phrases, and its
 #: branches report nothing else, so their wording has to stay.

@@ -6,10 +6,10 @@ items spread by gossip, and one exchange of digests syncs them all.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import lru_cache
 from hashlib import blake2b
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Statement
 from cyme.models.records import (
     App,

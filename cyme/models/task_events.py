@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit, urlunsplit
 
 from msgspec import Struct
-
-from cyme.lazy_dataclasses import dataclass
 
 UUID_CHARS_MAX = 255
 NAME_CHARS_MAX = 256

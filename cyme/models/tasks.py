@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from datetime import datetime
 from enum import StrEnum
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: The header with the time at which a queued URL's message was sent, in seconds since 1970 UTC. It
 #: lets Cyme measure how long the oldest message of a queue has waited.

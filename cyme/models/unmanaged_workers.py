@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import REFUSALS
 
 #: A sentence names at most this many tasks or queues.

@@ -7,7 +7,7 @@ file by its inode and its first bytes, because rotation changes its name.
 
 from __future__ import annotations
 
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass
 
 #: Maximum number of earlier lines that are shown.
 LINES_MAX = 10_000

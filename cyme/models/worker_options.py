@@ -13,11 +13,11 @@ import re
 import shlex
 from collections import deque
 from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 
 from cyme.errors import Fault, InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 
 PARAMETER = "arguments"

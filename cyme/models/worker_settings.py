@@ -10,9 +10,9 @@ from __future__ import annotations
 
 import json
 import re
+from dataclasses import dataclass
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 from cyme.models.worker_options import (
     Option,

@@ -7,9 +7,8 @@ The order of the fields is their order on the wire, so a new one goes last.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import secrets_of
 from cyme.models.access import Role
 from cyme.models.broker import Broker

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import exception_class
 from cyme.monitoring.vitals import TaskSighting
 

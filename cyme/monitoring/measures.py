@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from cyme.brokers.measures import BrokerMeasures
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.histogram import Histogram
 
 #: The histogram buckets for the duration of a supervisor pass, in seconds.

@@ -7,10 +7,9 @@ as long as the diagnosis needs them.
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import EXPIRED, REFUSALS, TaskEventKind, exception_class
 from cyme.monitoring.recent_tasks import SeenTask
 

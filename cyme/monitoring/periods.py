@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.monitoring.task_charts import ChartPoint, NameFigures, added_up, by_name
 
 #: The figures of each minute are kept this long, in seconds: from Friday morning over a weekend.

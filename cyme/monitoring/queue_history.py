@@ -14,10 +14,8 @@ for as long as such messages wait.
 
 from __future__ import annotations
 
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: Maximum number of samples per queue. Older samples are further apart.
 LOOKS_MAX: Final = 120

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
 
 from cyme.application.launch import broker_of, told_spec
 from cyme.brokers.keys import Access, broker_key, queues_at
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import Said, nothing_said
 from cyme.models.records import App, AppName, Broker, Instance, Queue
 from cyme.models.task_events import TaskEventKind

@@ -6,7 +6,7 @@ A broker that hangs delays only the callers that ask for its queues.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from gevent.event import Event as Signalled
@@ -14,7 +14,6 @@ from gevent.event import Event as Signalled
 from cyme.brokers.interfaces import QueueProbe, QueueStatus
 from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.monitoring.queue_history import QueueHistory

@@ -16,11 +16,10 @@ from __future__ import annotations
 
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind, place_in
 from cyme.monitoring.vitals import TaskSighting
 

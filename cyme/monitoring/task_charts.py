@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: The minutes in one step of a chart, by the number of hours that the chart covers.
 STEPS_MIN: Final = {1: 1, 6: 5, 24: 15}

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Final
 
 import gevent
@@ -18,7 +19,6 @@ from cyme.events.feed import Feed
 from cyme.events.remote import Pullers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId

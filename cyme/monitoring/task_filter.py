@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from functools import lru_cache, partial
 from operator import attrgetter
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.task_events import STATES
 from cyme.monitoring.positions import POSITION_MAX, first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask

@@ -11,12 +11,11 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import msgspec
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.task_filter import NOWHERE, TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting

@@ -13,11 +13,10 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.histogram import Histogram
 from cyme.models.task_events import (
     CONCLUDED,

@@ -6,9 +6,8 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
 from cyme.monitoring.alerts.rules import Alert

@@ -8,8 +8,8 @@ is used if no group is known.
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable
+from dataclasses import dataclass
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.monitoring.vitals import TaskSighting
 
 

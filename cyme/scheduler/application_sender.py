@@ -12,12 +12,12 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
 from typing import Final, Protocol
 
 from gevent.pool import Group
 
 from cyme.errors import CymeError
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import Sending

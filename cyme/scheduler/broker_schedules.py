@@ -18,6 +18,7 @@ from __future__ import annotations
 import logging
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
 from typing import Final
 from uuid import uuid4
 
@@ -28,7 +29,6 @@ from cyme.brokers.schedules.interfaces import Lease, LeaseRequest
 from cyme.errors import BrokerRefused, CymeError
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.moments import MOMENTS_MAX
 from cyme.models.records import AppName, Broker, Schedule
 from cyme.scheduler.run_sender import PAUSE_S, RunSender, ScheduledApp, SenderParts

@@ -12,13 +12,13 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from dataclasses import dataclass
 from datetime import UTC, datetime, time, timedelta, tzinfo
 from functools import lru_cache
 from math import floor
 from typing import Final
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.scheduler.crontab import Crontab, read_crontab
 from cyme.scheduler.solar import SunEvent, read_sun_event
 from cyme.scheduler.zones import comes_twice, latest_shown, moment_of, zone_named

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from itertools import groupby
 from operator import attrgetter
 from typing import Final
@@ -12,7 +12,6 @@ from typing import Final
 import gevent
 
 from cyme.brokers.schedules.interfaces import Lease, Outgoing
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.moments import Moments, schedule_key
 from cyme.models.prepared_tasks import PreparedTask, prepared_task_of

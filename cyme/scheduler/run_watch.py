@@ -8,13 +8,13 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import islice
 from typing import Final
 
 import gevent
 
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import countdown_of
 from cyme.models.records import App, Record, Schedule

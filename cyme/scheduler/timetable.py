@@ -12,13 +12,12 @@ Laws:
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from heapq import heappop, heappush
 from typing import Final
 from uuid import UUID, uuid5
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.prepared_tasks import plan_of
 from cyme.models.records import Schedule
 from cyme.scheduler.recurrence import EVERY_S_MIN, Recurrence, recurrence_of

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from dataclasses import dataclass
 from typing import Any, Final
 
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Schedule
 from cyme.scheduler.timetable import Key, Run, key_of

@@ -14,11 +14,11 @@ import math
 import pwd
 import re
 from collections.abc import Callable
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Generic, TypeVar
 
 from cyme.errors import InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import field
+from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import Any
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.settings import kinds
 from cyme.settings.kinds import SettingKind
 

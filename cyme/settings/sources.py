@@ -12,13 +12,12 @@ import re
 import stat
 import tomllib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
 from cyme.decoding import decoded
 from cyme.errors import SettingsError
-from cyme.lazy_dataclasses import dataclass
 from cyme.settings import kinds
 from cyme.settings.rows import ENV_PREFIX, Setting
 from cyme.settings.table import TABLE, Settings

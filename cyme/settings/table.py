@@ -9,10 +9,9 @@ documentation print the help. A row that names a section starts that section.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import fields
+from dataclasses import dataclass, fields
 from pathlib import Path
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import INSTANCES_MAX
 from cyme.settings import kinds
 from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, Address

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from math import inf
 
 from gevent import Greenlet
 
 from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence, Set
-from dataclasses import field
+from dataclasses import dataclass, field
 from itertools import islice
 from math import inf
 
@@ -22,7 +22,6 @@ from cyme.brokers.monitor import Brokers
 from cyme.errors import CymeError
 from cyme.events.log import Journal
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.names import node_name

@@ -16,7 +16,6 @@ HEAVY = {
     "redis.asyncio.client",
 }
 
-STANDARD_DATACLASS = re.compile(r"^from dataclasses import .*\bdataclass\b", re.MULTILINE)
 #: ruff demands this mark on every import that is not at the top of its file.
 IMPORT_IN_FUNCTION = re.compile(r"from (cyme[\w.]+) import .*# noqa: .*PLC0415")
 
@@ -33,17 +32,14 @@ def test_a_branch_that_has_answered_has_loaded_no_heavy_module(program):
     assert "import 'prometheus_client'" in program.text
 
 
-def test_the_modules_of_a_branch_use_lazy_dataclasses_and_import_cyme_at_their_top(home):
+def test_the_modules_of_a_branch_import_cyme_at_their_top(home):
     code = "import sys, cyme.branch.serve; print(*sys.modules)"
     names = subprocess.check_output([sys.executable, "-c", code], env=environment(home), text=True)
     loaded = {name for name in names.split() if name.startswith("cyme.")}
     faults = []
-    for name in sorted(loaded - {"cyme.lazy_dataclasses"}):
+    for name in sorted(loaded):
         path = Path(cyme.__file__).parents[1] / name.replace(".", "/")
         text = (path / "__init__.py" if path.is_dir() else path.with_suffix(".py")).read_text()
-        is_for_python_3_8 = name.startswith("cyme.worker_protocol.")
-        if STANDARD_DATACLASS.search(text) and not is_for_python_3_8:
-            faults.append(f"{name}: import dataclass from cyme.lazy_dataclasses")
         # An upgrade may have replaced the file by the time that the function runs.
         late = set(IMPORT_IN_FUNCTION.findall(text)) - loaded
         faults += [f"{name}: import {each} at the top" for each in sorted(late)]

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from typing import Any, Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: The version of Grafana's dashboard format. Grafana migrates older versions automatically.
 SCHEMA_VERSION: Final = 39

@@ -10,10 +10,9 @@ brokers whose event leader it is. Scrape every branch to see the whole cluster.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 
 class MetricKind(StrEnum):

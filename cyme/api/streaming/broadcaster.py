@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from cyme.api.replies import in_turns
@@ -22,7 +22,6 @@ from cyme.events.subscription import Arrival, Subscription
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Clearance
 
 #: Events within this many seconds are sent together.

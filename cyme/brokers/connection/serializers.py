@@ -10,12 +10,12 @@ import json
 import pickle
 import re
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import dataclass
 from typing import Any
 
 import msgspec
 
 from cyme.errors import NotSupported
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Broker
 
 #: The oldest pickle protocol that Celery's workers receive.

@@ -13,7 +13,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from functools import partial
 from uuid import uuid4
 
@@ -23,7 +23,6 @@ from kombu.message import Message
 from cyme.brokers.connection.calls import BLOCKED
 from cyme.brokers.connection.connections import leave, open_channel
 from cyme.brokers.connection.serializers import Serialized, written
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BrokerOptions
 from cyme.worker_protocol.commands import ANSWER_IN
 

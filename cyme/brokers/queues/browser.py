@@ -17,6 +17,7 @@ import time
 from collections import deque
 from collections.abc import Collection, Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
 from itertools import compress, islice
 from typing import Any, Final
 
@@ -31,7 +32,6 @@ from cyme.brokers.queues.copies import Copier
 from cyme.brokers.queues.readers import sent_at
 from cyme.brokers.surveys import QueuePass
 from cyme.errors import NotSupported
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.open_tasks import OpenTask
 from cyme.models.records import Broker
 from cyme.worker_protocol.rabbitmq import differences, is_absent

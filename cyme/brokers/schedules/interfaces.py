@@ -8,9 +8,9 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from typing import Any, Final, Protocol
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.moments import Moments
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.records import BrokerOptions

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from gevent.event import Event
 
 from cyme.errors import BrokerUnavailable, Overloaded
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.tasks import PENDING, TaskOutcome
 
 WAITERS_MAX = 10_000

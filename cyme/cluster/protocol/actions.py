@@ -10,10 +10,9 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
 from cyme.cluster.protocol.messages import Directed, Published
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import Instance, Record
 
 #: Identifies the connection of a received message, for a reply. It is opaque to the node.

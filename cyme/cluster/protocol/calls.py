@@ -17,13 +17,12 @@ Laws:
 from __future__ import annotations
 
 from collections import OrderedDict
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from cyme.cluster.protocol.actions import Action, Link, Perform, Send, SendBack, Settle
 from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Answer, Call
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
 

@@ -17,8 +17,8 @@ from __future__ import annotations
 
 import math
 from collections.abc import Collection
+from dataclasses import dataclass
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId
 
 SILENCE_S = 3.0

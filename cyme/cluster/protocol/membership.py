@@ -14,11 +14,11 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 
 from cyme.cluster.protocol.failure_detector import SILENCE_S, Suspicion
 from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.messages import Sender
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId

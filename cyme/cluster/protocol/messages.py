@@ -7,7 +7,8 @@ Every message begins with its ``Sender``. The decoder checks the numbers
 
 from __future__ import annotations
 
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass
+
 from cyme.models.member import Profile, Statement
 from cyme.models.records import BranchId
 from cyme.models.sync_items import Item, Key

@@ -15,7 +15,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import Enum
 
 from cyme.cluster.protocol.actions import Abandon, Action, Prepare, ReportEvent, Write
@@ -26,7 +26,6 @@ from cyme.cluster.protocol.ownership_policy import (
     settled,
     takes,
 )
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import PRESENT
 from cyme.models.records import DEFAULT_SPEC, App, Instance, merged
 

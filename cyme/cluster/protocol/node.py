@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from random import Random
 
 from cyme.cluster.protocol.actions import Action, Link, Publish, ReportEvent, Settle
@@ -31,7 +31,6 @@ from cyme.cluster.protocol.ownership_policy import OwnershipPolicy, Verdict
 from cyme.cluster.protocol.peers import Peers
 from cyme.cluster.protocol.pings import Pings
 from cyme.cluster.protocol.sync import Sync, SyncSchedule
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.member import Profile
 from cyme.models.records import BranchId, Instance, Record

@@ -9,12 +9,12 @@ not change the order of the others.
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from enum import StrEnum
 from functools import lru_cache
 from hashlib import blake2b
 
 from cyme.cluster.protocol.cluster_state import ClusterState
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.member import Statement
 from cyme.models.records import App, BranchId, Instance

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from cyme.cluster.protocol.actions import Action, Link, Send
 from cyme.cluster.protocol.latest import Latest
 from cyme.cluster.protocol.membership import LocalBranch
 from cyme.cluster.protocol.messages import Ping, Pong
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.member import Statement
 from cyme.models.records import BranchId
 

@@ -15,7 +15,7 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import islice
 
 from cyme.cluster.protocol.actions import Action, Examine, ReportEvent, Write
@@ -28,7 +28,6 @@ from cyme.cluster.protocol.ownership_policy import (
     settled,
     takes,
 )
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Instance
 

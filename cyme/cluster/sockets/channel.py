@@ -17,13 +17,13 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 import gevent
 import zmq
 from gevent.event import Event
 
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.lazy_dataclasses import dataclass
 
 logger = logging.getLogger(__name__)
 

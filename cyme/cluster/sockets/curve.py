@@ -16,13 +16,12 @@ import logging
 import sys
 import time
 from collections.abc import Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 import zmq
 from zmq.utils import z85
 
 from cyme.cluster.sockets.channel import Context, Socket, SocketChannel, Traffic
-from cyme.lazy_dataclasses import dataclass
 
 logger = logging.getLogger(__name__)
 

@@ -13,13 +13,13 @@ import re
 import socket
 import time
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 
 from gevent.pool import Pool
 from gevent.socket import create_connection, getaddrinfo
 
 from cyme.errors import AddressUnavailable
 from cyme.greenlets.rate_limit import RateLimit
-from cyme.lazy_dataclasses import dataclass
 
 logger = logging.getLogger(__name__)
 

@@ -6,12 +6,12 @@ import socket
 import struct
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 
 import psutil
 from gevent import socket as green
 
 from cyme.cluster.sockets.endpoints import EVERYWHERE, is_loopback
-from cyme.lazy_dataclasses import dataclass
 
 #: Groups in the organization-local range (RFC 2365) and the link-local range (RFC 4291).
 GROUP = "239.255.99.121"

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker
 from cyme.monitoring.queue_plan import BrokerQueues

@@ -8,12 +8,11 @@ living branch in a rendezvous hash.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Final
 
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members

@@ -20,12 +20,10 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from hashlib import sha256
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 #: Maximum number of alerts that a branch tracks. Further conditions are not reported.
 ALERTS_MAX: Final = 10_000

@@ -6,13 +6,13 @@ import logging
 import random
 import time
 from collections import deque
+from dataclasses import dataclass
 from typing import Final
 
 import gevent
 from gevent.event import Event as Signalled
 
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.lazy_dataclasses import dataclass
 from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
 
 logger = logging.getLogger(__name__)

@@ -10,6 +10,7 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
@@ -21,7 +22,6 @@ from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Unavailable
 from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.alert_targets import TARGETS_MAX, AlertTarget, TargetAnswer, TargetStatus, merged
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import HeldTask
 from cyme.monitoring.diagnosis.facts import Facts, QueueFacts, TroubledTask, WorkerFacts
 from cyme.monitoring.diagnosis.findings import Evidence, Finding

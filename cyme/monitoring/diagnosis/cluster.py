@@ -7,10 +7,9 @@ The findings here need no broker. Together with those of the brokers they are th
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 from cyme.monitoring.alerts.rules import Alert, AlertKind

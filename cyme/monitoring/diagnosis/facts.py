@@ -6,9 +6,8 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field
+from dataclasses import dataclass, field
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.monitoring.diagnosis.remedies import Remedy
 
 

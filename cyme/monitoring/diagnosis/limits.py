@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.limits import Limit, LimitUsage
 from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding, together
 from cyme.monitoring.diagnosis.remedies import Action, Remedy

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import StrEnum
 from shlex import quote
 from typing import Final
-
-from cyme.lazy_dataclasses import dataclass
 
 
 class Action(StrEnum):

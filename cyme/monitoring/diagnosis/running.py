@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 
 

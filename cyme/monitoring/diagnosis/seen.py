@@ -5,11 +5,10 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 from statistics import median
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding
 from cyme.models.stacks import Thread
 from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class

@@ -12,6 +12,7 @@ from __future__ import annotations
 import logging
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from itertools import groupby
 from operator import itemgetter
 from typing import Any, Self
@@ -20,7 +21,6 @@ import peewee
 
 import cyme
 from cyme.errors import CymeError, DatabaseUnusable, SchemaTooNew, StorageUnavailable
-from cyme.lazy_dataclasses import dataclass
 from cyme.store.database.backend import Backend, run
 from cyme.store.database.faults import FaultKind, cause_of, fault_of, first_line, storage_error
 from cyme.store.database.migrations import META_TABLE, Migration

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Self, cast
 from urllib.parse import urlsplit
 
 from cyme.errors import DatabaseUnusable, DeadlineExceeded, SettingsError, StorageUnavailable
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import App, Broker, Instance, Policy, Queue, Record, Release, Schedule
 from cyme.store.database import models, results
 from cyme.store.database.backend import Backend

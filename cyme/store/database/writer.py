@@ -9,7 +9,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Iterable, Sequence
-from dataclasses import field
+from dataclasses import dataclass, field
 
 import gevent
 from gevent.event import AsyncResult
@@ -17,7 +17,6 @@ from gevent.queue import Empty, Full, Queue
 from gevent.threadpool import ThreadPool
 
 from cyme.errors import CymeError, DeadlineExceeded, Overloaded, StorageUnavailable
-from cyme.lazy_dataclasses import dataclass
 from cyme.store.database.faults import FaultKind
 from cyme.store.database.models import AboutTable
 from cyme.store.database.session import DatabaseSession, Failed, Work

@@ -19,6 +19,7 @@ import sys
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -32,7 +33,6 @@ from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
 from cyme.interpreter.children import Child, inherit_orphans
 from cyme.interpreter.programs import Interpreter, Program
-from cyme.lazy_dataclasses import dataclass
 from cyme.masking import masked_text, secrets_of
 from cyme.models.workers import CodeVersion, Launch
 

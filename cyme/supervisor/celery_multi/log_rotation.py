@@ -19,10 +19,10 @@ import os
 import shutil
 import time
 from collections.abc import Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.supervisor.celery_multi.log_since import LOG_FILE, record_size
 
 logger = logging.getLogger(__name__)

@@ -20,12 +20,12 @@ import re
 import zlib
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
 from datetime import datetime
 from math import inf
 from pathlib import Path
 from typing import IO
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.worker_log import LogPosition
 from cyme.store.files import replace_file
 

@@ -14,6 +14,7 @@ import signal
 import time
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import cached_property
 from pathlib import Path
 
@@ -23,7 +24,6 @@ from gevent.lock import BoundedSemaphore
 from gevent.monkey import get_original
 
 from cyme.greenlets.threads import in_thread
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.workers import Process, ProcessState
 from cyme.supervisor.rules.worker_memory import Pages, pages_in, sizes_of
 

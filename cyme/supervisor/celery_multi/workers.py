@@ -26,6 +26,7 @@ import signal
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence, Set
 from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
 from functools import cached_property
 from itertools import islice
 from pathlib import Path
@@ -38,7 +39,6 @@ from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.children import Child, spawn
 from cyme.interpreter.programs import Interpreter, check_place
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
 from cyme.supervisor.celery_multi.fork_servers import Fork, ForkServers, NotForked

@@ -11,8 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-
-from cyme.lazy_dataclasses import dataclass
+from dataclasses import dataclass
 
 CHARS_MAX = 300
 

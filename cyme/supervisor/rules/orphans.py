@@ -13,8 +13,8 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from dataclasses import dataclass
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Instance
 

@@ -26,9 +26,8 @@ Laws:
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import EVERYONE, affects, going_back, is_admitted, part_size
 from cyme.supervisor.rules.task_comparison import Comparison

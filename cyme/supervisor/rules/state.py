@@ -7,11 +7,10 @@ events. Times are monotonic seconds.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Any
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.status import InstanceState
 from cyme.models.workers import Process, ProcessState, ProcessStatus, Report, RunningTasks
 from cyme.supervisor.rules.causes import UNKNOWN, ExitCause

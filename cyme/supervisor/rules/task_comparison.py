@@ -15,9 +15,8 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass
 from math import comb
-
-from cyme.lazy_dataclasses import dataclass
 
 CHANCE_MAX = 0.001
 

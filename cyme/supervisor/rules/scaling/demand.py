@@ -14,10 +14,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.supervisor.rules.scaling.facts import Group, Phase
 
 #: Rates are averaged over this long, in seconds.

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum, auto
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.scaling import WorkerLoad
 
 

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.supervisor.rules.scaling.facts import Outcome
 
 #: A rise counts if the share of failures has grown by this much, and by this many standard errors.

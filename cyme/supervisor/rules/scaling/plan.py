@@ -18,10 +18,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.scaling import Bounds
 from cyme.supervisor.rules.scaling.demand import Demand, observed
 from cyme.supervisor.rules.scaling.facts import Action, Group, GroupReport, Phase, Step, Worker
