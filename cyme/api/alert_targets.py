@@ -10,9 +10,9 @@ import msgspec
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, created, path_of, reply
 from cyme.errors import InvalidRequest
+from cyme.features.alerts.rules.targets import URL_CHARS_MAX
 from cyme.models.access import Role
-from cyme.models.alert_targets import URL_CHARS_MAX
-from cyme.urls import check_target
+from cyme.text.urls import check_target
 
 _ALL = "/cluster/alert-targets"
 

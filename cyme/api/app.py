@@ -46,7 +46,7 @@ from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,

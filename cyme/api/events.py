@@ -18,7 +18,7 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import in_turns, reply
 from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
 
 MEDIA_TYPE = "text/event-stream"

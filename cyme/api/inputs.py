@@ -13,7 +13,6 @@ from typing import Annotated, Any, Literal
 
 from msgspec import Meta, Struct, defstruct
 
-from cyme.durations import seconds_in
 from cyme.errors import InvalidRequest
 from cyme.models.fields import (
     DURATION_S_MAX,
@@ -25,8 +24,9 @@ from cyme.models.fields import (
     choices_in,
 )
 from cyme.models.records import PARAMETERS
-from cyme.models.sizes import bytes_in, size_form
 from cyme.models.worker_spec import CONCURRENCY_MAX
+from cyme.text.durations import seconds_in
+from cyme.text.sizes import bytes_in, size_form
 
 
 def whole(least: int, most: int) -> Meta:

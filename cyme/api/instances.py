@@ -26,10 +26,10 @@ from cyme.api.streaming.frames import EventReply
 from cyme.api.workers import InstanceReply, instance_changes, instance_reply
 from cyme.controller.results import FreshStatus, Written
 from cyme.errors import InvalidRequest
-from cyme.masking import harmless_options
 from cyme.models.access import Clearance
 from cyme.models.pools import pool_named
 from cyme.models.records import Instance
+from cyme.text.masking import harmless_options
 
 #: Timeout of a move, which waits for a worker to start on another branch, in seconds.
 MOVE_TIMEOUT_S = 60.0

@@ -12,8 +12,8 @@ from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Flag, ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
-from cyme.controller.limits import APPS_AT_A_TIME
 from cyme.errors import CymeError
+from cyme.features.limits.use_cases import APPS_AT_A_TIME
 from cyme.greenlets.gather import for_all
 from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
 

@@ -13,8 +13,8 @@ from cyme.api.auth import Authenticator
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 from cyme.api.sessions import check_csrf, is_secure
+from cyme.branch.use_cases import Controller
 from cyme.build import build_version
-from cyme.controller.controller import Controller
 from cyme.errors import InvalidRequest, NotAuthenticated
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.problems import Refusal

@@ -33,7 +33,7 @@ from cyme.api.conditions import expected_version, prefers_async
 from cyme.api.inputs import Nothing
 from cyme.api.parameters import BODY_BYTES_MAX, PUBLIC_BODY_BYTES_MAX, Parameters, given_parameters
 from cyme.api.replies import created, encode, path_of
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.controller.results import Written
 from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record

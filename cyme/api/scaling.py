@@ -13,10 +13,10 @@ from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Concurrency, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import Figures, Ok, in_turns, reply
-from cyme.durations import seconds_in
 from cyme.errors import BrokerUnavailable, NotFound
 from cyme.models.records import Policy
 from cyme.models.scaling import WORKERS_MAX, Scaling
+from cyme.text.durations import seconds_in
 
 Span = Annotated[
     float,

@@ -15,8 +15,8 @@ from cyme.api.inputs import DryRunParameters, Flag, ListParameters, SchedulePara
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, in_turns, path_of, reply
 from cyme.api.task_actions import TaskSentReply
-from cyme.controller.beat_schedules import READ_S
-from cyme.controller.schedule_runs import PastRun
+from cyme.features.schedules.beat import READ_S
+from cyme.features.schedules.runs import PastRun
 from cyme.models.access import Clearance
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.prepared_tasks import plan_of

@@ -12,11 +12,11 @@ from cyme.api.inputs import Delay, Expiry, Flag, JsonList, JsonObject, Moment, T
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import path_of, reply
 from cyme.api.tasks import SeenTaskParameters, TaskFilterParameters, wanted_tasks
-from cyme.controller.task_cancelling import CANCEL_S
-from cyme.controller.task_limits import LIMITS, TaskType
-from cyme.controller.task_reports import SELECTED_MAX
-from cyme.controller.task_retries import RATE_DEFAULT
 from cyme.errors import InvalidRequest
+from cyme.features.cancelling.use_cases import CANCEL_S
+from cyme.features.limits.per_worker import LIMITS, TaskType
+from cyme.features.retrying.use_cases import RATE_DEFAULT
+from cyme.reports.tasks import SELECTED_MAX
 
 Count = Annotated[int, whole(1, SELECTED_MAX)]
 Seconds = Annotated[float, Meta(gt=0, le=31_622_400, description="a number of seconds over 0")]

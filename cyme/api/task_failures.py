@@ -13,10 +13,10 @@ from cyme.api.inputs import whole
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import reply
 from cyme.api.tasks import TaskFilterParameters, wanted_tasks
-from cyme.controller.task_reports import SELECTED_MAX
 from cyme.models.access import Role
 from cyme.models.tasks import TaskState
 from cyme.monitoring.failure_groups import grouped
+from cyme.reports.tasks import SELECTED_MAX
 
 #: A reply has at most this many groups.
 GROUPS_MAX = 200

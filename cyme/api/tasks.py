@@ -13,13 +13,13 @@ import msgspec
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.http.problems import StillWaiting
-from cyme.masking import masked_text, masked_value
 from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
+from cyme.text.masking import masked_text, masked_value
 
 WAIT_S_MAX = 600.0
 

@@ -18,7 +18,7 @@ import msgspec
 
 from cyme.api.inputs import BrokerFields
 from cyme.api.replies import reply
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
@@ -26,7 +26,7 @@ from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState, change_in
-from cyme.urls import MASK, has_one_password, masked, masked_in, normal, restored
+from cyme.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
 _BROKERS_CACHED_MAX = 512
 _BROKER_FIELDS = ("hostname", "port", "userid", "password", "virtual_host")

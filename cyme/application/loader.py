@@ -24,10 +24,10 @@ from gevent.util import wrap_errors
 from cyme.errors import WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.programs import Interpreter
-from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource, application_of
 from cyme.models.parameters import uncontrolled
 from cyme.store.files import replace_file
+from cyme.text.masking import masked_text, secrets_of
 
 logger = logging.getLogger(__name__)
 

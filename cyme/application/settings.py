@@ -13,10 +13,10 @@ from dataclasses import dataclass
 from enum import Enum
 
 from cyme.application.launch import effective_spec, result_backend_of, settings_told, usual_settings
-from cyme.masking import harmless_options
 from cyme.models.application import Application
 from cyme.models.records import App, Broker, BrokerOptions, WorkerSpec
-from cyme.urls import masked, masked_in
+from cyme.text.masking import harmless_options
+from cyme.text.urls import masked, masked_in
 from cyme.worker_protocol.additions import described
 
 _THIS_MACHINE = frozenset({None, "", "localhost", "127.0.0.1", "::1"})

@@ -8,14 +8,14 @@ import stat
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
-from cyme.decoding import without_mark
 from cyme.errors import SettingsError
-from cyme.monitoring.alerts.conditions import Thresholds
-from cyme.monitoring.alerts.rules import AlertKey, AlertKind, Condition
+from cyme.features.alerts.facts import Thresholds
+from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
+from cyme.features.schedules.unsent import UnsentSchedule
 from cyme.monitoring.deliveries.http_sender import HttpSender
-from cyme.scheduler.unsent import UnsentSchedule
 from cyme.settings import Settings, take_alert_secret
 from cyme.store.files import is_private
+from cyme.text.decoding import without_mark
 
 logger = logging.getLogger(__name__)
 

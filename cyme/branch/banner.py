@@ -17,7 +17,7 @@ from cyme.branch.directory import DATABASE_FILE
 from cyme.branch.registry import RunningBranch, start_mark
 from cyme.build import build_version
 from cyme.settings import Loaded
-from cyme.urls import masked
+from cyme.text.urls import masked
 
 _LABEL_COLUMNS = 13
 _COLUMNS_MIN = 60

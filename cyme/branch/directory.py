@@ -15,10 +15,10 @@ import stat
 from pathlib import Path
 from urllib.parse import quote
 
-from cyme.decoding import decoded
 from cyme.errors import DirectoryLocked, DirectoryUnusable, InvalidRequest, SettingsError
 from cyme.models.names import NAME_CHARS_MAX, check_name
 from cyme.store.files import lock_file, replace_file
+from cyme.text.decoding import decoded
 
 LOCK_FILE = "branch.lock"
 ID_FILE = "branch.id"

@@ -22,7 +22,7 @@ from typing import Any, TextIO
 from gevent.monkey import get_original
 
 from cyme.errors import SettingsError
-from cyme.urls import MASK, masked_in
+from cyme.text.urls import MASK, masked_in
 
 logger = logging.getLogger(__name__)
 

@@ -16,8 +16,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import asdict, dataclass, fields
 from pathlib import Path
 
-from cyme.decoding import decoded
 from cyme.store.files import replace_file, usual_state_dir
+from cyme.text.decoding import decoded
 
 BRANCHES_DIR = "branches"
 ADMIN_TOKEN_FILE = "admin.token"  # noqa: S105 - the name of a file

@@ -22,8 +22,8 @@ from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
-from cyme.controller.owner_calls import names_told
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.peers.peers import names_told
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine

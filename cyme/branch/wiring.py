@@ -35,6 +35,7 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
+from cyme.branch.use_cases import Controller
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -49,29 +50,28 @@ from cyme.brokers.queues.places import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
-from cyme.controller.beat_schedules import FOLLOW_S
-from cyme.controller.controller import Controller
-from cyme.controller.diagnosis.watch import DiagnosisWatch
-from cyme.controller.owner_calls import names_told
-from cyme.controller.use_cases import ControllerParts
+from cyme.features.adoption.file import AdoptionFile
+from cyme.features.adoption.foreign_workers import LocalForeignWorkers
+from cyme.features.alerts.duty import AlertMonitor
+from cyme.features.alerts.facts import AlertSources
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.features.diagnosis.duty import DiagnosisWatch
+from cyme.features.limits.duty import LimitFiles
+from cyme.features.schedules.beat import FOLLOW_S
+from cyme.features.schedules.duty import Scheduler
+from cyme.features.schedules.run_watch import RunWatch
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import HttpServer
 from cyme.models.records import Broker
-from cyme.monitoring.alerts.conditions import AlertSources
-from cyme.monitoring.alerts.monitor import AlertMonitor
-from cyme.monitoring.deliveries.targets import AlertTargets
 from cyme.monitoring.history.writer import DAY_S, HistoryWriter
 from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
 from cyme.monitoring.places import Places
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
-from cyme.scheduler.run_watch import RunWatch
-from cyme.scheduler.scheduler import Scheduler
+from cyme.peers.peers import names_told
+from cyme.peers.remote import ControllerParts
 from cyme.settings import Loaded
-from cyme.store.adoptions import AdoptionFile
-from cyme.store.cancelled_tasks import CancelledTasks
-from cyme.store.limit_files import LimitFiles
-from cyme.supervisor.celery_multi.foreign_workers import LocalForeignWorkers
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks

@@ -6,7 +6,7 @@ from ast import literal_eval
 from collections.abc import Callable
 
 from cyme.models.records import Broker, BrokerOptions
-from cyme.urls import parts_of
+from cyme.text.urls import parts_of
 
 
 def broker_key(broker: Broker) -> str:

@@ -22,7 +22,7 @@ from typing import Any
 
 from cyme.cli.environment import config_path
 from cyme.cli.exits import BadUsage, CommandFailed, Exit, did_you_mean
-from cyme.decoding import decoded
+from cyme.text.decoding import decoded
 
 _NAME = re.compile(r"[A-Za-z0-9_-][A-Za-z0-9_.-]{0,127}\Z")
 

@@ -12,7 +12,7 @@ import sys
 from pathlib import Path
 
 from cyme.cli.exits import BadUsage
-from cyme.decoding import decoded
+from cyme.text.decoding import decoded
 
 BYTES_MAX = 16 * 1024 * 1024
 

@@ -19,7 +19,7 @@ from cyme.cli.files import read_text
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.urls import MASK, with_password
+from cyme.text.urls import MASK, with_password
 
 _NAME = re.compile(r"[a-z][a-z0-9_-]*(\.[^=\s]+)?\Z")
 _MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS, Kind.JSON_OBJECT)

@@ -1,5 +1,5 @@
 """Durations as people write them; the API reads them with the same functions."""
 
-from cyme.durations import duration_text, seconds_in
+from cyme.text.durations import duration_text, seconds_in
 
 __all__ = ["duration_text", "seconds_in"]

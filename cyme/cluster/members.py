@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import gevent
 
+from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.cluster.driver import Driver
 from cyme.cluster.protocol.actions import Settle
-from cyme.controller.controller import CALLS
 from cyme.errors import DeadlineExceeded, OwnerUnreachable, WorkerStartFailed
 from cyme.models.branches import BranchInfo, ClusterView
 from cyme.models.clock import Clock

@@ -5,9 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
-from cyme.controller.owner_calls import names_told
 from cyme.controller.results import Written
-from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
@@ -20,6 +18,8 @@ from cyme.models.records import (
     Record,
     WorkerSpec,
 )
+from cyme.peers.peers import names_told
+from cyme.peers.remote import UseCases, remote
 
 APPS_MAX = 10_000
 

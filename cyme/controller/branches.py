@@ -9,8 +9,6 @@ from typing import TYPE_CHECKING, Final
 
 from cyme.application.launch import effective_spec
 from cyme.brokers.monitor import BROKERS_MAX
-from cyme.controller.owner_calls import VITALS_TIMEOUT_S
-from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import (
     Conflict,
     CymeError,
@@ -25,9 +23,11 @@ from cyme.greenlets.gather import for_all
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, ClusterView
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
+from cyme.peers.peers import VITALS_TIMEOUT_S
+from cyme.peers.remote import UseCases, remote
 
 if TYPE_CHECKING:
-    from cyme.controller.controller import Controller
+    from cyme.branch.use_cases import Controller
 
 #: Placement asks at most this many branches for their resources, the emptiest first, and waits this
 #: many seconds.

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 from cyme.application.released import next_spec
 from cyme.controller.proposals import queues_after
 from cyme.controller.results import FreshStatus, Written
-from cyme.controller.use_cases import UseCases, remote
 from cyme.controller.writes import check_match
 from cyme.errors import (
     Conflict,
@@ -36,9 +35,10 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.status import NO_SUCCESSOR, InstanceState, InstanceStatus
+from cyme.peers.remote import UseCases, remote
 
 if TYPE_CHECKING:
-    from cyme.controller.controller import Controller
+    from cyme.branch.use_cases import Controller
 
 _ANONYMOUS = uuid.UUID("6b8f5b0e-6a0b-4c55-9d51-0c9c53b9a5c4")
 

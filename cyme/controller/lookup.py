@@ -23,9 +23,9 @@ from cyme.models.records import (
 )
 from cyme.models.releases import released
 from cyme.models.worker_options import suggestion
-from cyme.monitoring.diagnosis.words import listed
 from cyme.monitoring.leader import brokers_in_use
 from cyme.store.records import RecordStore
+from cyme.text.words import listed
 from cyme.worker_protocol.additions import DISABLED, described
 
 #: Size of the cache of effective specs. Computing one is the main cost of reading an instance.

@@ -13,14 +13,14 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from cyme.controller.results import Written
-from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import Conflict, CymeError, NotOwner
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Instance, Queue
 from cyme.models.status import InstanceState
+from cyme.peers.remote import UseCases, remote
 
 if TYPE_CHECKING:
-    from cyme.controller.controller import Controller
+    from cyme.branch.use_cases import Controller
 
 #: How long a move waits for the start of a ``stop-first`` worker, in seconds.
 START_S = 15.0

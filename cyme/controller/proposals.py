@@ -14,6 +14,7 @@ from typing import Any, Generic, TypeVar, cast
 
 from cyme.application.launch import effective_spec, settings_told, told_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
+from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.changes import instance_spec_with, spec_with, what_changed
@@ -35,7 +36,6 @@ from cyme.models.records import (
 )
 from cyme.models.trust import attributed, changed_connections, unconfirmed, urls_of
 from cyme.models.worker_options import suggestion
-from cyme.scheduler.changes import changed_schedule
 from cyme.store.records import RecordStore
 from cyme.worker_protocol.pickles import has_pickle, why_refused
 

@@ -21,7 +21,7 @@ from cyme.importing.services import (
     absolute,
     interpolated,
 )
-from cyme.models.sizes import bytes_in
+from cyme.text.sizes import bytes_in
 
 _DEPTH_MAX: Final = 10
 #: Aliases can make a small file stand for any number of values.

@@ -14,11 +14,11 @@ from cyme.client.fleet.model import Fleet, FleetApp
 from cyme.importing.files import services_in
 from cyme.importing.services import UNKNOWN, Sources, Unreadable
 from cyme.importing.workers import Process, is_declarable, processes_of
-from cyme.masking import is_secret_name, masked_text, secrets_of
 from cyme.models.command_lines import WORKER, app_name, free_name, instance_name
 from cyme.models.names import RESERVED_APP_NAMES
 from cyme.models.variables import unset_for
-from cyme.urls import MASK, secrets_in
+from cyme.text.masking import is_secret_name, masked_text, secrets_of
+from cyme.text.urls import MASK, secrets_in
 
 INSTANCES_MAX: Final = 10_000
 

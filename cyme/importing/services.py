@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final
 
-from cyme.decoding import decoded
 from cyme.errors import CymeError
+from cyme.text.decoding import decoded
 
 FILE_BYTES_MAX: Final = 1024 * 1024
 TEXT_CHARS_MAX: Final = 256 * 1024

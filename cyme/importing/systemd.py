@@ -21,7 +21,7 @@ from cyme.importing.services import (
     substituted,
     unknown,
 )
-from cyme.models.sizes import bytes_in
+from cyme.text.sizes import bytes_in
 
 #: The directories of system units, from the lowest precedence to the highest.
 _SYSTEM: Final = tuple(

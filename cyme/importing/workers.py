@@ -13,7 +13,6 @@ from typing import Any, Final
 from cyme.errors import InvalidRequest
 from cyme.importing.commands import Call, celery_calls, on_this_machine
 from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
-from cyme.masking import is_secret_name
 from cyme.models.command_lines import (
     BEAT_COMMAND,
     PYTHON,
@@ -26,6 +25,7 @@ from cyme.models.command_lines import (
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes, uncontrolled
 from cyme.models.records import Broker
+from cyme.text.masking import is_secret_name
 
 #: Celery's example units build their command line from these. No worker reads them.
 _OF_THE_COMMAND: Final = re.compile(

@@ -6,7 +6,7 @@ from ast import literal_eval
 from dataclasses import dataclass, field
 from urllib.parse import parse_qsl, quote, unquote
 
-from cyme.urls import masked, parts_of, password_in
+from cyme.text.urls import masked, parts_of, password_in
 
 _DEFAULT_PORTS = {
     "amqp": 5672,

@@ -15,7 +15,7 @@ from functools import cache
 from typing import Any
 
 from cyme.models.access import Role
-from cyme.models.sizes import SIZE_BYTES_MAX
+from cyme.text.sizes import SIZE_BYTES_MAX
 
 TEXT_CHARS_MAX = 8192
 URL_CHARS_MAX = 2048

@@ -28,11 +28,11 @@ from cyme.models.labels import read_labels
 from cyme.models.names import DIRECT_QUEUE_PREFIX, check_name
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, WorkerSpec
-from cyme.models.sizes import size_form
 from cyme.models.worker_options import check_added, raise_faults, read_arguments, suggestion
 from cyme.models.worker_settings import read_settings
 from cyme.models.worker_spec import WORKER_PARAMETERS
-from cyme.urls import check, parts_of, urls_in
+from cyme.text.sizes import size_form
+from cyme.text.urls import check, parts_of, urls_in
 
 ENV_VARIABLES_MAX = 256
 ENV_CHARS_MAX = 32_768

@@ -158,7 +158,7 @@ class Instance:
 class Schedule:
     """A periodic task of an app: the task to send, and when to send it.
 
-    One of ``cron``, ``every_s``, ``solar`` and ``at`` is given (``cyme.scheduler.recurrence``).
+    One of ``cron``, ``every_s``, ``solar`` and ``at`` is given.
     """
 
     app: AppName

@@ -1,7 +1,7 @@
 """Releases: which settings and which code each worker of an app runs with.
 
 A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
-step. ``cyme.supervisor.rules.rollout`` chooses the steps. This module says what the record means,
+step. ``cyme.features.releases`` chooses the steps. This module says what the record means,
 how a release starts, and what it writes into its app.
 
 Laws:

@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
-from cyme.masking import secrets_of
 from cyme.models.access import Role
 from cyme.models.broker import Broker
 from cyme.models.fields import Effect, Kind, Parameter, declared, parameters_of
 from cyme.models.pools import POOLS
 from cyme.models.unknown import UnknownFields, unknown_fields
 from cyme.models.variables import ALL_VARIABLES, merged_env
+from cyme.text.masking import secrets_of
 from cyme.worker_protocol.additions import ADDITIONS
 
 #: Names and values, sorted.

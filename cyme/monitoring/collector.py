@@ -19,7 +19,6 @@ from cyme.brokers.keys import Access, broker_key, heard_at
 from cyme.brokers.task_interfaces import ListenerOf
 from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.masking import masked_text
 from cyme.models.application import Application
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
@@ -29,6 +28,7 @@ from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.store.records import RecordStore
+from cyme.text.masking import masked_text
 
 logger = logging.getLogger(__name__)
 

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from typing import Final
 
 from cyme.brokers.interfaces import Inspections
+from cyme.features.diagnosis.rules.seen import WorkerSeen, workers_seen
 from cyme.models.clock import Clock
 from cyme.models.inspection import Holding, WorkerAnswer
 from cyme.models.records import Broker
-from cyme.monitoring.diagnosis.seen import WorkerSeen, workers_seen
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.monitoring.task_stats import TaskLedger
 

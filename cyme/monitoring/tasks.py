@@ -89,7 +89,7 @@ class SentTasks(PeriodicTask):
 
 
 class TaskMonitor:
-    """The tasks that this branch knows. ``cyme.controller.task_reports`` asks the whole cluster.
+    """The tasks that this branch knows. ``cyme.reports.tasks`` asks the whole cluster.
 
     Args:
         feed: Receives the task events that clients of this branch watch.

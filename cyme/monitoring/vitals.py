@@ -8,9 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
+from cyme.features.alerts.rules.firing import Alert
 from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
-from cyme.monitoring.alerts.rules import Alert
 
 #: The memory of this many processes of a worker is listed; all are counted.
 LISTED_PROCESSES_MAX = 64

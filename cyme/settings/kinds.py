@@ -22,7 +22,7 @@ from cyme.errors import InvalidRequest
 from cyme.models.names import check_name
 from cyme.models.parameters import check_changes
 from cyme.models.records import Broker
-from cyme.urls import check, check_target, normal
+from cyme.text.urls import check, check_target, normal
 
 LOOPBACK = "127.0.0.1"
 #: The default port for the cluster's calls. Heartbeats use the next one.

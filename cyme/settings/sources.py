@@ -16,12 +16,12 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from cyme.decoding import decoded
 from cyme.errors import SettingsError
 from cyme.settings import kinds
 from cyme.settings.rows import ENV_PREFIX, Setting
 from cyme.settings.table import TABLE, Settings
-from cyme.urls import MASK, masked
+from cyme.text.decoding import decoded
+from cyme.text.urls import MASK, masked
 
 DEFAULT_FILE = "cyme.toml"
 FILE_BYTES_MAX = 1 << 20

@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from cyme.models.adoptions import ForeignWorker
+from cyme.features.adoption.rules.steps import ForeignWorker
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodePlace
 from cyme.models.stacks import Thread

@@ -10,7 +10,6 @@ from math import inf
 from gevent import Greenlet
 
 from cyme.brokers.monitor import BrokerView, PollAnswer, Watched
-from cyme.masking import masked_text, secrets_of
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.records import Broker, Instance, Queue
 from cyme.models.status import (
@@ -28,6 +27,7 @@ from cyme.supervisor.rules.memory_growth import Floors
 from cyme.supervisor.rules.restart_policy import is_asked, why_restart
 from cyme.supervisor.rules.running import ANSWERS, MISSED_SHOWN
 from cyme.supervisor.rules.state import DesiredState, Memory, ObservedState
+from cyme.text.masking import masked_text, secrets_of
 
 #: The age of a worker that was found running and not observed yet, in seconds.
 EVER_S = 1e9

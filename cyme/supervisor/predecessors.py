@@ -26,7 +26,7 @@ ASKED_AT_A_TIME = 16
 #: A branch that fails to answer this many times in a row is not waited for.
 FAILURES_MAX = 5
 
-#: The call by which another branch is asked: ``cyme.controller.task_reports``.
+#: The call by which another branch is asked: ``cyme.reports.tasks``.
 _CALL = "uptimes_here"
 
 

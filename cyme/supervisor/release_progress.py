@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from math import inf
 
+from cyme.features.releases.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.models import releases
 from cyme.models.records import Release
 from cyme.models.status import IN_TURN, NOT_TAKEN_UP, ChangeState, InstanceState
 from cyme.supervisor.managed_instance import ManagedInstance
-from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 
 #: Some failures are temporary, such as a port that the earlier worker still has. This many of them
 #: do not count against a release.

@@ -21,6 +21,7 @@ import gevent
 
 from cyme.application.known import LoadedApplications
 from cyme.brokers.monitor import Brokers, BrokerView
+from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
@@ -43,7 +44,6 @@ from cyme.supervisor.rules.restart_policy import (
     why_limit_too_low,
     why_restart,
 )
-from cyme.supervisor.rules.rollout import WorkerProgress
 from cyme.supervisor.rules.running import trouble_of
 from cyme.supervisor.rules.state import Policy, Situation
 from cyme.supervisor.turns import RestartTurns

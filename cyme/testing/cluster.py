@@ -7,13 +7,13 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from cyme.errors import Conflict, CymeError
+from cyme.features.releases.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
 from cyme.models.workers import EarlierWorker, TaskHolders
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
-from cyme.supervisor.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.testing.clock import WALL_S
 
 #: The states of a branch that manages no workers.

@@ -13,7 +13,7 @@ from wording import marked_up
 from cyme.api.app import routes
 from cyme.api.operations import Operation, Route
 from cyme.api.parameters import Parameters
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 
 if TYPE_CHECKING:
     from docutils import nodes

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.controller.releases import KEPT_MAX
+from cyme.features.releases.use_cases import KEPT_MAX
 from cyme.monitoring.vitals import TaskSighting
-from cyme.urls import MASK
+from cyme.text.urls import MASK
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 
 SECRET = "correct-horse-battery"

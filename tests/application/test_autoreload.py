@@ -12,7 +12,7 @@ from cyme.models.records import App, Instance, ReleaseState, Stamp, WorkerSpec
 from cyme.store.records import RecordStore
 from cyme.testing.clock import FakeClock
 from cyme.testing.store import MemoryStore
-from tests.rules.releases import deploy
+from tests.rules.releases.samples import deploy
 
 STAMP = Stamp(1, 0, "b1")
 

@@ -19,7 +19,7 @@ from cyme.models.records import App, Broker, Instance, ReleaseKind, ReleaseState
 from cyme.store.records import RecordStore
 from cyme.testing.clock import FakeClock
 from cyme.testing.store import MemoryStore
-from tests.rules.releases import deploy, started
+from tests.rules.releases.samples import deploy, started
 
 OLD, NEW = (Application(broker_url=f"redis://{name}", consumed=(name,)) for name in ("old", "new"))
 

@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from cyme.monitoring.diagnosis.remedies import Action
+from cyme.features.diagnosis.rules.remedies import Action
 from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls, told
 from tests.browser.chromium import barriers
 from tests.waiting import eventually

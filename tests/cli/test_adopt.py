@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.cli import environment
-from cyme.models.adoptions import Adoption, AdoptionState
+from cyme.features.adoption.rules.steps import Adoption, AdoptionState
 from cyme.models.workers import Process
 
 

@@ -17,9 +17,9 @@ from cyme.cli.exits import Exit
 from cyme.cli.session import Session
 from cyme.client.calls import Calls
 from cyme.client.errors import ConnectionFailed, NotFound
-from cyme.controller import logs
 from cyme.models.branches import BranchState
 from cyme.monitoring.vitals import QueueVitals
+from cyme.reports import logs
 from tests.cli.conftest import soon
 from tests.waiting import eventually
 

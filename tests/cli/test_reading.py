@@ -12,10 +12,10 @@ import yaml
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.errors import Unavailable
+from cyme.features.alerts.rules.firing import Alert, AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
 from cyme.models.task_events import TaskEvent, TaskEventKind
-from cyme.monitoring.alerts.rules import Alert, AlertKind
 from cyme.monitoring.vitals import QueueVitals
 from cyme.testing import WALL_S
 from tests.api.branch import ADMIN, BRANCH_ID

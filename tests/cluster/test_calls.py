@@ -12,10 +12,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec.calls import VALUE_BYTES_MAX, decode, decode_arguments, encode
 from cyme.cluster.codec.rows import DEPTH_MAX, ELEMENTS_MAX, MEMBERS_MAX
 from cyme.cluster.codec.wire import packed
-from cyme.controller.controller import CALLS
 from cyme.controller.results import Written
 from cyme.errors import Fault, ProtocolError, TooLarge
 from cyme.models.access import Caller, Role

@@ -8,6 +8,7 @@ import gevent
 import pytest
 from gevent.event import Event
 
+from cyme.branch.use_cases import CALLS
 from cyme.cluster.clock_differences import AGE_S_MAX
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode_error, encode
@@ -18,7 +19,6 @@ from cyme.cluster.protocol.node import NodeSettings
 from cyme.cluster.protocol.ownership import REHOMED_MAX
 from cyme.cluster.protocol.ownership_policy import OwnershipPolicy
 from cyme.cluster.rpc import PERFORMING_MAX
-from cyme.controller.controller import CALLS
 from cyme.errors import Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit

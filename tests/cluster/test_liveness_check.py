@@ -19,7 +19,7 @@ from cyme.models.records import WorkerSpec as Spec
 from cyme.models.workers import Launch
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, FakeControls, FakeMachine, FakeWorkers, MemoryStore
-from tests.rules.releases import NEW, deploy
+from tests.rules.releases.samples import NEW, deploy
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")

@@ -21,9 +21,13 @@ from cyme.cluster.codec.wire import (
 from cyme.cluster.protocol.messages import ITEMS_MAX, Hello
 from cyme.cluster.protocol.sync import ITEM_BYTES_MAX, ITEMS_BYTES_MAX
 from cyme.controller.queues import QUEUES_PAUSED_MAX
-from cyme.controller.release_checks import ERROR_CHARS_MAX
-from cyme.controller.schedules import MESSAGE_CHARS_MAX
 from cyme.errors import ProtocolError, TooLarge
+from cyme.features.releases.facts import ERROR_CHARS_MAX
+from cyme.features.releases.rules.rollout import EXCUSED_MAX
+from cyme.features.schedules.rules.changes import (
+    ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX,
+)
+from cyme.features.schedules.use_cases import MESSAGE_CHARS_MAX
 from cyme.models.declarations import OPTIONS_CHARS_MAX
 from cyme.models.member import PROTOCOL
 from cyme.models.names import NAME_CHARS_MAX
@@ -47,8 +51,6 @@ from cyme.models.records import (
 from cyme.models.worker_options import ARGUMENTS_CHARS_MAX
 from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
-from cyme.scheduler.changes import ARGUMENTS_CHARS_MAX as SCHEDULE_ARGUMENTS_CHARS_MAX
-from cyme.supervisor.rules.rollout import EXCUSED_MAX
 from tests.cluster import messages
 from tests.cluster.messages import many
 from tests.cluster.said import (

@@ -7,15 +7,15 @@ from dataclasses import replace
 import pytest
 
 from cyme.application.known import KnownApplications
-from cyme.controller.controller import Controller
-from cyme.controller.use_cases import ControllerParts
+from cyme.branch.use_cases import Controller
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
-from cyme.monitoring.deliveries.targets import AlertTargets
-from cyme.store.cancelled_tasks import CancelledTasks
+from cyme.peers.remote import ControllerParts
 from cyme.store.records import RecordStore
 from cyme.testing import (
     FakeClock,

@@ -1,6 +1,6 @@
 import pytest
 
-from cyme.controller import apps, owner_calls
+from cyme.controller import apps
 from cyme.controller.results import Written
 from cyme.errors import (
     Conflict,
@@ -13,6 +13,7 @@ from cyme.errors import (
 )
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec
+from cyme.peers import peers as owner_calls
 from tests.controller.house import ADMIN, BROKER
 
 

@@ -2,8 +2,8 @@
 
 import pytest
 
+from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls as encoding
-from cyme.controller.controller import CALLS
 from cyme.errors import (
     NotFound,
     NotOwner,

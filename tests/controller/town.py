@@ -3,8 +3,8 @@
 import functools
 from contextlib import contextmanager
 
+from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
-from cyme.controller.controller import CALLS
 from cyme.errors import CymeError, DeadlineExceeded, OwnerUnreachable
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId

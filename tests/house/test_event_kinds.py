@@ -2,10 +2,10 @@
 
 import re
 
-from cyme.controller.adoptions import EVENTS as ADOPTION_EVENTS
+from cyme.features.adoption.use_cases import EVENTS as ADOPTION_EVENTS
+from cyme.features.alerts.rules.firing import AlertState
 from cyme.models.records import ReleaseState
 from cyme.models.task_events import TaskEventKind
-from cyme.monitoring.alerts.rules import AlertState
 from tests.house.checkout import ROOT
 
 DOCUMENT = ROOT / "docs" / "http-api.rst"

@@ -4,9 +4,9 @@ import re
 from textwrap import dedent
 
 from cyme.api.metering.table import METRICS, MetricKind
+from cyme.features.alerts.rules.firing import AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState
-from cyme.monitoring.alerts.rules import AlertKind
 from tests.house.checkout import ROOT
 from tests.promql import TARGET_LABELS, named
 

@@ -4,13 +4,13 @@ from dataclasses import replace
 import pytest
 
 from cyme.errors import InvalidRequest
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
 from cyme.models.limits import Limit, LimitUsage, changed_limit, limits_in, read_rate, workers_file
 from cyme.models.policies import content_of
 from cyme.models.records import EPOCH_STAMP, Policy
-from cyme.monitoring.diagnosis.findings import Cause, Diagnosis, Finding
-from cyme.monitoring.diagnosis.limits import LimitFacts, with_limits
 from cyme.worker_protocol.limits import definitions
-from tests.rules.test_recent_tasks import RECEIVED, seen, told
+from tests.rules.monitoring.test_recent_tasks import RECEIVED, seen, told
 
 CALL = Limit(task="call", at_once=2)
 

@@ -10,7 +10,7 @@ from cyme.models.access import Role
 from cyme.models.records import Broker, ReleaseState, WorkerSpec
 from cyme.models.trust import attributed, unconfirmed
 from cyme.worker_protocol.pickles import has_pickle
-from tests.rules.releases import APP, OLD, WRITER, deploy
+from tests.rules.releases.samples import APP, OLD, WRITER, deploy
 
 BROKER = Broker("redis://theirs/0")
 NOTED = attributed(replace(OLD, broker=BROKER), ["broker"], Role.OPERATOR)

@@ -4,10 +4,10 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.releases.rules import rollout
 from cyme.models import records, releases
 from cyme.models.changes import next_version
 from cyme.models.records import ReleaseState
-from cyme.supervisor.rules import rollout
 from cyme.testing.__main__ import main
 from cyme.testing.simulation import releases as simulated
 from cyme.testing.simulation.release_scenario import violation_of

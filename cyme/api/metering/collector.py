@@ -19,16 +19,16 @@ from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
 from cyme.api.replies import in_turns
 from cyme.api.streaming.broadcaster import Broadcaster
+from cyme.branch.use_cases import Controller
 from cyme.brokers.keys import broker_key
 from cyme.build import build_version
-from cyme.controller.controller import Controller
+from cyme.features.alerts.rules.firing import AlertKind
 from cyme.greenlets.late_import import late_import
 from cyme.models.branches import BranchState
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_events import CONCLUDED, TaskEventKind
-from cyme.monitoring.alerts.rules import AlertKind
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals

@@ -15,7 +15,7 @@ from typing import Any
 from cyme.api.replies import in_turns
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.errors import Overloaded
 from cyme.events.event import Cursor, EventFilter
 from cyme.events.subscription import Arrival, Subscription

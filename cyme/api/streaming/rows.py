@@ -26,7 +26,7 @@ from cyme.api.replies import in_turns, reply
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.controller.results import FreshStatus
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.stream_client import StreamClient

@@ -39,23 +39,23 @@ from cyme.branch.offline.stand_ins import (
 from cyme.branch.offline.transport import InProcess
 from cyme.branch.registry import running
 from cyme.branch.system_clock import SystemClock
+from cyme.branch.use_cases import Controller
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.client import Client
-from cyme.controller.controller import Controller
-from cyme.controller.use_cases import ControllerParts
-from cyme.decoding import decoded
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
 from cyme.events.log import Journal
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
+from cyme.peers.remote import ControllerParts
 from cyme.settings import Settings, read_settings, shared_dir
-from cyme.store.cancelled_tasks import CancelledTasks
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.workers import CeleryMulti
+from cyme.text.decoding import decoded
 
 CLOSE_TIMEOUT_S = 10.0
 RESERVE_TIMEOUT_S = 10.0

@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NoReturn
 
 from cyme.errors import OwnerUnreachable, Unavailable
+from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
@@ -15,7 +16,6 @@ from cyme.monitoring.vitals import InstanceVitals
 from cyme.settings import Settings
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.workers import CeleryMulti
-from cyme.supervisor.rules.rollout import WorkerProgress
 
 #: The least time between two searches for workers, in seconds. A search scans all processes.
 _POLL_S = 1.0

@@ -22,7 +22,7 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.errors import BrokerUnavailable, CymeError, DeadlineExceeded
 from cyme.models.records import Broker
-from cyme.urls import MASK, secrets_in
+from cyme.text.urls import MASK, secrets_in
 
 logger = logging.getLogger(__name__)
 

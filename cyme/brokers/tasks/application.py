@@ -34,7 +34,6 @@ from cyme.errors import (
     WorkerStartFailed,
 )
 from cyme.interpreter.programs import Interpreter, Program
-from cyme.masking import masked_text, secrets_of
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import (
@@ -45,6 +44,7 @@ from cyme.models.prepared_tasks import (
     beat_schedule_of,
 )
 from cyme.models.tasks import TaskRequest
+from cyme.text.masking import masked_text, secrets_of
 
 _PROGRAM = ("--program", "cyme.inside.programs.sender.main")
 

@@ -14,7 +14,7 @@ from cyme.brokers.connection.moments import moment_of
 from cyme.brokers.connection.serializers import Serialized
 from cyme.models.prepared_tasks import PreparedTask
 from cyme.models.tasks import SENT_AT_HEADER, SendOptions, TaskRequest, WebhookRequest
-from cyme.urls import masked
+from cyme.text.urls import masked
 
 TASK = "cyme.tasks.webhook"
 FANOUT = "fanout"

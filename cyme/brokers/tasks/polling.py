@@ -16,7 +16,7 @@ from cyme.errors import BrokerUnavailable
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
 from cyme.models.tasks import PENDING, TaskOutcome
-from cyme.urls import masked
+from cyme.text.urls import masked
 
 logger = logging.getLogger(__name__)
 

@@ -10,8 +10,8 @@ from typing import Any
 
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.values import without_secrets
-from cyme.masking import is_secret_name
-from cyme.urls import MASK
+from cyme.text.masking import is_secret_name
+from cyme.text.urls import MASK
 
 
 class Action(StrEnum):

@@ -19,8 +19,8 @@ from cyme.client.fleet.model import FOLLOWS_BEAT, SCALING, SECTIONS, Fleet, Para
 from cyme.client.fleet.notations import NOTATIONS
 from cyme.client.fleet.observing import observe
 from cyme.client.fleet.toml import document
-from cyme.masking import is_secret_name
-from cyme.urls import MASK, has_one_password, masked, password_in, with_password
+from cyme.text.masking import is_secret_name
+from cyme.text.urls import MASK, has_one_password, masked, password_in, with_password
 
 _URL_WORD = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^\s\"']+")
 

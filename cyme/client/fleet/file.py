@@ -28,10 +28,10 @@ from cyme.client.fleet.model import (
     without_defaults,
 )
 from cyme.client.fleet.notations import NOTATIONS
-from cyme.decoding import decoded
 from cyme.models.fields import Kind, choices_in
 from cyme.models.pools import pool_name
 from cyme.models.records import parameters_of_kind
+from cyme.text.decoding import decoded
 
 FILE_BYTES_MAX = 16 * 1024 * 1024
 

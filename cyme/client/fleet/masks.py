@@ -10,7 +10,7 @@ from cyme.client.client import Client
 from cyme.client.errors import Forbidden, InvalidRequest, NotFound, NotSupported, TooLarge
 from cyme.client.fleet.model import Fleet, Parameters
 from cyme.client.fleet.values import Outdated
-from cyme.urls import MASK
+from cyme.text.urls import MASK
 
 
 def compared(client: Client, current: Fleet, wanted: Fleet) -> Fleet:

@@ -9,7 +9,7 @@ from typing import Any
 from cyme.client.durations import duration_text, seconds_in
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.models.sizes import bytes_in, size_text
+from cyme.text.sizes import bytes_in, size_text
 
 
 @dataclass(frozen=True, slots=True)

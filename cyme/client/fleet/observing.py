@@ -27,7 +27,7 @@ from cyme.client.instances import Instance
 from cyme.client.limits import Limit
 from cyme.client.queues import Queue
 from cyme.client.schedules import Schedule
-from cyme.urls import MASK, with_password
+from cyme.text.urls import MASK, with_password
 
 
 def observe(client: Client, wanted: Fleet | None = None) -> Fleet:

@@ -1,6 +1,6 @@
 """Compares the values of parameters, and masks their secrets.
 
-URLs are masked as in the replies of a branch (``cyme.urls``), so that a masked reply can be
+URLs are masked as in the replies of a branch (``cyme.text.urls``), so that a masked reply can be
 compared with the value in a file.
 """
 
@@ -10,10 +10,10 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from cyme.masking import is_secret_name
 from cyme.models.fields import Kind
 from cyme.models.records import parameters_of_kind
-from cyme.urls import MASK, masked, normal, password_in
+from cyme.text.masking import is_secret_name
+from cyme.text.urls import MASK, masked, normal, password_in
 
 #: The parameters that are shown and compared key by key.
 MAPS = parameters_of_kind(Kind.ENV, Kind.LABELS)

@@ -24,7 +24,7 @@ from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
 import cyme
-from cyme.masking import SECRET_CHARS_MIN, masked_text
+from cyme.text.masking import SECRET_CHARS_MIN, masked_text
 
 #: Timeout in seconds for connecting, for sending, and for each read of the answer.
 TIMEOUT_S = 10.0

@@ -34,7 +34,7 @@ from cyme.models.records import (
     parameters_of_kind,
 )
 from cyme.models.unknown import UnknownFields, known_fields
-from cyme.urls import parts_of
+from cyme.text.urls import parts_of
 
 #: A value for each field of a model. The driver decides the types on reading, hence Any.
 Row = dict[str, Any]

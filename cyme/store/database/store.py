@@ -19,7 +19,7 @@ from cyme.store.database.servers import Mysql, Postgres
 from cyme.store.database.session import CombinableWork, DatabaseSession
 from cyme.store.database.sqlite import Sqlite
 from cyme.store.database.writer import Writer
-from cyme.urls import masked
+from cyme.text.urls import masked
 
 LOAD_TIMEOUT_S = 60.0
 RESULT_TIMEOUT_S = 10.0

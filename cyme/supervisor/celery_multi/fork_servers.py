@@ -33,8 +33,8 @@ from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
 from cyme.interpreter.children import Child, inherit_orphans
 from cyme.interpreter.programs import Interpreter, Program
-from cyme.masking import masked_text, secrets_of
 from cyme.models.workers import CodeVersion, Launch
+from cyme.text.masking import masked_text, secrets_of
 
 logger = logging.getLogger(__name__)
 

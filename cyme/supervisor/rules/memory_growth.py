@@ -16,7 +16,7 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import NamedTuple
 
-from cyme.models.sizes import rounded_size
+from cyme.text.sizes import rounded_size
 
 PERIOD_S = 300.0
 

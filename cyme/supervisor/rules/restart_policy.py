@@ -24,7 +24,6 @@ from dataclasses import replace
 from math import inf
 from zlib import crc32
 
-from cyme.models.sizes import rounded_size, size_text
 from cyme.models.status import InstanceState
 from cyme.supervisor.rules.state import (
     CLEAN,
@@ -37,6 +36,7 @@ from cyme.supervisor.rules.state import (
     RestartRecord,
     Situation,
 )
+from cyme.text.sizes import rounded_size, size_text
 
 #: A temporary error may be retried a thousand times, and that many doublings overflow a float.
 _DOUBLINGS_MAX = 30

@@ -10,6 +10,8 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
+from cyme.features.releases.rules.rollout import BranchReport, CodeCheck, WorkerProgress
+from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version
 from cyme.models.records import (
@@ -22,8 +24,6 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.releases import Places, RolloutOptions, Writer
-from cyme.supervisor.rules.rollout import BranchReport, CodeCheck, WorkerProgress
-from cyme.supervisor.rules.task_comparison import Comparison
 
 #: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.
 REQUESTS = ("deploy", "set", "set-unreleased", "rollback")
@@ -54,7 +54,7 @@ def behaviour_of(spec: WorkerSpec) -> str:
     return mark_of(spec).partition("-")[0]
 
 
-# --- callers, as ``cyme.controller.releases`` serves them -----------------------------------------
+# --- callers, as ``cyme.features.releases.use_cases`` serves them ---------------------------------
 
 
 def requested(
@@ -116,7 +116,7 @@ def _number_after(latest: Release | None) -> int:
     return 1 if latest is None else latest.number + 1
 
 
-# --- code, as ``cyme.controller.release_checks`` reports it ---------------------------------------
+# --- code, as ``cyme.features.releases.facts`` reports it ---------------------------------------
 
 
 def check_of(release: Release) -> CodeCheck:

@@ -17,6 +17,8 @@ from dataclasses import replace
 from functools import cache
 from random import Random
 
+from cyme.features.releases.rules import rollout
+from cyme.features.releases.rules.rollout import BranchReport, Fleet
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -34,8 +36,6 @@ from cyme.models.records import (
 )
 from cyme.models.releases import OPEN, Writer
 from cyme.store.index import RecordIndex
-from cyme.supervisor.rules import rollout
-from cyme.supervisor.rules.rollout import BranchReport, Fleet
 from cyme.testing.simulation.release_requests import (
     CODE,
     REQUESTS,
@@ -280,7 +280,7 @@ class ReleaseScenario:
         )
         return BranchReport(check=check_of(release), workers=workers)
 
-    # --- driving, as ``cyme.controller.release_driver`` does --------------------------------------
+    # --- driving, as ``cyme.features.releases.duty`` does --------------------------------------
 
     def _driver_for(self, branch: _Branch) -> _Branch:
         driver = next(each for each in self._ranked if _reaches(branch, each))

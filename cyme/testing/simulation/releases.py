@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from cyme.features.releases.rules.rollout import BranchReport, Fleet, is_loaded, next_step
 from cyme.models import releases
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT
 from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, WorkerSpec
 from cyme.models.releases import OPEN, Writer
 from cyme.monitoring.leader import leader_of
-from cyme.supervisor.rules.rollout import BranchReport, Fleet, is_loaded, next_step
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.release_requests import (
     CODE,
@@ -91,7 +91,7 @@ class SimulatedReleases:
         self._is_writing = True
         self._life.write(records, written, refused)
 
-    # --- driving, as ``cyme.controller.release_driver`` does --------------------------------------
+    # --- driving, as ``cyme.features.releases.duty`` does --------------------------------------
 
     def drive(self) -> None:
         app, release = self.app, self.latest

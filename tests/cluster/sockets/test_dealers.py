@@ -7,7 +7,7 @@ import zmq
 
 from cyme.cluster.sockets import dealers
 from cyme.cluster.sockets.curve import Keys
-from cyme.controller.owner_calls import ASKED_AT_A_TIME
+from cyme.peers.peers import ASKED_AT_A_TIME
 from tests.cluster.sockets.ground import (
     SECRET,
     free_ports,

@@ -4,9 +4,9 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 
+from cyme.features.scaling.rules.inputs import Action, Group, Outcome, Phase, Worker
+from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
-from cyme.supervisor.rules.scaling.facts import Action, Group, Outcome, Phase, Worker
-from cyme.supervisor.rules.scaling.plan import plan
 
 LOOK_S = 2.0
 START_S = 6.0

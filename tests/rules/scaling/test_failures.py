@@ -1,7 +1,7 @@
 """The choice of the size to which a group returns when its failures rise."""
 
-from cyme.supervisor.rules.scaling.facts import Outcome
-from cyme.supervisor.rules.scaling.failures import SETTLE_S, Growth, Size, Tally, judged
+from cyme.features.scaling.rules.failures import SETTLE_S, Growth, Size, Tally, judged
+from cyme.features.scaling.rules.inputs import Outcome
 
 SMALL, UNTRIED = Size(1, False, Tally(50, 0)), Size(1, True, Tally(2, 0))
 

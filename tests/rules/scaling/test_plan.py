@@ -5,9 +5,9 @@ from dataclasses import replace
 
 import pytest
 
+from cyme.features.scaling.rules.inputs import Action, Group, Phase, Worker
+from cyme.features.scaling.rules.plan import LEAVE_S, plan, retirements
 from cyme.models.scaling import Bounds, WorkerLoad
-from cyme.supervisor.rules.scaling.facts import Action, Group, Phase, Worker
-from cyme.supervisor.rules.scaling.plan import LEAVE_S, plan, retirements
 from tests.rules.scaling.plant import START_S, Plant
 
 BOUNDS = Bounds(wait_under_s=30, min=1, max=12)

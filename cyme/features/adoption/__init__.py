@@ -1,0 +1,1 @@
+"""Replaces a worker that Cyme did not start with an instance."""

@@ -1,0 +1,1 @@
+"""The steps of an adoption, and the process managers that it recognizes."""

@@ -1,0 +1,146 @@
+"""Checks this branch's alert conditions every few seconds, and sends the alerts."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+from cyme.events.event import EventFilter
+from cyme.events.log import Journal
+from cyme.features.alerts.copies import AlertCopies
+from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, Observed
+from cyme.features.alerts.rules.firing import (
+    ALERTS_MAX,
+    Alert,
+    AlertBook,
+    AlertKey,
+    AlertKind,
+    AlertState,
+    Condition,
+    Notice,
+)
+from cyme.features.alerts.targets import AlertTargets
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.records import BranchId
+
+PERIOD_S: Final = 5.0
+
+
+class AlertMonitor(PeriodicTask):
+    """Checks the conditions, and fires and resolves alerts."""
+
+    def __init__(
+        self,
+        sources: AlertSources,
+        *,
+        cluster: str,
+        journal: Journal,
+        targets: AlertTargets,
+    ) -> None:
+        super().__init__(self.poll, period_s=PERIOD_S, what="checking the conditions of alerts")
+        self._sources = sources
+        self._cluster = cluster
+        self._journal = journal
+        self._targets = targets
+        self._me = sources.records.branch_id
+        self._book = AlertBook(cluster, self._me)
+        self._copies = AlertCopies(sources.members, self._me)
+
+    def start(self) -> None:
+        self._targets.start()
+        self.resume()
+        super().start()
+
+    def stop(self, timeout_s: float) -> None:
+        """Stop checking. Waiting alerts have ``timeout_s`` seconds to be delivered."""
+        super().stop(timeout_s)
+        self._targets.stop(timeout_s)
+
+    def resume(self) -> None:
+        """Resume the open alerts from before a restart, so that they are eventually resolved."""
+        told = EventFilter(kinds=("alert.*",), branches=(self._me,))
+        open_alerts: dict[object, Alert] = {}
+        for event in self._journal.find(told, ALERTS_MAX):
+            kind, alert_id = event.data.get("alert"), str(event.data.get("id"))
+            if event.kind == f"alert.{AlertState.RESOLVED}":
+                open_alerts.pop(alert_id, None)
+            elif kind in tuple(AlertKind):  # a later version may have more kinds
+                open_alerts[alert_id] = Alert(
+                    id=alert_id,
+                    kind=AlertKind(str(kind)),
+                    subject=str(event.data.get("subject")),
+                    app=event.app,
+                    reason=event.reason,
+                    since=_seconds(event.data.get("since")) or event.at,
+                )
+        self._book.resume(open_alerts.values(), self._sources.clock.monotonic())
+
+    def firing(self) -> tuple[Alert, ...]:
+        """Return this branch's open alerts, the most severe first."""
+        return self._book.firing()
+
+    def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> tuple[str, ...]:
+        """Store another branch's open alerts; return the ids of those that were resolved here."""
+        self._copies.keep(branch, alerts)
+        if not alerts:
+            return ()
+        resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
+        ended = {event.data.get("id") for event in self._journal.find(resolved, ALERTS_MAX)}
+        return tuple(alert.id for alert in alerts if alert.id in ended)
+
+    def poll(self) -> None:
+        self._share()  # first, so that alerts resolved during an absence are not sent again
+        clock = self._sources.clock
+        observed = Observed(self._sources, self._book.is_open)
+        conditions = [*observed.conditions(), *self._undelivered()]
+        self._tell(
+            self._book.see(conditions, observed.unseen, now=clock.monotonic(), wall=clock.wall())
+        )
+        self._tell((AlertState.RESOLVED, alert) for alert in self._copies.left_behind())
+        self._share()
+
+    def _undelivered(self) -> Iterator[Condition]:
+        for name, reason in self._targets.failures():
+            yield Condition(AlertKey(AlertKind.ALERT_UNDELIVERED, name), reason)
+
+    def _share(self) -> None:
+        """Copy the open alerts to other branches, and resolve those that they have resolved."""
+        self._tell(self._book.end(self._copies.give(self._book.firing())))
+
+    def _tell(self, notices: Iterable[Notice]) -> None:
+        for state, alert in notices:
+            is_instance = alert.kind in OF_INSTANCES.values()
+            self._journal.record(
+                f"alert.{state}",
+                alert.reason,
+                app=alert.app,
+                instance=alert.subject if is_instance else None,
+                alert=alert.kind.value,
+                subject=alert.subject,
+                id=alert.id,
+                since=_moment(alert.since),
+            )
+            told = {
+                "id": alert.id,
+                "kind": alert.kind,
+                "state": state,
+                "subject": alert.subject,
+                "app": alert.app,
+                "reason": alert.reason,
+                "since": _moment(alert.since),
+                "at": _moment(self._sources.clock.wall()),
+                "branch": self._me,
+                "cluster": self._cluster,
+            }
+            is_of_target = alert.kind is AlertKind.ALERT_UNDELIVERED
+            self._targets.send(told, except_to=alert.subject if is_of_target else None)
+
+
+def _moment(seconds: float) -> str:
+    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
+
+
+def _seconds(moment: object) -> float | None:
+    """Parse the result of ``_moment``. Returns None if an earlier version omitted the value."""
+    return datetime.fromisoformat(moment).timestamp() if isinstance(moment, str) else None

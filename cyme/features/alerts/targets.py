@@ -1,0 +1,282 @@
+"""The alert targets of a branch: those of ``--alert-url``, and those that the cluster shares.
+
+A shared target is written to a private file before it takes effect. A branch that knows shared
+targets sends its list to every branch that lacks it, and merges the list that comes back.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+import uuid
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import gevent
+import msgspec
+from gevent.lock import RLock
+
+from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Unavailable
+from cyme.features.alerts.formats import body_of, format_of
+from cyme.features.alerts.rules.targets import (
+    TARGETS_MAX,
+    AlertTarget,
+    TargetAnswer,
+    TargetStatus,
+    merged,
+)
+from cyme.greenlets.gather import for_all
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.greenlets.threads import in_thread
+from cyme.models.clock import Clock
+from cyme.models.cluster import Members
+from cyme.models.records import BranchId
+from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
+from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.store.files import replace_file
+
+logger = logging.getLogger(__name__)
+
+SHARE_PERIOD_S: Final = 5.0
+SHARE_S: Final = 2.0
+SHARE_AT_ONCE_MAX: Final = 16
+
+#: A test times out after this many seconds.
+TEST_S: Final = 10.0
+
+#: The targets of ``--alert-url`` are named with this prefix and their number.
+FIXED_PREFIX: Final = "alert-url-"
+
+_TICK_S: Final = 0.001
+
+
+@dataclass(frozen=True, slots=True)
+class _Route:
+    target: AlertTarget
+    sender: HttpSender
+    outbox: Outbox
+
+    @property
+    def format(self) -> str:
+        return format_of(self.target.url, self.target.format)
+
+
+class AlertTargets(PeriodicTask):
+    """Keeps the targets, and delivers alerts to them.
+
+    Args:
+        path: The file of the shared targets; None keeps them in memory.
+        urls: The targets of ``--alert-url``.
+        sender_of: Returns the sender for a URL.
+    """
+
+    def __init__(
+        self,
+        path: Path | None,
+        *,
+        urls: Sequence[str] = (),
+        sender_of: Callable[[str], HttpSender] = lambda url: HttpSender(url, secret=None),
+        members: Members,
+        here: BranchId,
+        cluster: str,
+        clock: Clock,
+    ) -> None:
+        super().__init__(self.share, period_s=SHARE_PERIOD_S, what="sharing the alert targets")
+        self._path = path
+        self._sender_of = sender_of
+        self._members = members
+        self._here = here
+        self._cluster = cluster
+        self._clock = clock
+        self._fixed = tuple(
+            AlertTarget(name=f"{FIXED_PREFIX}{number}", url=url)
+            for number, url in enumerate(urls, 1)
+        )
+        self._shared: tuple[AlertTarget, ...] = ()
+        self._routes: dict[str, _Route] = {}
+        self._sent: dict[tuple[BranchId, int], tuple[AlertTarget, ...]] = {}
+        self._writing = RLock()
+        self._is_loaded = False
+
+    def start(self) -> None:
+        super().start()
+        self._load()
+
+    def _load(self) -> None:
+        with self._writing:
+            if not self._is_loaded:
+                self._shared, self._is_loaded = in_thread(self._read), True
+                self._route()
+
+    def stop(self, timeout_s: float) -> None:
+        """Stop; alerts that wait have ``timeout_s`` seconds to arrive."""
+        super().stop(timeout_s)
+        stopping = [gevent.spawn(each.outbox.stop, timeout_s) for each in self._routes.values()]
+        gevent.joinall(stopping, timeout=2 * timeout_s)
+
+    # --- delivering -------------------------------------------------------------------------------
+
+    def send(self, alert: Mapping[str, object], *, except_to: str | None = None) -> None:
+        """Queue the fields of an alert for every target."""
+        for name, route in self._routes.items():
+            if name != except_to:
+                route.outbox.put(f"{alert['id']}-{alert['state']}", body_of(alert, route.format))
+
+    def statuses(self) -> list[TargetStatus]:
+        return [
+            TargetStatus(
+                name=name,
+                origin=route.sender.name,
+                format=route.format,
+                is_fixed=route.target in self._fixed,
+                delivered=route.outbox.delivered,
+                waiting=route.outbox.waiting,
+                error=route.outbox.error,
+            )
+            for name, route in self._routes.items()
+        ]
+
+    def failures(self) -> Iterator[tuple[str, str]]:
+        """Yield the name of each target whose last delivery failed, and a reason."""
+        for each in self.statuses():
+            if each.error:
+                fate = "is being retried" if each.waiting else "was dropped"
+                yield each.name, f"an alert from {self._here} to {each.origin} {fate}: {each.error}"
+
+    def test(self, name: str, reason: str, moment: str) -> TargetAnswer:
+        """Send one test to a target at once, and return its answer."""
+        route = self._named(name)
+        alert = {
+            "id": uuid.uuid4().hex, "kind": "test", "state": "test", "subject": name, "app": None,
+            "reason": reason, "since": moment, "at": moment, "branch": self._here,
+            "cluster": self._cluster,
+        }  # fmt: skip
+        began = time.monotonic()
+        try:
+            with gevent.Timeout(TEST_S, NotTaken(f"no answer within {TEST_S:g} s")):
+                answer = route.sender.post(
+                    body_of(alert, route.format), delivery=f"{alert['id']}-test"
+                )
+        except NotTaken as exc:
+            ok, status, text = False, None, str(exc)
+        else:
+            ok, status, text = answer.is_accepted, answer.status, answer.text
+        return TargetAnswer(
+            name=name, ok=ok, status=status, text=text, took_s=time.monotonic() - began
+        )
+
+    def forget_error(self, name: str) -> None:
+        """Forget an alert that was dropped, because the target has accepted a test since."""
+        route = self._routes.get(name)
+        if route is not None and not route.outbox.waiting:
+            route.outbox.error = ""
+
+    # --- changing ---------------------------------------------------------------------------------
+
+    def put(self, name: str, url: str, form: str) -> bool:
+        """Create or replace a shared target; return whether it is new."""
+        with self._writing:
+            self._check_shared(name)
+            is_new = name not in self._routes
+            if is_new and sum(bool(each.url) for each in self._shared) >= TARGETS_MAX:
+                raise Conflict(
+                    f"A cluster has at most {TARGETS_MAX} alert targets. Delete one first."
+                )
+            self.merge([AlertTarget(name=name, url=url, format=form, changed_at=self._stamp())])
+        return is_new
+
+    def delete(self, name: str) -> None:
+        with self._writing:
+            self._named(name)
+            self._check_shared(name)
+            self.merge([AlertTarget(name=name, changed_at=self._stamp())])
+
+    def merge(self, targets: Iterable[AlertTarget]) -> tuple[AlertTarget, ...]:
+        """Merge changes into the shared targets, and return all of them."""
+        with self._writing:
+            self._load()  # another branch may call before the start
+            after = merged(self._shared, targets)
+            if after != self._shared:
+                in_thread(lambda: self._write(after))
+                self._shared = after
+                self._route()
+            return after
+
+    def share(self) -> None:
+        """Exchange the shared targets with the branches that have not had them."""
+        infos = (self._members.info(each) for each in self._members.ids() if each != self._here)
+        present = [(info.id, info.boot) for info in infos if info and not info.is_absent]
+        self._sent = {life: self._sent.get(life, ()) for life in present}
+        lacking = [life for life, sent in self._sent.items() if sent != self._shared]
+        for_all(lacking, self._exchange, at_once_max=SHARE_AT_ONCE_MAX, timeout_s=SHARE_S)
+
+    def _exchange(self, life: tuple[BranchId, int]) -> None:
+        ours = self._shared
+        try:
+            theirs = self._members.forward(
+                life[0], "merge_alert_targets_here", {"targets": ours}, timeout_s=SHARE_S
+            )
+            assert isinstance(theirs, tuple)
+            self.merge(theirs)
+            self._sent[life] = theirs
+        except NotSupported:
+            logger.warning("branch %s is too old to use the alert targets of the cluster", life[0])
+            self._sent[life] = ours
+        except CymeError as exc:
+            logger.debug("cannot send the alert targets to branch %s: %s", life[0], exc.detail)
+
+    def _stamp(self) -> float:
+        """Return a time after all known changes, also if another branch's clock is ahead."""
+        return max([self._clock.wall(), *(each.changed_at + _TICK_S for each in self._shared)])
+
+    def _named(self, name: str) -> _Route:
+        if name not in self._routes:
+            raise NotFound.of("alert target", name, "GET /cluster/alert-targets/ lists them.")
+        return self._routes[name]
+
+    def _check_shared(self, name: str) -> None:
+        if name.startswith(FIXED_PREFIX):
+            raise Conflict(
+                f"Names that begin with {FIXED_PREFIX!r} belong to --alert-url. Change that "
+                "setting and restart the branch, or choose another name."
+            )
+
+    def _route(self) -> None:
+        """Give each target an outbox. Alerts that wait for a replaced URL go to the new one."""
+        wanted = {each.name: each for each in (*self._shared, *self._fixed) if each.url}
+        before, routes = self._routes, {}
+        for name, target in wanted.items():
+            old = before.get(name)
+            if old is not None and old.target == target:
+                routes[name] = old
+                continue
+            sender = self._sender_of(target.url)
+            routes[name] = route = _Route(target, sender, Outbox(sender))
+            route.outbox.start()
+        self._routes = routes
+        for name, old in before.items():
+            new = routes.get(name)
+            if new is not old:
+                old.outbox.hand_over(new.outbox if new and new.format == old.format else None)
+
+    # --- the file ---------------------------------------------------------------------------------
+
+    def _read(self) -> tuple[AlertTarget, ...]:
+        if self._path is None or not self._path.exists():
+            return ()
+        try:
+            return msgspec.json.decode(self._path.read_bytes(), type=tuple[AlertTarget, ...])
+        except (OSError, msgspec.DecodeError) as exc:
+            logger.warning(
+                "%s cannot be read, so its alert targets are missing: %s", self._path, exc
+            )
+            return ()
+
+    def _write(self, targets: Sequence[AlertTarget]) -> None:
+        try:
+            if self._path is not None:
+                replace_file(self._path, msgspec.json.encode(targets).decode())
+        except OSError as exc:
+            raise Unavailable(f"{self._path} cannot be written: {exc.strerror}.") from exc

@@ -1,0 +1,1 @@
+"""Cancels waiting and running tasks."""

@@ -1,0 +1,166 @@
+"""Finds the tasks on one broker that match a cancel.
+
+A message does not record when it was sent, so a filter that workers apply later would also cancel
+later tasks. The search therefore collects ids, from three sources:
+
+1. the queues;
+2. the workers, which are asked afterwards, because tasks move from queues to workers;
+3. the events, for the tasks that neither of those could show.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from typing import NamedTuple
+
+from cyme.models.open_tasks import Holdings, OpenTask
+from cyme.models.tasks import TaskState
+from cyme.monitoring.task_filter import NOWHERE, TaskFilter, WorkerPlace, matcher
+from cyme.monitoring.vitals import TaskSighting
+from cyme.reports.broker_plans import BrokerPlan
+from cyme.reports.tasks import SELECTED_MAX
+
+_IN_QUEUES = frozenset({TaskState.PENDING, TaskState.RETRY})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CancelRequest:
+    """What to cancel: the tasks that match ``wanted``, or the task or the group ``uuid``."""
+
+    wanted: TaskFilter = field(default_factory=TaskFilter)
+    uuid: str | None = None
+    terminate: bool = False
+    dry_run: bool = False
+
+    @property
+    def lasting_id(self) -> str | None:
+        """The id by which workers recognize all the tasks, even those that the search misses."""
+        # A smaller limit selects only some tasks of a group, but the group's id would cancel all.
+        is_group = self.wanted == TaskFilter(group=self.wanted.group, limit=SELECTED_MAX)
+        return self.uuid or (self.wanted.group if is_group else None)
+
+    @property
+    def includes_queues(self) -> bool:
+        """Whether a task that no worker has taken can match."""
+        wanted = self.wanted
+        is_on_worker = wanted.instances or wanted.workers or wanted.releases
+        return not is_on_worker and (
+            wanted.states is None or not _IN_QUEUES.isdisjoint(wanted.states)
+        )
+
+
+class Match(NamedTuple):
+    """A matching task and the node of its worker. ``node`` is empty for a task in a queue."""
+
+    task: OpenTask
+    node: str
+
+
+class CancelSearch:
+    """Collects the matches.
+
+    Args:
+        known: The open tasks that match according to their events, ignoring the time range.
+        cancelled: The ids that are cancelled already.
+        heard_of: Returns the latest events of any task.
+
+    Attributes:
+        matches: The tasks that were seen in a queue or at a worker.
+        undated: Tasks that match the other filters, but whose time is unknown.
+        still_waiting: Tasks that were cancelled earlier, and that no worker has discarded yet.
+    """
+
+    def __init__(
+        self,
+        request: CancelRequest,
+        plan: BrokerPlan,
+        *,
+        known: Mapping[str, TaskSighting],
+        cancelled: Container[str],
+        heard_of: Callable[[str], TaskSighting | None],
+        place_of: Callable[[str], WorkerPlace],
+    ) -> None:
+        self._request = request
+        self._plan = plan
+        self._known = known
+        self._cancelled = cancelled
+        self._heard_of = heard_of
+        self._place_of = place_of
+        wanted = request.wanted
+        self._is_timed = wanted.since is not None or wanted.until is not None
+        self._fits = matcher(replace(timeless(wanted), apps=None, group=None), place_of)
+        self._is_in_time = matcher(
+            TaskFilter(since=wanted.since, until=wanted.until), lambda _: NOWHERE
+        )
+        self.matches: dict[str, Match] = {}
+        self.undated: set[str] = set()
+        self.still_waiting: set[str] = set()
+        self._seen: set[str] = set()
+
+    def add_waiting(self, tasks: Iterable[OpenTask]) -> None:
+        for task in tasks:
+            known = self._known.get(task.uuid)
+            if known is not None and known.state == TaskState.STARTED:
+                continue  # Redis shows a running task until its worker acknowledges it
+            self._add(task, "", TaskState.RETRY if task.is_retry else TaskState.PENDING)
+
+    def add_held(self, node: str, holdings: Holdings) -> None:
+        """Add a worker's tasks. Its answer is newer than the message that Redis showed."""
+        for held in holdings.tasks:
+            before = self.matches.pop(held.uuid, None)
+            task = held if before is None else before.task._replace(runs=held.runs)
+            self.undated.discard(task.uuid)
+            self._add(task, node, TaskState.STARTED if task.runs else TaskState.RECEIVED)
+
+    def unseen(self) -> list[TaskSighting]:
+        """Return the tasks that match by their events and were in no queue and at no worker."""
+        return [
+            each
+            for each in self._known.values()
+            if each.uuid not in self._seen and self._is_in_time(each)
+        ]
+
+    def _add(self, task: OpenTask, node: str, state: str) -> None:
+        if task.uuid in self._known:
+            self._seen.add(task.uuid)
+        is_cancelled = any(each in self._cancelled for each in (task.uuid, *task.groups))
+        if is_cancelled and not task.runs:
+            self.still_waiting.add(task.uuid)
+        elif self._is_chosen(task, node, state):
+            self.matches[task.uuid] = Match(task, node)
+
+    def _is_chosen(self, task: OpenTask, node: str, state: str) -> bool:
+        wanted, uuid = self._request.wanted, self._request.uuid
+        if uuid is not None:
+            return uuid == task.uuid or uuid in task.groups
+        if not (node or task.queue or self._apps_of(task, node)):
+            return False  # another application on the same Redis has taken it
+        heard = self._known.get(task.uuid) or self._heard_of(task.uuid)
+        # Events add the URL, the release, a retry's exception, and the group on an old worker.
+        sighting = replace(
+            heard or TaskSighting(uuid=task.uuid, at=task.sent_at or 0.0),
+            name=task.name,
+            queue=task.queue or (heard and heard.queue) or None,
+            worker=node,
+            state=state,
+        )
+        is_chosen = (
+            self._fits(sighting)
+            and (wanted.group is None or wanted.group in (sighting.group, *task.groups))
+            and (wanted.apps is None or not self._apps_of(task, node).isdisjoint(wanted.apps))
+        )
+        if not is_chosen or not self._is_timed:
+            return is_chosen
+        if not sighting.at:
+            self.undated.add(task.uuid)
+        return bool(sighting.at) and self._is_in_time(sighting)
+
+    def _apps_of(self, task: OpenTask, node: str) -> frozenset[str]:
+        apps = frozenset(self._plan.apps_of(task.queue, task.name))
+        own = self._place_of(node).app if node in self._plan.instances else None
+        return apps if own is None else frozenset({own})
+
+
+def timeless(wanted: TaskFilter) -> TaskFilter:
+    return replace(wanted, since=None, until=None, cursor=None)

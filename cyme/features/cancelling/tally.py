@@ -1,0 +1,121 @@
+"""Counts the result of a cancel from the workers' answers, and warns of what is uncertain."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+
+from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
+from cyme.features.cancelling.search import CancelRequest, Match
+from cyme.models.open_tasks import CancelOutcome, Holdings
+from cyme.worker_protocol.additions import described
+
+_WAY_OUT = "To end it, stop the instance with a stop_timeout."
+
+
+def tally(
+    request: CancelRequest,
+    matches: Mapping[str, Match],
+    holdings: Mapping[str, Holdings],
+    outcomes: Mapping[str, CancelOutcome],
+) -> Cancelled:
+    """Return the counts; ``holdings`` are the answers before the cancel, ``outcomes`` after it."""
+    reports = []
+    # A task counts as running until a worker that listed it reports another outcome.
+    running = {uuid: its.node for uuid, its in matches.items() if its.task.runs}
+    terminated, ended, out_of_reach = set[str](), set[str](), set[str]()
+    for node, outcome in outcomes.items():
+        for task in holdings[node].tasks:
+            running.pop(task.uuid, None)
+        running |= dict.fromkeys(matches.keys() & (outcome.running | outcome.ending), node)
+        terminated |= matches.keys() & outcome.terminated
+        ended |= matches.keys() & outcome.ended
+        if taken := outcome.out_of_reach & {*matches, request.uuid}:
+            out_of_reach |= taken
+            warning = (
+                f"Not cancelled: {counted(len(taken), 'task')} on {node}. The task's own Strategy "
+                "had taken the message, and Cyme cannot take it back."
+            )
+            reports.append(shortfall(warning, len(taken)))
+        if not outcome.with_children.isdisjoint(matches):
+            warning = (
+                f"Processes that {node} started during a terminated task are still running. A "
+                "greenlet pool cannot tell which task started them, so it does not end them."
+            )
+            reports.append(shortfall(warning))
+    waiting = {uuid for uuid, its in matches.items() if not its.task.runs}
+    waiting -= terminated | out_of_reach | running.keys()
+    # Such a worker may still start its reserved tasks; ``caveats`` counts them as out of reach.
+    unsafe = {node for node, its in holdings.items() if its.runs_revoked}
+    waiting = {uuid for uuid in waiting if matches[uuid].node not in unsafe}
+    for node, count in Counter(running.values()).items() if request.terminate else ():
+        why = _why_not_ended(holdings.get(node), outcomes.get(node), matches)
+        reports.append(shortfall(f"Not ended: {counted(count, 'task')} on {node}. {why}"))
+    if missed := len(waiting & ended):
+        reports.append(
+            shortfall(f"{counted(missed, 'task')} ran before the cancel reached the workers.")
+        )
+    counts = Cancelled(
+        count=len(waiting - ended) + len(terminated),
+        terminated=len(terminated),
+        running=len(running),
+        missed=missed,
+    )
+    return combined([counts, *reports])
+
+
+def _why_not_ended(
+    holdings: Holdings | None, outcome: CancelOutcome | None, matches: Mapping[str, Match]
+) -> str:
+    if holdings is not None and not holdings.can_terminate:
+        return f"The worker's pool cannot end a task. {_WAY_OUT}"
+    if holdings is not None and not holdings.is_current:
+        return "The worker sends TERM, but it cannot confirm that a task has ended."
+    if outcome is None:
+        return f"The worker does not answer. It may be stopping, or blocked by a task. {_WAY_OUT}"
+    if not outcome.ending.isdisjoint(matches):
+        return f"The task kept running after it was interrupted. {_WAY_OUT}"
+    return (
+        "An earlier worker of that instance runs it; 'cyme delete earlier-workers' ends that "
+        "worker."
+    )
+
+
+def caveats(
+    request: CancelRequest,
+    node: str,
+    holdings: Holdings | None,
+    *,
+    prefetch: int | None,
+    broker_shows_taken: bool,
+) -> Iterator[Cancelled]:
+    """Yield warnings about the matching tasks that a worker may still run.
+
+    Args:
+        holdings: The worker's answer; None if it gave none.
+        prefetch: The most messages that it reserves; None if Cyme does not manage it.
+        broker_shows_taken: Whether its reserved messages were read at the broker.
+    """
+    if prefetch is None and holdings is None:
+        yield shortfall(f"The unmanaged worker {node} does not answer, and may run the tasks.")
+    elif prefetch is None:
+        yield remark(f"The unmanaged worker {node} discards cancelled tasks until it is restarted.")
+    if holdings is not None and holdings.why_not_current:
+        yield remark(f"In the worker {node}, {described('cancel', holdings.why_not_current)}.")
+    if holdings is not None and not holdings.is_current:
+        waiting = sum(not each.runs for each in holdings.tasks)
+        may_run = f"The worker {node} may run up to {counted(waiting, 'task')} that it has reserved"
+        if holdings.runs_revoked:
+            yield shortfall(
+                f"{may_run}: its thread pool starts them even if they are cancelled.", waiting
+            )
+        elif waiting and request.wanted.group is not None and not broker_shows_taken:
+            yield shortfall(f"{may_run}: it does not report their groups.", waiting)
+    elif prefetch is not None and request.lasting_id is None and request.includes_queues:
+        unlisted = prefetch if holdings is None else holdings.unlisted
+        if unlisted and not broker_shows_taken:
+            yield shortfall(
+                f"The worker {node} is too busy to list its reserved tasks. Up to {unlisted} of "
+                "them may match and run.",
+                unlisted,
+            )

@@ -1,0 +1,350 @@
+"""Use cases that cancel waiting tasks, on whichever worker receives them, and running tasks.
+
+The event leader of each broker finds the tasks (``cancel_run``). It sends their ids to all workers
+that listen (``revoke``) and to every branch, whose workers read them before they begin a task.
+"""
+
+from __future__ import annotations
+
+import logging
+import random
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
+from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
+from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
+from cyme.features.cancelling.search import CancelRequest
+from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
+from cyme.greenlets.gather import for_all
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import App, BranchId, Broker
+from cyme.models.tasks import TaskState
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.peers.peers import names_told
+from cyme.peers.remote import UseCases, remote
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
+from cyme.reports.tasks import SELECTED_MAX
+from cyme.worker_protocol.commands import FROM_BRANCH
+
+logger = logging.getLogger(__name__)
+
+#: A cancel may take this long, in seconds: it reads queues, and waits for tasks to end.
+CANCEL_S: Final = 90.0
+
+#: The fraction of that time that applications have to load.
+LOADING_PART: Final = 0.15
+
+#: Number of ids in one page of cancelled tasks, and in one command to workers.
+IDS_A_CALL: Final = 2_000
+IDS_A_COMMAND: Final = 1_000
+
+#: Approximate limit on the characters of the ids in one call to another branch.
+CHARS_A_CALL: Final = 150_000
+
+#: Timeout for all branches to store ids, in seconds.
+TELL_S: Final = 10.0
+
+#: How long a broker may take for one command, in seconds.
+COMMAND_S: Final = 2.0
+
+#: Pools that cannot end a running task.
+_UNSTOPPABLE: Final = frozenset({"threads", "solo"})
+
+
+class TaskCancelling(UseCases):
+    def cancel(
+        self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
+    ) -> Cancelled:
+        """Cancel an unfinished task, or the unfinished tasks of a group.
+
+        A running task continues, unless ``terminate`` is set.
+        """
+        require(caller, Role.OPERATOR, "cancel tasks")
+        _check_id("uuid", uuid)
+        request = CancelRequest(uuid=uuid, terminate=terminate)
+        try:
+            seen = self._controller.task_reports.find(uuid)
+        except NotFound:
+            members = TaskFilter(group=uuid, limit=SELECTED_MAX)
+            if self._is_group(members, caller, timeout_s):
+                request = CancelRequest(wanted=members, terminate=terminate)
+        else:
+            if seen.state not in UNDER_WAY:
+                raise Conflict(f"The task {uuid!r} has already ended: it is {seen.state}.")
+            if terminate and seen.state == TaskState.STARTED and seen.instance is not None:
+                self._check_can_end(seen.instance)
+        return self._cancel(request, caller, timeout_s)
+
+    def cancel_all(
+        self,
+        wanted: TaskFilter,
+        *,
+        terminate: bool = False,
+        dry_run: bool = False,
+        caller: Caller,
+        timeout_s: float,
+    ) -> Cancelled:
+        """Cancel all unfinished tasks that match, including those that wait in queues.
+
+        ``terminate`` also ends running tasks, if their pools can. ``dry_run`` only counts.
+        """
+        require(caller, Role.OPERATOR, "cancel tasks")
+        if wanted.group is not None:
+            _check_id("group", wanted.group)
+        if wanted.states is not None and set(UNDER_WAY).isdisjoint(wanted.states):
+            return Cancelled()
+        request = CancelRequest(wanted=wanted, terminate=terminate, dry_run=dry_run)
+        return self._cancel(request, caller, timeout_s)
+
+    def _is_group(self, members: TaskFilter, caller: Caller, timeout_s: float) -> bool:
+        """Return whether the events or a worker know tasks of a group; no queue is read."""
+        if self._controller.task_reports.recent(replace(members, limit=1)):
+            return True
+        held = replace(members, states=(TaskState.RECEIVED,))
+        return self._cancel(CancelRequest(wanted=held, dry_run=True), caller, timeout_s).count > 0
+
+    def _cancel(self, request: CancelRequest, caller: Caller, timeout_s: float) -> Cancelled:
+        apps = request.wanted.apps
+        unknown = self._learn_queues(request, timeout_s)
+        plans = [
+            plan
+            for plan in broker_plans(self._records, self._default_broker)
+            if apps is None or not plan.tasks.keys().isdisjoint(apps)
+        ]
+        results: dict[Broker, Cancelled] = {}
+
+        def cancel_on(broker: Broker) -> None:
+            try:
+                results[broker] = self._owners.at_leader(
+                    broker,
+                    self.cancel_on_broker_here,
+                    broker=broker,
+                    request=request,
+                    caller=caller,
+                    timeout_s=timeout_s,
+                )
+            except CymeError as exc:
+                results[broker] = shortfall(
+                    f"The cancel on {broker.masked_url} failed. {exc.detail}"
+                )
+
+        brokers = [plan.broker for plan in plans]
+        for_all(brokers, cancel_on, at_once_max=len(brokers) or 1, timeout_s=timeout_s)
+        late = [each.masked_url for each in brokers if each not in results]
+        parts = [
+            *results.values(),
+            *(shortfall(f"The cancel on {url} took too long.") for url in late),
+        ]
+        parts.append(unknown)
+        if request.dry_run:
+            return combined(parts)
+        if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
+            parts.append(self._keep([request.lasting_id], caller))
+        done = combined(parts)
+        is_found = done.count or done.running or done.out_of_reach
+        if request.uuid is not None and done.unread and not is_found:
+            # Searching for one id would mark every message of those queues as redelivered.
+            warning = (
+                "RabbitMQ's queues were not searched for this id. Workers discard its task, or the "
+                "tasks of its group, when they receive them."
+            )
+            done = combined([done, Cancelled(count=1), remark(warning)])
+        if request.uuid is not None or done.count or done.running:
+            what = counted(done.count, "task") if request.uuid is None else f"task {request.uuid}"
+            self._writes.record("tasks.cancelled", caller, f"{what} cancelled")
+        return done
+
+    @remote(writes=True)
+    def cancel_on_broker_here(
+        self, broker: Broker, request: CancelRequest, *, caller: Caller, timeout_s: float
+    ) -> Cancelled:
+        """Cancel the tasks on one broker, or count them."""
+        require(caller, Role.OPERATOR, "cancel tasks")
+        unknown = self._learn_queues(request, timeout_s)
+        plans = broker_plans(self._records, self._default_broker)
+        plan = next((each for each in plans if each.is_of(broker)), None)
+        if plan is None:
+            raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
+        publish = partial(self._publish, plan, request.terminate, caller)
+        run = CancelRun(self._controller, plan, request, publish)
+        return combined([run.run(timeout_s), unknown])
+
+    def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
+        """Wait for applications that are not loaded yet; they name their brokers and queues."""
+        apps = [
+            app
+            for app in self._records.apps()
+            if request.wanted.apps is None or app.name in request.wanted.apps
+            if app.spec.celery_app and request.lasting_id is None
+        ]
+
+        def load(app: App) -> None:
+            with suppress(CymeError):
+                self._controller.applications.insist_on(app, LOADING_PART * timeout_s)
+
+        def unloaded() -> list[App]:
+            return [app for app in apps if self._records.said(app.spec) is None]
+
+        for_all(unloaded(), load, at_once_max=len(apps) or 1, timeout_s=LOADING_PART * timeout_s)
+        return combined(
+            shortfall(f"The application of {app.name} does not load, so its queues are not known.")
+            for app in unloaded()
+        )
+
+    def _publish(
+        self,
+        plan: BrokerPlan,
+        terminate: bool,
+        caller: Caller,
+        uuids: Sequence[str],
+        earlier: Sequence[str],
+    ) -> Cancelled:
+        if not uuids:
+            return Cancelled()
+        kept = self._keep([*earlier, *uuids], caller)
+        # A worker understands only the serializers that its application accepts.
+        ways = {each.options.accepts: each for each in plan.variants}.values()
+        if all([self._revoke(broker, uuids, terminate) for broker in ways]):  # noqa: C419 - each is tried
+            return kept
+        url = plan.broker.masked_url
+        warning = f"The broker {url} does not answer. Only Cyme's own workers know of the cancel."
+        return combined([kept, Cancelled(unreached=(url,), warnings=(warning,))])
+
+    def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
+        """Store ids on all branches, this one first, so that others can fetch them later."""
+        now, others = self._clock.wall(), self._owners.others()
+        self._controller.cancelled.add(dict.fromkeys(uuids, now), renews=True)
+        missing: set[str] = set()
+        for some in _in_calls(uuids):
+            kept = self._owners.gather(
+                [each for each in others if each not in missing],
+                self.keep_cancelled_here,
+                self._keep_at_old_branch,
+                uuids=some,
+                at=now,
+                caller=caller,
+                timeout_s=TELL_S,
+            )
+            missing |= set(others) - kept.keys()
+        if not missing:
+            return Cancelled()
+        return remark(
+            f"These branches did not store the cancel: {names_told(sorted(missing))}. They fetch "
+            "cancels once a minute; until then, a worker that starts there may run the tasks."
+        )
+
+    @remote(writes=True)
+    def keep_cancelled_here(self, uuids: tuple[str, ...], at: float, *, caller: Caller) -> None:
+        require(caller, Role.OPERATOR, "cancel tasks")
+        self._controller.cancelled.add(dict.fromkeys(uuids, at), renews=True)
+
+    def _keep_at_old_branch(self, branch: BranchId, **arguments: Any) -> None:
+        self._owners.at(branch, self.cancel_tasks_here, terminate=False, **arguments)
+
+    @remote(writes=True)
+    def cancel_tasks_here(
+        self, uuids: tuple[str, ...], at: float, *, terminate: bool, caller: Caller
+    ) -> tuple[str, ...]:
+        """Store the ids of cancelled tasks, and revoke them on the brokers that this branch leads.
+
+        Branches of release 0.1 cancel tasks with this call.
+
+        Returns:
+            The brokers that could not be reached.
+        """
+        require(caller, Role.OPERATOR, "cancel tasks")
+        self._controller.cancelled.add(dict.fromkeys(uuids, at))
+        here = self._records.branch_id
+        mine = [each for each in self._in_use() if self._owners.leader_of(each) == here]
+        return tuple(each.masked_url for each in mine if not self._revoke(each, uuids, terminate))
+
+    # --- catching up on missed cancels -----------------------------------------------------------
+
+    def learn(self) -> None:
+        """Fetch missed cancels from a random branch, and revoke them on this branch's brokers.
+
+        Expired cancels are dropped first, so that the digests of the branches agree.
+        """
+        try:
+            self._controller.cancelled.expire()
+        except CymeError as exc:
+            logger.debug("cannot drop the expired cancels: %s", exc.detail)
+        others = self._owners.others()
+        if not others:
+            return
+        branch = random.choice(others)  # noqa: S311 - spreads load, not for security
+        digest, after, learnt = self._controller.cancelled.digest, (0.0, ""), list[str]()
+        try:
+            while page := self._owners.at(
+                branch, self.cancelled_tasks_here, digest=digest, after=after, timeout_s=TELL_S
+            ):
+                learnt += self._controller.cancelled.add({uuid: at for at, uuid in page})
+                digest, after = "", page[-1]
+        except CymeError as exc:
+            logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
+        if learnt:
+            for broker in self._in_use(self._records.branch_id):
+                self._revoke(broker, learnt, terminate=False)
+
+    @remote(writes=False)
+    def cancelled_tasks_here(
+        self, digest: str, after: tuple[float, str]
+    ) -> tuple[tuple[float, str], ...]:
+        """Return a page of cancelled tasks, as pairs of the time of the cancel and the id.
+
+        Args:
+            digest: The digest of the caller's ids. Nothing is returned if it equals this branch's.
+            after: The last pair of the previous page.
+        """
+        if digest == self._controller.cancelled.digest:
+            return ()
+        return tuple(self._controller.cancelled.page(after, IDS_A_CALL))
+
+    # --- workers ---------------------------------------------------------------------------------
+
+    def _revoke(self, broker: Broker, uuids: Sequence[str], terminate: bool) -> bool:
+        """Broadcast ``revoke`` on a broker; return whether the broker was reachable."""
+        try:
+            control = self._brokers.control(broker)
+            for start in range(0, len(uuids), IDS_A_COMMAND):
+                some = list(uuids[start : start + IDS_A_COMMAND])
+                arguments = {"task_id": some, "terminate": terminate, "signal": "SIGTERM"}
+                arguments[FROM_BRANCH] = True
+                control.tell_all("revoke", arguments, timeout_s=COMMAND_S)
+        except CymeError as exc:
+            logger.warning("workers will learn of the cancelled tasks later: %s", exc.detail)
+            return False
+        return True
+
+    def _in_use(self, owner: BranchId | None = None) -> Sequence[Broker]:
+        """Return the brokers in use, or those of the instances of a branch."""
+        brokers, owners = self._find.brokers_in_use()
+        return [
+            broker
+            for (key, _), broker in brokers.items()
+            if owner is None or owner in owners.get(key, ())
+        ]
+
+    def _check_can_end(self, instance: str) -> None:
+        record = self._records.instance(instance)
+        pool = None if record is None else self._find.effective(record).pool
+        if pool in _UNSTOPPABLE:
+            raise Conflict(
+                f"The task runs on {instance!r}, whose pool {pool!r} cannot end it. Stop the "
+                f"instance with a stop_timeout, or cancel the task without terminate."
+            )
+
+
+def _check_id(parameter: str, uuid: str) -> None:
+    if not is_task_id(uuid):
+        raise InvalidRequest.of(parameter, f"must be 1 to {TASK_ID_CHARS_MAX} characters")
+
+
+def _in_calls(uuids: Sequence[str]) -> Iterator[tuple[str, ...]]:
+    step = CHARS_A_CALL // max(map(len, uuids))
+    step = min(step, 5 * IDS_A_CALL)
+    return (tuple(uuids[start : start + step]) for start in range(0, len(uuids), step))

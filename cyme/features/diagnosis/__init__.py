@@ -1,0 +1,1 @@
+"""Finds out why tasks wait or fail, and proposes a remedy."""

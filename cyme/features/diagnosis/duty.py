@@ -1,0 +1,62 @@
+"""Diagnoses the brokers that this branch leads at intervals, so that findings become alerts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from cyme.features.alerts.rules.firing import AlertKey, Condition
+from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.greenlets.periodic_task import PeriodicTask
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Seconds between two diagnoses while there is work or trouble, and while the brokers are idle.
+PERIOD_S: Final = 30.0
+IDLE_PERIOD_S: Final = 300.0
+
+
+class DiagnosisWatch(PeriodicTask):
+    """Keeps the conditions of the latest diagnosis.
+
+    A diagnosis queries every worker, so an idle cluster is diagnosed less often.
+    """
+
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
+        self._controller = controller
+        self._conditions: list[Condition] | None = None
+        self._by_broker: dict[object, dict[AlertKey, Condition]] = {}
+        self._thorough_at = 0.0
+
+    def conditions(self) -> list[Condition] | None:
+        """Return the active conditions; None before the first diagnosis."""
+        return self._conditions
+
+    def look(self) -> None:
+        """Diagnose the brokers if it is time."""
+        now = self._controller.parts.clock.monotonic()
+        is_thorough = self._conditions is None or now - self._thorough_at >= IDLE_PERIOD_S
+        if is_thorough:
+            self._thorough_at = now
+        elif not self._conditions and self._is_idle():
+            return
+        found = self._controller.diagnoses.of_brokers_led(is_thorough=is_thorough)
+        before, self._by_broker = self._by_broker, {}
+        for broker, its in found.items():
+            # An incomplete diagnosis resolves no alert of its broker.
+            kept = {} if its.is_whole else before.get(broker, {})
+            self._by_broker[broker] = kept | {
+                each.key: each for each in conditions_of(its.findings)
+            }
+        latest = {key: each for its in self._by_broker.values() for key, each in its.items()}
+        self._conditions = list(latest.values())
+
+    def _is_idle(self) -> bool:
+        parts = self._controller.parts
+        now = parts.clock.wall()
+        ledgers = self._controller.telemetry.collecting.ledgers().values()
+        return not (
+            any(row.waiting for row in parts.watching.known())
+            or any(ledger.is_busy(now) for ledger in ledgers)
+        )

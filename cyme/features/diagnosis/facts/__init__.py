@@ -1,0 +1,1 @@
+"""Gathers the facts for the rules, a module for each source."""

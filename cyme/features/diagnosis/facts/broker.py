@@ -1,0 +1,471 @@
+"""Gathers the facts about stuck queues on one broker, within a deadline.
+
+A source that does not answer delays no other. Its facts are left out and reported as unknown.
+"""
+
+from __future__ import annotations
+
+import time
+from collections import Counter, OrderedDict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import gevent
+from gevent.pool import Group
+
+from cyme.application.launch import result_backend_of
+from cyme.application.released import wanted_spec
+from cyme.controller.workers import ASKABLE
+from cyme.errors import BrokerUnavailable, CymeError
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
+from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.facts.queues import QUEUES_MAX, QueueFactFinder
+from cyme.features.diagnosis.rules.case import BUSY_S, Case
+from cyme.features.diagnosis.rules.inputs import (
+    BackendFault,
+    Facts,
+    QueueFacts,
+    TroubledTask,
+    WorkerFacts,
+)
+from cyme.features.diagnosis.rules.seen import (
+    WorkerSeen,
+    awaits_result,
+    late_starts_in,
+    longest_runtimes,
+    losses_in,
+    lost,
+    parents,
+    per_minute,
+    refused_in,
+    stranded,
+    timeouts_in,
+    troubled,
+    unreceived,
+    workers_seen,
+)
+from cyme.greenlets.gather import for_all
+from cyme.models.access import Caller, Role
+from cyme.models.application import Application
+from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
+from cyme.models.names import direct_queue
+from cyme.models.records import Broker, Instance
+from cyme.models.status import InstanceState
+from cyme.models.unmanaged_workers import UnmanagedWorker
+from cyme.monitoring.task_stats import TaskLedger
+from cyme.peers.remote import UseCases, remote
+from cyme.supervisor.rules.running import HELD_UP, WORKS
+from cyme.text.urls import masked
+from cyme.text.words import listed
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Maximum number of workers that are inspected, and of backends that are checked concurrently.
+WORKERS_MAX: Final = 100
+AT_A_TIME: Final = 16
+
+#: The fraction of the timeout that may be spent on gathering facts.
+GATHER_PART: Final = 0.75
+
+#: Timeouts for workers to answer and for a result backend to accept a connection, in seconds.
+INSPECT_S: Final = 1.2
+BACKEND_S: Final = 1.5
+
+#: Stacks that one diagnosis reads, how long a result is cached in seconds, and the cache's size.
+STACKS_MAX: Final = 2
+STACK_KEPT_S: Final = 120.0
+STACKS_KEPT_MAX: Final = 100
+
+#: Maximum number of recent tasks whose events are examined.
+TASKS_MAX: Final = 10_000
+
+#: Limits for worker histories: the number of workers, how many seconds to look back, the number of
+#: log lines to read, and the timeout of each call in seconds.
+HISTORIES_MAX: Final = 10
+HISTORY_SINCE_S: Final = 900.0
+LOG_LINES_MAX: Final = 400
+HISTORY_S: Final = 0.8
+
+_FAILED: Final = frozenset({"instance.failed", "instance.disabled"})
+
+#: With one of these settings an application logs in to a Redis whose URL has no password.
+_BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_provider"})
+
+#: The caller that reads stacks. The diagnosis only uses whether a task waits for a result.
+_DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
+
+
+class DiagnosisFacts(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self.cluster = ClusterFactFinder(controller)
+        self._queues = QueueFactFinder(controller)
+        self._outcomes = OutcomeFactFinder(controller)
+        self._awaiting: OrderedDict[str, tuple[float, bool]] = OrderedDict()
+
+    def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
+        """Return the facts for a question about a broker. Facts that come late are left out."""
+        helpers = Group()
+        try:
+            return self._gather(asked, helpers, time.monotonic() + GATHER_PART * timeout_s)
+        except BrokerUnavailable as exc:
+            return self._without_broker(asked.broker, exc.reason or exc.detail)
+        finally:
+            helpers.kill(block=False)
+
+    def _gather(self, asked: Asked, helpers: Group, deadline: float) -> Facts:
+        began = time.monotonic()
+        ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
+        instances = self._instances(asked)
+        states = {each.name: self._controller.statuses.of(each).status.state for each in instances}
+        concerned = [each for each in instances if asked.concerns(each.name)]
+        askable = [each for each in concerned if states[each.name] in ASKABLE]
+        running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
+        inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX])
+        searching = helpers.spawn(self._queues.strays, asked, list(ledger.recents))
+        checking = helpers.spawn(self._backends, running)
+        counting = helpers.spawn(self._outcomes.gather, asked, ledger.outcomes)
+        stopped = [name for name, state in states.items() if state not in ASKABLE]
+        queues = self._queues.first_look(asked, stopped)
+        inspection, failed = inspecting.get()
+        if failed is not None:
+            return self._without_broker(failed, inspection.failure)
+        queues = self._queues.second_look(asked, queues, began)
+        facts = self._of_workers(asked, ledger, instances, inspection, queues)
+        nodes = [each.node for each in askable]
+        facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
+        reading = helpers.spawn(self._awaiting_results, facts, deadline - time.monotonic())
+        doubtful = _doubtful(asked, facts.workers, facts.queues, (*facts.tasks, *facts.lost))
+        workers = self._with_histories(
+            facts.workers, doubtful, timeout_s=deadline - time.monotonic()
+        )
+        helpers.join(timeout=max(0.0, deadline - time.monotonic()))
+        strays = tuple(searching.value or ())
+        failing, not_run = counting.value or ((), ())
+        return replace(
+            facts,
+            workers=tuple(workers),
+            queues=tuple(self._queues.with_strays(asked, facts.queues, strays, facts.known_tasks)),
+            strays=strays,
+            backends=checking.value or (),
+            awaiting=reading.value or frozenset(),
+            failing=failing,
+            not_run=not_run,
+        )
+
+    def _of_workers(
+        self,
+        asked: Asked,
+        ledger: TaskLedger,
+        instances: Sequence[Instance],
+        inspection: Inspection,
+        queues: Sequence[QueueFacts],
+    ) -> Facts:
+        """Return the facts that follow from the workers' answers and events, without any call."""
+        now = self._clock.wall()
+        tasks = ledger.recents.newest(lambda _: True, TASKS_MAX)
+        seen = workers_seen(tasks, now)
+        heard = {each.node for each in ledger.workers(now) if each.is_heard}
+        workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
+        apps = {app for names in asked.there.queues.values() for app in names}
+        records = filter(None, map(self._records.app, apps))
+        applications = filter(None, (self._records.said(each.spec) for each in records))
+        names = {name for each in applications for name in each.tasks}
+        unmanaged = [
+            each
+            for each in self._controller.unmanaged_workers.known_here(asked.broker)
+            if asked.queues is None or not asked.queues.isdisjoint(each.queues)
+        ]
+        return Facts(
+            now=now,
+            broker=asked.broker.masked_url,
+            driver=_driver(asked.broker),
+            rabbitmq_version=inspection.rabbitmq_version,
+            queues=tuple(_with_done(each, workers, seen, now) for each in queues),
+            instances=asked.instances,
+            workers=tuple(workers),
+            tasks=tuple(troubled(tasks, now)),
+            lost=tuple(lost(tasks, now)),
+            stranded=tuple(stranded(inspection.unacknowledged, tasks, now)),
+            unreceived=tuple(
+                each
+                for each in unreceived(tasks, now, ledger.missed_at)
+                if asked.is_about_all or each.queue in (asked.queues or ())
+            ),
+            sizes=Counter(  # as 'cyme scale' counts them
+                each.app
+                for each in self._records.instances()
+                if not self._controller.scaling.mark(each).is_added
+            ),
+            usual_s=self._controller.task_reports.usual_s(
+                tasks, {task.name for each in workers for task in each.active}
+            ),
+            longest_s=longest_runtimes(tasks),
+            parents=parents(tasks),
+            known_tasks=frozenset(names.union(*(each.registered for each in workers))),
+            unmanaged=tuple(unmanaged),
+            beats=frozenset(each.node for each in unmanaged if self._runs_beat(each)),
+            has_schedules=any(map(self._records.has_schedules, apps)),
+            doubled=tuple(self._outcomes.doubled(asked, apps, tasks)),
+        )
+
+    def _runs_beat(self, worker: UnmanagedWorker) -> bool:
+        machine = self._parts.machine
+        if machine is None or worker.pid is None or worker.uptime_s is None:
+            return False
+        uptime_s = worker.uptime_s + self._clock.wall() - worker.seen_at
+        return machine.runs_beat(worker.pid, uptime_s)
+
+    def _without_broker(self, broker: Broker, failure: str) -> Facts:
+        url, now = broker.masked_url, self._clock.wall()
+        since = next((each.since for each in self._parts.alerts() if each.subject == url), now)
+        return Facts(
+            now=now,
+            broker=url,
+            driver=_driver(broker),
+            failure=failure,
+            failure_s=now - since,
+        )
+
+    def _unwatched(self, asked: Asked) -> tuple[str, ...]:
+        """Return the gaps in the facts if the broker's event leader is another, silent branch."""
+        leader = self._telemetry.collecting.leader(asked.broker)
+        if leader in {None, self._records.branch_id}:
+            return ()
+        gap = (
+            f"recent task activity (branch {leader!r}, which reads the task events, cannot be "
+            "reached)"
+        )
+        more = len(asked.there.queues) - QUEUES_MAX
+        if asked.queues is not None or more <= 0:
+            return (gap,)
+        return gap, f"the state of {more} more queues (only {QUEUES_MAX} were checked)"
+
+    # --- result backends ------------------------------------------------------------------------
+
+    def _backends(self, running: Iterable[Instance]) -> tuple[BackendFault, ...]:
+        """Check each result backend from the machine of a worker that uses it."""
+        users: dict[str, list[Instance]] = {}
+        for each in running:
+            if (url := self._backend_of(each)) is not None:
+                users.setdefault(url, []).append(each)
+        found: list[BackendFault] = []
+
+        def check(url: str) -> None:
+            first = users[url][0]
+            with suppress(CymeError):  # its branch is unreachable, or runs an older Cyme
+                fault = self._owners.at_owner(
+                    first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
+                )
+                for app in sorted({each.app for each in users[url]}) if fault else ():
+                    names = tuple(each.name for each in users[url] if each.app == app)
+                    found.append(
+                        BackendFault(url=masked(url), fault=fault, app=app, instances=names)
+                    )
+
+        for_all(users, check, at_once_max=AT_A_TIME, timeout_s=BACKEND_S + 0.3)
+        return tuple(found)
+
+    @remote(writes=False)
+    def backend_fault_here(self, instance: str) -> str:
+        """Return why an instance's result backend is unusable; empty if no fault is found."""
+        record = self._find.owned(instance)
+        url = self._backend_of(record)
+        if url is None or self._parts.inspections is None:
+            return ""
+        fault = self._parts.inspections.backend_fault(url, timeout_s=BACKEND_S)
+        application = self._application_of(record)
+        has_login = application is not None and not _BACKEND_LOGINS.isdisjoint(application.said)
+        return "" if fault == NEEDS_PASSWORD and has_login else fault
+
+    def _application_of(self, instance: Instance) -> Application | None:
+        app = self._records.app(instance.app)
+        return self._records.said(wanted_spec(self._records, instance, app))
+
+    def _backend_of(self, instance: Instance) -> str | None:
+        spec = self._find.effective(instance)
+        if spec.celery_app is not None:
+            application = self._application_of(instance)
+            return spec.result_backend or (application.result_backend if application else None)
+        return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
+
+    # --- workers --------------------------------------------------------------------------------
+
+    def _instances(self, asked: Asked) -> list[Instance]:
+        """Return the instances on the broker, those that the question concerns first."""
+        there = filter(None, map(self._records.instance, asked.there.consumers))
+        return sorted(there, key=lambda each: (not asked.concerns(each.name), each.name))
+
+    def _inspect(
+        self, asked: Asked, instances: Iterable[Instance]
+    ) -> tuple[Inspection, Broker | None]:
+        """Inspect workers with their own broker settings; also return a broker that failed."""
+        inspections = self._parts.inspections
+        assert inspections is not None, "only a running branch is asked"
+        nodes: dict[Broker, list[str]] = {}
+        for each in instances:
+            nodes.setdefault(self._find.broker_of(each), []).append(each.node)
+        asking = {
+            broker: gevent.spawn(inspections.inspect, broker, its, timeout_s=INSPECT_S)
+            for broker, its in (nodes or {asked.broker: []}).items()
+        }
+        parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
+        for broker, part in parts.items():
+            if part.failure:
+                return part, broker
+        workers = {node: its for part in parts.values() for node, its in part.workers.items()}
+        return replace(next(iter(parts.values())), workers=workers), None
+
+    def _worker(
+        self,
+        asked: Asked,
+        instance: Instance,
+        inspection: Inspection,
+        seen: Mapping[str, WorkerSeen],
+        heard: Collection[str],
+    ) -> WorkerFacts:
+        known = self.cluster.worker(instance, self._controller.statuses.of(instance))
+        events = seen.get(instance.node, WorkerSeen())
+        now, mark = self._clock.wall(), self._controller.scaling.mark(instance)
+        queues = asked.consumed_by(instance.name)
+        return replace(
+            known,
+            queues=queues & {direct_queue(instance.name)} if mark.is_retiring else queues,
+            answer=inspection.workers.get(instance.node),
+            is_silent=known.reason in {WORKS, HELD_UP},
+            is_heard=instance.node in heard,
+            seen=tuple(events.tasks) if asked.concerns(instance.name) else (),
+            took_s=None if events.took_at is None else max(0.0, now - events.took_at),
+            done_lately=sum(map(len, events.done.values())),
+            slots=mark.concurrency or self._find.effective(instance).max_concurrency,
+        )
+
+    def _awaiting_results(self, facts: Facts, timeout_s: float) -> frozenset[str]:
+        """Return the running tasks that block a queue while they wait for other results."""
+        suspects: dict[str, tuple[WorkerFacts, HeldTask]] = {}
+        for case in (Case.of(facts, queue) for queue in facts.queues):
+            running = [(each, task) for each in case.consuming for task in each.active]
+            is_full = all(each.is_busy for each in case.consuming)
+            is_old = all(facts.age(task.began_at) >= BUSY_S for _, task in running)
+            if running and case.waiting and is_full and is_old:
+                suspects |= {task.uuid: (each, task) for each, task in running[:STACKS_MAX]}
+        now = self._clock.monotonic()
+        known = self._awaiting
+        unread = [uuid for uuid in suspects if uuid not in known or known[uuid][0] < now]
+
+        def read(uuid: str) -> None:
+            worker, task = suspects[uuid]
+            awaits = False
+            with suppress(CymeError):  # the system may forbid reading stacks
+                stack = self._owners.at_owner(
+                    self._find.instance(worker.instance),
+                    self._controller.running_tasks.stack_here,
+                    uuid=uuid,
+                    instance=worker.instance,
+                    caller=_DIAGNOSIS,
+                    timeout_s=timeout_s,
+                )
+                awaits = awaits_result(stack.threads)
+            known[uuid] = now + min(STACK_KEPT_S, facts.age(task.began_at)), awaits
+            if len(known) > STACKS_KEPT_MAX:
+                known.popitem(last=False)
+
+        for_all(unread[:STACKS_MAX], read, at_once_max=STACKS_MAX, timeout_s=timeout_s)
+        return frozenset(uuid for uuid in suspects if uuid in known and known[uuid][1])
+
+    def _with_histories(
+        self, workers: Sequence[WorkerFacts], names: Collection[str], *, timeout_s: float
+    ) -> list[WorkerFacts]:
+        """Return the workers, with the recent history of the instances in ``names``."""
+        found: dict[str, WorkerFacts] = {}
+
+        def ask(worker: WorkerFacts) -> None:
+            try:
+                found[worker.instance] = self._with_history(worker)
+            except CymeError:
+                return  # the diagnosis only lacks some evidence
+
+        wanted = [each for each in workers if each.instance in names]
+        for_all(wanted[:HISTORIES_MAX], ask, at_once_max=HISTORIES_MAX, timeout_s=timeout_s)
+        return [found.get(each.instance, each) for each in workers]
+
+    def _with_history(self, worker: WorkerFacts) -> WorkerFacts:
+        record = self._records.instance(worker.instance)
+        if record is None:
+            return worker
+        since = self._clock.wall() - HISTORY_SINCE_S
+        events = self._owners.at_owner(
+            record, self._controller.events.history_here, instance=record.name, timeout_s=HISTORY_S
+        )
+        failures = [each for each in events if each.kind in _FAILED and each.at > since]
+        piece = self._owners.at_owner(
+            record,
+            self._controller.logs.log_here,
+            name=record.name,
+            lines=LOG_LINES_MAX,
+            since=since,
+            timeout_s=HISTORY_S,
+        )
+        log = piece.text.decode(errors="replace")
+        return replace(
+            worker,
+            failures=len(failures),
+            failure=failures[-1].reason if failures else "",
+            timeouts=timeouts_in(log),
+            losses=losses_in(log),
+            late_starts=late_starts_in(log),
+            refused=refused_in(log),
+        )
+
+
+def _doubtful(
+    asked: Asked,
+    workers: Iterable[WorkerFacts],
+    queues: Iterable[QueueFacts],
+    tasks: Iterable[TroubledTask],
+) -> frozenset[str]:
+    """Return the instances whose history may explain why a queue is stuck."""
+    had_trouble = {each.instance for each in tasks}
+    filled = {each.name for each in queues if each.depth} if asked.broker.is_amqp else ()
+    return frozenset(
+        each.instance
+        for each in workers
+        if each.instance in had_trouble
+        or (each.runs and not each.queues.isdisjoint(filled))
+        or (each.reserved and not each.active)
+    )
+
+
+def _driver(broker: Broker) -> str:
+    return "amqp" if broker.is_amqp else "redis"
+
+
+def _with_done(
+    queue: QueueFacts, workers: Iterable[WorkerFacts], seen: Mapping[str, WorkerSeen], now: float
+) -> QueueFacts:
+    """Return a queue with its count of finished tasks, including those of an unknown queue."""
+    names = {each.instance for each in workers if queue.name in each.queues}
+    began = [
+        moment
+        for node, each in seen.items()
+        if node.partition("@")[0] in names
+        for moment in each.done_of(queue.name)
+    ]
+    return replace(queue, done_lately=len(began), per_minute=per_minute(began, now))
+
+
+def _gaps(asked: Sequence[str], inspection: Inspection) -> tuple[str, ...]:
+    silent = [node for node in asked[:WORKERS_MAX] if node not in inspection.workers]
+    gaps = []
+    if silent:
+        names = listed([node.partition("@")[0] for node in silent])
+        gaps.append(f"the state of {names} (no answer in time)")
+    if len(asked) > WORKERS_MAX:
+        gaps.append(
+            f"the state of {len(asked) - WORKERS_MAX} more workers (only {WORKERS_MAX} were asked)"
+        )
+    return tuple(gaps)

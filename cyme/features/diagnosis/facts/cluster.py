@@ -1,0 +1,96 @@
+"""Gathers the facts about branches, instances and alerts; no broker is asked for them."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from typing import Final
+
+from cyme.controller.results import FreshStatus
+from cyme.errors import CymeError
+from cyme.events.event import EventFilter
+from cyme.features.alerts.rules.firing import Alert
+from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
+from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.models.branches import BranchState
+from cyme.models.records import Instance
+from cyme.models.status import InstanceState
+from cyme.peers.remote import UseCases
+
+#: The events that show why an instance is being started again.
+_FAILED: Final = ("instance.failed", "instance.disabled")
+_ANSWERED: Final = ("instance.started", "instance.adopted", "instance.answers")
+_STOPPED: Final = "instance.stopped"
+
+#: Maximum number of those events to read, and the timeout for branches to send them, in seconds.
+EVENTS_MAX: Final = 1_000
+EVENTS_S: Final = 0.8
+
+
+class ClusterFactFinder(UseCases):
+    def gather(self) -> ClusterFacts:
+        """Return the facts about the cluster, as this branch sees it."""
+        here = self._records.branch_id
+        alerts: tuple[Alert, ...] = ()
+        try:
+            vitals = self._controller.vitals.cluster()
+            alerts, silent = vitals.alerts, vitals.missing
+        except CymeError:
+            silent = (here,)
+        view = self._members.view()
+        has_left = any(each.id == here and each.state is BranchState.LEFT for each in view.branches)
+        return ClusterFacts(
+            now=self._clock.wall(),
+            branches=view.branches,
+            instances=self._not_running(),
+            alerts=alerts,
+            fenced=here if view.fenced and not has_left else "",
+            silent=silent,
+        )
+
+    def worker(self, instance: Instance, fresh: FreshStatus) -> WorkerFacts:
+        """Return the facts of a worker that come from its record and its supervisor."""
+        now, status = self._clock.wall(), fresh.status
+        return WorkerFacts(
+            instance=instance.name,
+            app=instance.app,
+            state=status.state,
+            reason=status.reason,
+            state_s=max(0.0, now - status.since) if status.since else 0.0,
+            lost_branch=instance.owner if self._owners.is_absent(instance.owner) else "",
+            is_reported=status.state is not InstanceState.UNKNOWN or bool(status.since),
+            heard_s=fresh.age_s or 0.0,
+            changed_s=max(0.0, now - instance.updated_at),
+        )
+
+    def _not_running(self) -> tuple[InstanceFacts, ...]:
+        down = [
+            (each, fresh)
+            for each in self._records.instances()
+            if (fresh := self._controller.statuses.of(each)).status.state
+            is not InstanceState.RUNNING
+        ]
+        again = {
+            each.name
+            for each, fresh in down
+            if fresh.status.state in STARTING and fresh.status.restarts
+        }
+        failed = again - self._restarted_on_request(again)
+        return tuple(
+            InstanceFacts(
+                worker=self.worker(each, fresh),
+                is_enabled=self._find.effective(each).is_enabled is not False,
+                has_failed=each.name in failed,
+            )
+            for each, fresh in down
+        )
+
+    def _restarted_on_request(self, names: Collection[str]) -> set[str]:
+        """Return the instances that were stopped, and have not failed since they last answered."""
+        if not names:
+            return set()
+        wanted = EventFilter(kinds=(_STOPPED, *_FAILED, *_ANSWERED))
+        is_calm: dict[str | None, bool] = {}
+        for event in self._controller.feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
+            if event.kind != _STOPPED or event.instance not in is_calm:
+                is_calm[event.instance] = event.kind not in _FAILED
+        return {name for name in names if is_calm.get(name)}

@@ -1,0 +1,228 @@
+"""Gathers the facts about the queues of a broker, and about stray queues on its server."""
+
+from __future__ import annotations
+
+import json
+import time
+from collections import OrderedDict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import replace
+from functools import cache
+from typing import TYPE_CHECKING, Final
+
+import gevent
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import BrokerUnavailable, CymeError
+from cyme.features.diagnosis.facts.question import Asked
+from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
+from cyme.features.diagnosis.rules.inputs import QueueFacts
+from cyme.models.inspection import StrayQueue, StraySearch
+from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
+from cyme.models.records import App, Broker
+from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.vitals import QueueVitals
+from cyme.peers.remote import UseCases
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Maximum number of queues that are read afresh, and of guessed queue names that are tried.
+QUEUES_MAX: Final = 20
+GUESSES_MAX: Final = 60
+
+#: Timeouts for the broker to report one queue and for the search for strays, in seconds.
+LOOK_S: Final = 1.0
+STRAYS_S: Final = 1.0
+
+#: Seconds between two readings of a queue, which show whether it moves.
+BETWEEN_S: Final = 0.7
+
+_LATE: Final = "the broker did not answer in time"
+
+#: Maximum number of stray queues that are remembered.
+REMEMBERED_MAX: Final = 200
+
+
+class QueueFactFinder(UseCases):
+    """Remembers each stray queue until it is empty.
+
+    AMQP cannot list queues. A stray that one question has found is therefore checked by all later
+    ones, so that the status reports it too.
+    """
+
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._remembered: OrderedDict[tuple[str, str], None] = OrderedDict()
+
+    def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
+        """Return the facts of the queues, by default with the direct queues of ``stopped``.
+
+        Raises:
+            BrokerUnavailable: The broker does not answer.
+        """
+        deadline = time.monotonic() + LOOK_S
+        key_of = cache(lambda url: self._records.place_of(broker_key(Broker(url))))
+        rows = self._parts.watching.rows() if asked.queues is None else ()
+        known = {
+            row.name: row
+            for row in rows
+            if row.name in asked.there.queues and key_of(row.broker) == asked.key
+        }
+        if known:
+            filled = sorted(known.values(), key=lambda row: -(row.depth or 0))
+            fresh = {row.name for row in filled[:QUEUES_MAX] if _is_doubtful(row)}
+        else:
+            wanted = asked.there.queues if asked.queues is None else asked.queues
+            fresh = set(sorted(wanted, key=_direct_last)[:QUEUES_MAX])
+        if asked.queues is None and (asked.is_thorough or not asked.broker.is_amqp):
+            fresh |= set(map(direct_queue, sorted(stopped)[:QUEUES_MAX]))
+        for name in sorted(fresh):
+            # Stop at the deadline, so that there is time left to report a broker that hangs.
+            if time.monotonic() < deadline:
+                known[name] = self._look(asked, name)
+        late = (QueueFacts(name=name, error=_LATE) for name in sorted(fresh - known.keys()))
+        found = [*(self._facts(asked, known[name]) for name in sorted(known)), *late]
+        for each in found:
+            if each.depth and each.name not in asked.there.queues:
+                self._remember(asked, each.name)
+        # Direct queues are seldom used, and an empty one adds no information.
+        used = [each for each in found if each.depth or not _direct_last(each.name)[0]]
+        return used or ([] if asked.queues is None else found)
+
+    def second_look(self, asked: Asked, queues: list[QueueFacts], began: float) -> list[QueueFacts]:
+        """Read the non-empty queues again a moment later, to see whether they move."""
+        filled = sorted(
+            (each for each in queues if each.depth), key=lambda each: -(each.depth or 0)
+        )
+        if not filled:
+            return queues
+        gevent.sleep(max(0.0, began + BETWEEN_S - time.monotonic()))
+        later = {
+            each.name: replace(
+                self._facts(asked, self._look(asked, each.name)), depth_before=each.depth
+            )
+            for each in filled[:QUEUES_MAX]
+        }
+        return [later.get(each.name, each) for each in queues]
+
+    def strays(self, asked: Asked, tasks: Iterable[SeenTask]) -> Sequence[StrayQueue]:
+        """Search for stray queues; ``tasks`` may name queues that they were sent to."""
+        assert self._parts.inspections is not None
+        known = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
+        remembered = [name for key, name in self._remembered if key == asked.key]
+        wanted = asked.there.queues if asked.queues is None else asked.queues
+        queues = sorted(wanted, key=lambda name: (name not in remembered, _direct_last(name)))
+        queues = [name for name in queues[:QUEUES_MAX] if not _direct_last(name)[0]]
+        if asked.broker.is_amqp and not asked.is_thorough:
+            queues = [name for name in queues if name in remembered]
+        sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
+        # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
+        working = {row.name for row in self._parts.watching.known() if row.out_rate or row.waiting}
+        alike = [each for name in queues if name not in working for each in slips(name)]
+        guesses = (*remembered, *sorted(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
+        search = StraySearch(
+            known=known,
+            queues=tuple(queues),
+            guesses=tuple(name for name in dict.fromkeys(guesses) if name not in known)[
+                :GUESSES_MAX
+            ],
+            virtual_hosts=self._virtual_hosts(asked.broker),
+        )
+        found = self._parts.inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
+        if asked.queues is None:
+            for name in remembered:
+                self._remembered.pop((asked.key, name), None)
+        for each in found:
+            if each.place or asked.broker.is_amqp or each.name in remembered:
+                self._remember(asked, each.name)
+        return found
+
+    def with_strays(
+        self,
+        asked: Asked,
+        queues: Sequence[QueueFacts],
+        strays: Iterable[StrayQueue],
+        known_tasks: Collection[str],
+    ) -> list[QueueFacts]:
+        """Return the queues with the strays on the broker itself that concern the question."""
+        alike = {name for each in queues if not each.depth for name in slips(each.name)}
+        names = {each.name for each in queues}
+        depths: dict[str, int] = {}
+        for each in strays:
+            is_ours = each.task in known_tasks or (asked.key, each.name) in self._remembered
+            is_wanted = each.name in alike or (asked.is_about_all and is_ours)
+            if is_wanted and not (each.place or each.has_workers or each.name in names):
+                depths[each.name] = depths.get(each.name, 0) + each.depth
+                self._remember(asked, each.name)
+        consumers = 0 if asked.broker.is_amqp else None
+        return [
+            *(replace(each, consumed_at=asked.consumed_at.get(each.name, ())) for each in queues),
+            *(QueueFacts(name=name, depth=n, consumers=consumers) for name, n in depths.items()),
+        ]
+
+    def _remember(self, asked: Asked, name: str) -> None:
+        self._remembered[asked.key, name] = None
+        if len(self._remembered) > REMEMBERED_MAX:
+            self._remembered.popitem(last=False)
+
+    def _virtual_hosts(self, broker: Broker) -> tuple[str, ...]:
+        """Return the virtual hosts of a server that the cluster or an application names."""
+        named = [self._default_broker]
+        for app in self._records.apps() if broker.is_amqp else ():
+            its = self._records.said(app.spec)
+            named += filter(None, (self._find.broker_of(app), its.broker if its else None))
+        server = broker.hostname, broker.port
+        hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}
+        return tuple(sorted(hosts)[:QUEUES_MAX])
+
+    def _facts(self, asked: Asked, row: QueueVitals) -> QueueFacts:
+        app = self._records.app(row.app)
+        arguments = self._arguments(app, row.name) if app and asked.broker.is_amqp else {}
+        length_max, ttl_ms = arguments.get("x-max-length"), arguments.get("x-message-ttl")
+        ttl_s = ttl_ms / 1000 if isinstance(ttl_ms, int) else None
+        return QueueFacts(
+            name=row.name,
+            app=row.app,
+            depth=row.depth,
+            # Redis does not count consumers, so the row only repeats Cyme's own count.
+            consumers=row.consumers if asked.broker.is_amqp else None,
+            # On RabbitMQ the age is an estimate, which does not count expired messages.
+            oldest_s=min(row.oldest_s, ttl_s) if row.oldest_s and ttl_s else row.oldest_s,
+            in_rate=row.in_rate,
+            out_rate=row.out_rate,
+            error=row.error,
+            is_paused=app is not None and row.name in app.paused_queues,
+            age_s=row.age_s or 0.0,
+            is_growing=row.is_growing,
+            length_max=length_max if isinstance(length_max, int) else None,
+            ttl_s=ttl_s,
+            rejects=str(arguments.get("x-overflow")).startswith("reject-publish"),
+        )
+
+    def _arguments(self, app: App, name: str) -> Mapping[str, object]:
+        """Return the arguments that Cyme or the application declares a queue with."""
+        queue = self._records.queue(app.name, name)
+        if queue is None or queue.is_plain:
+            queue = self._find.own_queue(app, name)
+        arguments = json.loads(queue.options or "{}").get("queue_arguments") if queue else None
+        return arguments if isinstance(arguments, dict) else {}
+
+    def _look(self, asked: Asked, name: str) -> QueueVitals:
+        app = next(iter(asked.there.queues.get(name, ())), "")
+        try:
+            return self._parts.watching.look(asked.broker, app, name, timeout_s=LOOK_S)
+        except BrokerUnavailable:
+            raise
+        except CymeError as exc:
+            return QueueVitals(app=app, name=name, broker="", error=exc.detail)
+
+
+def _is_doubtful(row: QueueVitals) -> bool:
+    """Return whether the watched figures of a queue are missing or stale."""
+    return row.depth is None or row.age_s is None or row.age_s > LOOK_S
+
+
+def _direct_last(name: str) -> tuple[bool, str]:
+    return name.startswith(DIRECT_QUEUE_PREFIX), name

@@ -1,0 +1,193 @@
+"""Rules: does the broker work, and is it the right one?"""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import Case, Verdict
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import BackendFault, Facts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.inspection import UNREACHABLE, StrayQueue
+from cyme.text.words import counted, duration, listed
+
+#: The errors of a broker that is short of a resource, each with a reason, a command and advice.
+_SHORT_OF: Final = (
+    (
+        re.compile(r"not allowed when used memory"),
+        "Redis is out of memory: it has reached its maxmemory and cannot evict keys",
+        "redis-cli info memory",
+        (
+            "Raise maxmemory, or delete keys that do not belong there. Results expire after "
+            "result_expires."
+        ),
+    ),
+    (
+        re.compile(r"MISCONF"),
+        "Redis cannot write to its disk and refuses messages",
+        "redis-cli info persistence",
+        "Free space on the broker's disk.",
+    ),
+    (
+        re.compile(r"max number of clients|connection limit|connection_max"),
+        "The broker refuses new connections",
+        "",
+        (
+            "Raise maxclients (Redis) or the connection limit (RabbitMQ), or find the program that "
+            "opens so many connections."
+        ),
+    ),
+    (
+        re.compile(r"short of memory or disk"),
+        "RabbitMQ is short of memory or disk and refuses messages",
+        "rabbitmq-diagnostics alarms",
+        "Free memory or disk space, or purge unused queues. RabbitMQ then accepts messages again.",
+    ),
+)
+
+_REPLICA: Final = "read only replica"
+
+_SAME_BROKER: Final = (
+    "Give the sender and the workers the same broker URL, with its virtual host or "
+    "database, and the same global_keyprefix."
+)
+_SAME_PRIORITIES: Final = (
+    "Give the sender and the workers the same priority_steps and sep in broker_transport_options."
+)
+
+
+def broker_trouble(facts: Facts) -> Finding | None:
+    if not facts.failure:
+        return None
+    since = f", for {duration(facts.failure_s)} so far" if facts.failure_s else ""
+    evidence = (Evidence(f"{facts.broker} reports: {facts.failure}{since}"),)
+    for pattern, reason, command, advice in _SHORT_OF:
+        if pattern.search(facts.failure):
+            return Finding(
+                cause=Cause.BROKER_FULL,
+                broker=facts.broker,
+                reason=f"{reason}.",
+                evidence=evidence,
+                command=command,
+                advice=advice,
+            )
+    if _REPLICA in facts.failure:
+        return Finding(
+            cause=Cause.BROKER_AWAY,
+            broker=facts.broker,
+            reason=f"The broker {facts.broker} is a read-only replica and refuses messages.",
+            evidence=evidence,
+            command="redis-cli info replication",
+            advice=(
+                "Put the primary in the broker URL, or use a sentinel:// URL, which follows a "
+                "failover."
+            ),
+        )
+    is_refused = "refuses the login" in facts.failure
+    mend = "Correct the password in its URL" if is_refused else "Start it, or correct its URL"
+    lasts = (
+        f"it has failed for {duration(facts.failure_s)}"
+        if since
+        else "the last attempt has just failed"
+    )
+    return Finding(
+        cause=Cause.BROKER_AWAY,
+        broker=facts.broker,
+        reason=f"The broker {facts.broker} cannot be used: {facts.failure}.",
+        evidence=(Evidence(lasts),),
+        advice=f"{mend}. Workers reconnect by themselves.",
+    )
+
+
+def key_taken(case: Case) -> Verdict:
+    """Another program keeps a value in Redis under the name of the queue."""
+    if "WRONGTYPE" not in case.queue.error:
+        return None
+    return Finding(
+        cause=Cause.BROKER_AWAY,
+        broker=case.facts.broker,
+        reason=f"The key of the queue {case.queue.name} in Redis is not a list: another program "
+        "uses that name.",
+        evidence=(Evidence(case.queue.error),),
+        advice=(
+            "Rename or delete the key, and give that program its own database. Until then, no task "
+            "can be sent to the queue, and its workers fail."
+        ),
+    )
+
+
+def queue_unreachable(case: Case) -> Verdict:
+    """The queue is on a node of a RabbitMQ cluster that is down."""
+    if not case.queue.error.startswith(UNREACHABLE):
+        return None
+    return Finding(
+        cause=Cause.BROKER_AWAY,
+        broker=case.facts.broker,
+        reason=f"RabbitMQ cannot reach the queue {case.queue.name}: its node is down.",
+        evidence=(Evidence(case.queue.error),),
+        command="rabbitmqctl cluster_status",
+        advice="Start that node. Until then, tasks that are sent to the queue are lost or refused.",
+    )
+
+
+def sent_elsewhere(case: Case) -> Verdict:
+    """Tasks were sent to another broker, virtual host, database or key prefix."""
+    queue = case.queue
+    if queue.depth and queue.consumed_at and not case.workers and not queue.consumers:
+        return Finding(
+            cause=Cause.SENT_ELSEWHERE,
+            reason=(
+                f"Tasks were sent to {case.facts.broker}, but the workers of {queue.name} consume "
+                f"from another broker: {listed(queue.consumed_at)}."
+            ),
+            evidence=case.evidence(),
+            remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
+            advice=_SAME_BROKER,
+        )
+    strays = [each for each in case.facts.strays if _is_meant_for(case, each)]
+    if not strays:
+        return None
+    is_priority = all(each.is_priority for each in strays)
+    return Finding(
+        cause=Cause.SENT_ELSEWHERE,
+        reason=(
+            f"Tasks wait in {listed([each.place for each in strays])}, which the workers of "
+            f"{queue.name} do not read."
+        ),
+        evidence=(
+            *(
+                Evidence(f"{counted(each.depth, 'message')} in {queue.name}, {each.place}")
+                for each in strays
+            ),
+            Evidence(f"the workers consume from {case.facts.broker}"),
+        ),
+        remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
+        advice=_SAME_PRIORITIES if is_priority else _SAME_BROKER,
+        is_certain=False,
+    )
+
+
+def _is_meant_for(case: Case, stray: StrayQueue) -> bool:
+    """Return whether a queue in another place has this queue's tasks and no workers."""
+    if stray.name != case.queue.name or not stray.place or stray.has_workers:
+        return False
+    if stray.task:
+        return stray.task in case.facts.known_tasks
+    return not (case.queue.done_lately or case.waiting or any(e.active for e in case.workers))
+
+
+def backend_down(backend: BackendFault) -> Finding:
+    return Finding(
+        cause=Cause.RESULT_BACKEND_DOWN,
+        app=backend.app,
+        reason=f"The result backend of {backend.app}, {backend.url}, cannot be used: "
+        f"{backend.fault}.",
+        evidence=(Evidence(f"it is the result backend of {listed(backend.instances)}"),),
+        remedy=Remedy(Action.DESCRIBE_APP, app=backend.app),
+        advice=(
+            "Start it, or correct result_backend. Until then, tasks are slow or fail when they "
+            "store their results, and chords do not finish."
+        ),
+        instances=backend.instances,
+    )

@@ -1,0 +1,143 @@
+"""The facts and helpers that all rules share for one queue that may be stuck."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from cyme.features.diagnosis.rules.findings import Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, TroubledTask, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.inspection import HeldTask
+from cyme.monitoring.reserved import reserved_by_queue
+from cyme.text.words import counted, duration
+
+#: A worker that has taken no task for this many seconds while messages wait counts as stalled.
+PATIENCE_S: Final = 5.0
+
+#: Slots count as busy if their tasks have run for this many seconds.
+BUSY_S: Final = 10.0
+
+#: A queue whose oldest message has waited this many seconds does not count as about to drain.
+_WAITS_S: Final = 120.0
+MINUTE_S: Final = 60.0
+
+
+@dataclass(frozen=True, slots=True)
+class Case:
+    """One queue, and the workers that should consume from it.
+
+    Attributes:
+        workers: The workers whose record or whose own answer names the queue.
+    """
+
+    facts: Facts
+    queue: QueueFacts
+    workers: tuple[WorkerFacts, ...]
+
+    @classmethod
+    def of(cls, facts: Facts, queue: QueueFacts) -> Case:
+        workers = (
+            each
+            for each in facts.workers
+            if queue.name in each.queues or (each.answer and queue.name in each.answer.queues)
+        )
+        return cls(facts, queue, tuple(workers))
+
+    @property
+    def running(self) -> tuple[WorkerFacts, ...]:
+        return tuple(each for each in self.workers if each.runs)
+
+    @property
+    def consuming(self) -> tuple[WorkerFacts, ...]:
+        """The running workers, except those that report that they do not consume the queue."""
+        return tuple(
+            each
+            for each in self.running
+            if each.answer is None or self.queue.name in each.answer.queues
+        )
+
+    @property
+    def unmanaged(self) -> tuple[str, ...]:
+        """The node names of the unmanaged workers that consume from the queue."""
+        return tuple(each.node for each in self.facts.unmanaged if self.queue.name in each.queues)
+
+    @property
+    def reserved(self) -> int:
+        """The number of the queue's tasks that workers have received and not started."""
+        return sum(
+            reserved_by_queue(each.queues | {self.queue.name}, each.answer, each.seen)[
+                self.queue.name
+            ]
+            for each in self.running
+        )
+
+    @property
+    def waiting(self) -> int:
+        """The tasks that wait, in the queue and at workers."""
+        return (self.queue.depth or 0) + self.reserved
+
+    @property
+    def is_overloaded(self) -> bool:
+        """Whether over a minute's work waits, and the backlog grows or has lasted for minutes.
+
+        It ignores the two samples that are a second apart, so that repeated diagnoses agree.
+        """
+        queue = self.queue
+        if (queue.oldest_s or 0.0) >= _WAITS_S and (queue.out_rate or 0.0) <= (
+            queue.in_rate or 0.0
+        ):
+            return queue.out_rate is not None or queue.is_growing
+        return queue.is_growing and self.waiting > self._per_minute
+
+    @property
+    def _per_minute(self) -> float:
+        if any(each.is_heard for each in self.workers):
+            # Count finished tasks, because a task that left the queue may still wait at a worker.
+            return self.queue.per_minute
+        return (self.queue.out_rate or 0.0) * MINUTE_S
+
+    @property
+    def waits(self) -> bool:
+        """Whether messages wait and will not be done soon."""
+        queue = self.queue
+        if not queue.depth:
+            return False
+        if queue.depth_before is not None and queue.depth < queue.depth_before:
+            return False
+        drains = queue.done_lately > 0 or not any(each.is_heard for each in self.workers)
+        if queue.depth <= self._per_minute and (queue.oldest_s or 0.0) < _WAITS_S:
+            return False
+        return not (drains and (queue.out_rate or 0.0) > (queue.in_rate or 0.0))
+
+    def came_by(self, task: HeldTask | TroubledTask) -> bool:
+        """Return whether a task came from this queue, or from an unknown one."""
+        return task.queue in {"", self.queue.name}
+
+    def one_more(self, worker: WorkerFacts) -> Remedy:
+        """Return the remedy that adds a worker like an existing one."""
+        size = self.facts.sizes.get(worker.app, len(self.facts.workers))
+        return Remedy(Action.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1)
+
+    def evidence(self, *seen: str) -> tuple[Evidence, ...]:
+        """Return the observations as evidence, followed by the figures of the waiting tasks."""
+        told = [Evidence(text) for text in seen]
+        if self.queue.depth:
+            oldest_s = self.queue.oldest_s
+            since = f", the oldest for {duration(oldest_s)}" if oldest_s else ""
+            waiting = f"{counted(self.queue.depth, 'message')} in {self.queue.name}{since}"
+            told.append(Evidence(waiting, self.queue.age_s))
+        if self.reserved:
+            told.append(Evidence(f"{counted(self.reserved, 'task')} reserved by workers"))
+        return tuple(told)
+
+
+#: A finding, a sentence that rules a cause out, or None. The caller adds the queue and its app to
+#: the findings of all rules.
+Verdict = Finding | str | None
+Rule = Callable[[Case], Verdict]
+
+
+def names(workers: Sequence[WorkerFacts]) -> tuple[str, ...]:
+    return tuple(each.instance for each in workers)

@@ -1,0 +1,241 @@
+"""Rules: are the branches and the instances healthy, and which alerts are active?
+
+The findings here need no broker. Together with those of the brokers they are the one diagnosis that
+``cyme status``, ``cyme why`` and the page show.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from cyme.features.alerts.rules.firing import Alert, AlertKind
+from cyme.features.diagnosis.rules.consuming import instance_down
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
+from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.status import InstanceState
+from cyme.text.words import duration, listed
+
+#: An instance may take this long to start, in seconds.
+START_S: Final = 60.0
+
+#: The states of an instance before its worker has answered.
+STARTING: Final = frozenset({InstanceState.STARTING, InstanceState.PENDING})
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class InstanceFacts:
+    """An instance whose worker does not run.
+
+    Attributes:
+        has_failed: Whether it is being started after a failure, and not on request.
+    """
+
+    worker: WorkerFacts
+    is_enabled: bool = True
+    has_failed: bool = False
+
+    @property
+    def is_well(self) -> bool:
+        state = self.worker.state
+        if state in STARTING:
+            return not self.has_failed and self.worker.state_s <= START_S
+        if state is InstanceState.STOPPED:
+            return not self.is_enabled
+        return state is InstanceState.STOPPING
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ClusterFacts:
+    """The cluster as the branch that is asked sees it.
+
+    Attributes:
+        fenced: The id of that branch if it is fenced; else empty.
+        silent: The branches that did not report their alerts in time.
+    """
+
+    now: float
+    branches: tuple[BranchInfo, ...] = ()
+    instances: tuple[InstanceFacts, ...] = ()
+    alerts: tuple[Alert, ...] = ()
+    fenced: str = ""
+    silent: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class _Meaning:
+    """The finding that a kind of alert stands for; ``sentence`` takes its subject and reason."""
+
+    cause: Cause
+    sentence: str
+    action: Action | None
+    advice: str = ""
+
+
+#: The alerts that branches raise from their own observations. All other kinds are raised from
+#: findings, or are checked afresh for each question.
+_MEANINGS: Final = {
+    AlertKind.BROKER_LOST: _Meaning(
+        Cause.BROKER_AWAY, "The broker {} cannot be used: {}.", None,
+        "Start it, or correct its URL or password. Workers reconnect by themselves.",
+    ),
+    AlertKind.DATABASE_LOST: _Meaning(
+        Cause.DATABASE_LOST, "The database of the branch {} cannot be written: {}.",
+        Action.DESCRIBE_BRANCH, "Check the database server, or free disk space.",
+    ),
+    AlertKind.APP_NOT_LOADING: _Meaning(
+        Cause.APP_NOT_LOADING, "App {}: {}.", Action.DESCRIBE_APP,
+        "Correct the code, or roll back to the last release. Cyme reloads the code automatically.",
+    ),
+    AlertKind.RELEASE_FAILED: _Meaning(
+        Cause.RELEASE_FAILED, "App {}: {}.", Action.DESCRIBE_APP,
+        "Correct the code or the settings, and deploy again.",
+    ),
+    AlertKind.INSTANCE_DISABLED: _Meaning(
+        Cause.INSTANCE_NOT_RUNNING, "{} is not healthy: {}.", Action.LOGS
+    ),
+    AlertKind.SCALING_LIMITED: _Meaning(
+        Cause.SCALING_LIMITED, "The scaler cannot keep the waiting time of {}: {}.",
+        Action.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
+    ),
+    AlertKind.QUEUE_DEEP: _Meaning(
+        Cause.QUEUE_DEEP, "{} has a backlog: {}.", Action.DESCRIBE_QUEUE,
+        "Add workers, or raise --alert-queue-depth for this queue.",
+    ),
+    AlertKind.SCHEDULE_NOT_SENT: _Meaning(
+        Cause.SCHEDULE_NOT_SENT, "The scheduled runs of {} are not sent: {}.",
+        Action.DESCRIBE_SCHEDULE,
+    ),
+    AlertKind.SCHEDULE_LATE: _Meaning(
+        Cause.SCHEDULE_LATE, "The schedule {} is late: {}.", Action.DESCRIBE_SCHEDULE
+    ),
+    AlertKind.SCHEDULE_FAILING: _Meaning(
+        Cause.SCHEDULE_FAILING, "The schedule {} fails: {}.", Action.DESCRIBE_SCHEDULE
+    ),
+    AlertKind.BEAT_DOUBLED: _Meaning(
+        Cause.BEAT_DOUBLED, "{} may send periodic tasks twice: {}.", Action.DESCRIBE_INSTANCE,
+        "Remove -B from its arguments, or delete the schedules.",
+    ),
+    AlertKind.MEMORY_GROWING: _Meaning(
+        Cause.MEMORY_GROWING, "{} may leak memory: {}.", Action.DESCRIBE_INSTANCE,
+        "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
+        "machine runs out of memory.",
+    ),
+    AlertKind.CLOCK_DIFFERS: _Meaning(
+        Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
+        "Synchronize the clock of its machine (chrony, systemd-timesyncd).",
+    ),
+    AlertKind.ALERT_UNDELIVERED: _Meaning(
+        Cause.ALERT_UNDELIVERED, "Alerts do not reach the target {}: {}.", Action.TEST_ALERTS,
+        "Correct the URL of the target. A test that succeeds resolves this alert.",
+    ),
+}  # fmt: skip
+
+_OF_INSTANCES: Final = frozenset(
+    {AlertKind.INSTANCE_DISABLED, AlertKind.BEAT_DOUBLED, AlertKind.MEMORY_GROWING}
+)
+_OF_SCHEDULES: Final = frozenset(
+    {AlertKind.SCHEDULE_NOT_SENT, AlertKind.SCHEDULE_LATE, AlertKind.SCHEDULE_FAILING}
+)
+_OF_BRANCHES: Final = frozenset({AlertKind.DATABASE_LOST, AlertKind.CLOCK_DIFFERS})
+
+
+def with_cluster(brokers: Diagnosis, facts: ClusterFacts) -> Diagnosis:
+    """Return the diagnosis of the brokers with the findings of the cluster that it lacks."""
+    findings = list(_of_branches(facts))
+    findings += _of_instances(facts.instances, _down(brokers.findings))
+    known = [*brokers.findings, *findings]
+    holding = (each for each in facts.alerts if each.holds and each.kind in _MEANINGS)
+    findings += (_of_alert(each, facts.now) for each in holding if not _is_among(each, known))
+    gaps = (f"the alerts of {listed(facts.silent)} (no answer in time)",)
+    cluster = Diagnosis(
+        findings=tuple(findings), unknown=gaps if facts.silent else (), is_whole=not facts.silent
+    )
+    return together([brokers, cluster])
+
+
+def _down(findings: Sequence[Finding]) -> set[str]:
+    down = (each for each in findings if each.cause is Cause.INSTANCE_NOT_RUNNING)
+    return {name for each in down for name in each.instances}
+
+
+def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
+    for branch in facts.branches:
+        has_failed = branch.state is BranchState.FAILED
+        if has_failed or branch.state is BranchState.SUSPECT:
+            yield Finding(
+                cause=Cause.BRANCH_FAILED,
+                reason=f"The branch {branch.id} {'has failed' if has_failed else 'is silent'}.",
+                evidence=(Evidence(f"it has been silent for {duration(branch.heard_s)}"),),
+                remedy=Remedy(Action.DESCRIBE_BRANCH, branch=branch.id),
+                advice="Start it again on its machine. If the machine is gone for good, "
+                f"'cyme delete branch {branch.id}' removes it.",
+                is_certain=has_failed,
+            )
+    if facts.fenced:
+        yield Finding(
+            cause=Cause.BRANCH_FENCED,
+            reason=(
+                f"The branch {facts.fenced} is fenced: it starts no workers until it has "
+                "synchronized with the cluster."
+            ),
+            remedy=Remedy(Action.DESCRIBE_BRANCH, branch=facts.fenced),
+        )
+
+
+def _of_instances(instances: Sequence[InstanceFacts], named: Collection[str]) -> Iterator[Finding]:
+    """Yield one finding for all instances of an app that are down in the same way."""
+    alike: dict[object, list[WorkerFacts]] = {}
+    for each in instances:
+        worker = each.worker
+        if not each.is_well and worker.instance not in named:
+            key = worker.app, worker.state, worker.reason, worker.lost_branch
+            alike.setdefault(key, []).append(worker)
+    for first, *others in alike.values():
+        found, names = instance_down(first), [each.instance for each in others]
+        also = (Evidence(f"the same applies to {listed(names)}"),) if others else ()
+        yield replace(found, evidence=found.evidence + also, instances=(first.instance, *names))
+
+
+def _is_among(alert: Alert, findings: Sequence[Finding]) -> bool:
+    """Return whether a fresh finding reports the same problem as an alert."""
+    if alert.kind is AlertKind.INSTANCE_DISABLED:
+        return alert.subject in _down(findings)
+    return alert.kind is AlertKind.BROKER_LOST and any(
+        each.broker == alert.subject for each in findings
+    )
+
+
+def _of_alert(alert: Alert, now: float) -> Finding:
+    meaning, subject = _MEANINGS[alert.kind], alert.subject
+    reason = meaning.sentence.format(subject, alert.reason.rstrip("."))
+    advice = meaning.advice
+    remedy = Remedy(
+        meaning.action or "",
+        app=alert.app or "",
+        instances=(subject,) if alert.kind in _OF_INSTANCES else (),
+        queue=subject if alert.kind is AlertKind.QUEUE_DEEP else "",
+        branch=subject if alert.kind in _OF_BRANCHES else "",
+        name=subject if alert.kind in _OF_SCHEDULES else "",
+    )
+    if alert.kind is AlertKind.SCHEDULE_NOT_SENT and subject == alert.app:  # all its schedules
+        remedy = Remedy(Action.DESCRIBE_APP, app=subject)
+    elif alert.kind is AlertKind.SCHEDULE_NOT_SENT:
+        advice = (
+            f"Correct the cause. If a run was refused, 'cyme run {subject} -a {alert.app}' sends "
+            "the task now and clears this finding."
+        )
+    return Finding(
+        cause=meaning.cause,
+        app=remedy.app,
+        queue=remedy.queue,
+        name=remedy.name,
+        instances=remedy.instances,
+        reason=reason.removesuffix(".") if reason.endswith("?.") else reason,
+        evidence=(Evidence(f"the alert {alert.kind} began {duration(now - alert.since)} ago"),),
+        remedy=remedy if meaning.action else None,
+        advice=advice,
+    )

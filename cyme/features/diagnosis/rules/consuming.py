@@ -1,0 +1,238 @@
+"""Rules: does any worker consume from the queue?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from difflib import get_close_matches
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import Case, Verdict, names
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import QueueFacts, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.status import InstanceState
+from cyme.text.words import counted, does, duration, listed
+
+#: The similarity from which one of two names may be a typo of the other.
+_ALIKE: Final = 0.75
+
+#: A worker learns of a new queue within this many seconds.
+SETTLED_S: Final = 20.0
+
+#: Celery's queue for tasks without a route.
+DEFAULT_QUEUE: Final = "celery"
+
+#: For each state in which an instance does not run, a description and the remedy. If instances are
+#: in several states, the first one here is reported.
+_DOWN: Final = {
+    InstanceState.DISABLED: ("is disabled after repeated failures", Action.START),
+    InstanceState.BACKOFF: ("failed and waits for its next start", Action.LOGS),
+    InstanceState.UNRESPONSIVE: ("does not answer", Action.RESTART),
+    InstanceState.UNKNOWN: ("cannot be reached", Action.DESCRIBE_INSTANCE),
+    InstanceState.STOPPED: ("is stopped", Action.START),
+    InstanceState.STOPPING: ("is stopping", Action.START),
+    InstanceState.STARTING: ("is starting", Action.LOGS),
+    InstanceState.PENDING: ("waits to be started", Action.DESCRIBE_INSTANCE),
+}
+
+#: An instance in one of these states will consume in a moment.
+_COMING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
+
+#: The broker may still count the worker of an instance in one of these states as a consumer.
+_MAY_CONSUME: Final = frozenset(_DOWN) - {InstanceState.STOPPED, InstanceState.DISABLED}
+
+#: The states of instances that should run and do not. A diagnosis of their queues reports them.
+FAILING: Final = frozenset(
+    {
+        InstanceState.DISABLED,
+        InstanceState.BACKOFF,
+        InstanceState.UNRESPONSIVE,
+        InstanceState.UNKNOWN,
+    }
+)
+
+
+def near(name: str, known: Iterable[str]) -> list[str]:
+    """Return the similar names, the closest first."""
+    others = sorted(set(known) - {name})
+    return get_close_matches(name, others, cutoff=_ALIKE)
+
+
+def slips(name: str) -> list[str]:
+    """Return likely misspellings of a queue's name, and the default queue."""
+    singular = name.removesuffix("s")
+    found = [singular if singular != name else f"{name}s", name.lower(), name.capitalize()]
+    found += [name.replace("_", "-"), name.replace("-", "_"), DEFAULT_QUEUE]
+    return [each for each in dict.fromkeys(found) if each not in {"", name}]
+
+
+def instance_down(worker: WorkerFacts) -> Finding:
+    how, action = _DOWN[worker.state]
+    remedy = Remedy(action, app=worker.app, instances=(worker.instance,))
+    advice = ""
+    if worker.state is InstanceState.DISABLED:
+        advice = "Fix the cause before you start it again."
+    if not worker.is_reported:
+        how = "has not been reported by its branch yet"
+        advice = "This is normal just after an instance is created or moved. Ask again in a moment."
+    if worker.lost_branch:
+        how = f"is on the branch {worker.lost_branch}, which has failed"
+        remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)
+        advice = (
+            "Start the branch again on its machine. Other branches will soon take over the workers "
+            "that ended with it, unless they are pinned."
+        )
+    told = f"{worker.instance} has been in the state {worker.state} for {duration(worker.state_s)}"
+    return Finding(
+        cause=Cause.INSTANCE_NOT_RUNNING,
+        app=worker.app,
+        reason=f"{worker.instance} {how}.",
+        evidence=(Evidence(f"{told}: {worker.reason}" if worker.reason else told, worker.heard_s),),
+        remedy=remedy,
+        advice=advice,
+        instances=(worker.instance,),
+    )
+
+
+def paused(case: Case) -> Verdict:
+    queue = case.queue
+    if not queue.is_paused or not queue.depth:
+        return None
+    return Finding(
+        cause=Cause.QUEUE_PAUSED,
+        reason=f"{queue.name} is paused.",
+        evidence=case.evidence(),
+        remedy=Remedy(Action.RESUME, app=queue.app, queue=queue.name),
+    )
+
+
+def not_running(case: Case) -> Verdict:
+    """All instances that should consume from the queue are stopped or fail to start."""
+    if not case.workers:
+        return None
+    if case.running:
+        return does(names(case.running), "run")
+    if not case.queue.depth or case.queue.consumers or case.unmanaged:
+        return None
+    if any(each.state in _COMING and each.state_s < SETTLED_S for each in case.workers):
+        return None
+    worst = min(case.workers, key=lambda each: list(_DOWN).index(each.state))
+    found = instance_down(worst)
+    runs = "is known to run" if worst.state is InstanceState.UNKNOWN else "runs"
+    return replace(
+        found,
+        reason=f"No worker of {case.queue.name} {runs}: {found.reason}",
+        evidence=(*found.evidence, *case.evidence()),
+        instances=names(case.workers),
+    )
+
+
+def no_consumer(case: Case) -> Verdict:
+    """No worker consumes from the queue."""
+    queue = case.queue
+    if consumers := _consumers(case):
+        return consumers
+    is_told_elsewhere = queue.consumed_at or (case.workers and not case.running)
+    is_settled = all(each.changed_s >= SETTLED_S for each in case.running)
+    if not queue.depth or is_told_elsewhere or not is_settled:
+        return None
+    return _left_out(case) if case.running else _nobody(case)
+
+
+def _consumers(case: Case) -> str:
+    """Describe the queue's consumers, or return an empty string if none is known."""
+    queue = case.queue
+    if case.consuming:
+        return f"{does(names(case.consuming), 'consume')} from {queue.name}"
+    if case.unmanaged:
+        return f"{does(case.unmanaged, 'consume')} from {queue.name} (not managed by Cyme)"
+    if queue.consumers:
+        count = counted(queue.consumers, "consumer")
+        if silent := [each for each in case.workers if each.state in _MAY_CONSUME]:
+            return f"{queue.name} has {count}, perhaps {listed(names(silent))}"
+        return f"{queue.name} has {count}, which Cyme does not manage"
+    return ""
+
+
+def _nobody(case: Case) -> Finding:
+    """Return the finding that no worker is configured to consume from the queue."""
+    queue = case.queue
+    alike = near(queue.name, (name for each in case.facts.workers for name in each.queues))
+    others = [each for each in case.facts.workers if alike and alike[0] in each.queues]
+    apps = {queue.app} if queue.app else {each.app for each in case.facts.workers}
+    own = [each for each in case.facts.workers if {each.app} == apps]
+    # Prefer workers with a free slot, because a busy worker would not take the tasks soon.
+    able = sorted(others or own, key=lambda each: not each.has_free_slot)
+    slip = f"; {does(names(others), 'consume')} from {alike[0]}" if others else ""
+    app = queue.app or next((each.app for each in able), "")
+    return Finding(
+        cause=Cause.NO_CONSUMER,
+        app=app,
+        reason=f"No {_worker(case)} consumes from {queue.name}{slip}.",
+        evidence=case.evidence(),
+        remedy=_consume(queue.name, app, names(able), is_declared=bool(queue.app)),
+        advice="" if queue.app else "Or send the tasks to another queue: queue=, task_routes.",
+        instances=names(others),
+        is_certain=queue.consumers == 0,
+    )
+
+
+def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> Remedy:
+    """Return the remedy that adds a consumer. An undeclared queue is declared in the app first."""
+    action = Action.CONSUME if is_declared else Action.DECLARE_AND_CONSUME
+    return Remedy(action, app=app, instances=tuple(instances[:1]), queue=queue)
+
+
+def _left_out(case: Case) -> Finding:
+    """Return the finding that workers run without a consumer that they should have."""
+    worker = case.running[0]
+    if refusal := worker.refused.get(case.queue.name):
+        return Finding(
+            cause=Cause.NO_CONSUMER,
+            reason=(
+                f"RabbitMQ does not let {worker.instance} use the queue {case.queue.name}: "
+                f"{refusal}."
+            ),
+            evidence=case.evidence(f"{worker.instance} runs without that queue"),
+            remedy=worker.remedy(Action.LOGS),
+            advice="Correct the permissions of the user (rabbitmqctl set_permissions), or the "
+            "declaration of the queue. Cyme keeps trying to add it.",
+            instances=names(case.running),
+        )
+    consumed = worker.answer.queues if worker.answer else ()
+    return Finding(
+        cause=Cause.NO_CONSUMER,
+        reason=(
+            f"{worker.instance} is running, but does not consume from {case.queue.name} as it "
+            "should."
+        ),
+        evidence=case.evidence(f"{worker.instance} consumes from {listed(consumed) or 'no queue'}"),
+        remedy=worker.remedy(Action.RESTART),
+        instances=names(case.running),
+    )
+
+
+def unknown(case: Case) -> Iterator[str]:
+    """Yield the facts about the queue that cannot be determined, and why."""
+    queue = case.queue
+    if queue.depth and queue.consumers is None and not (queue.is_paused or _consumers(case)):
+        yield (
+            f"whether unmanaged workers consume from {queue.name} (this broker does not count "
+            "consumers)"
+        )
+
+
+def unread(queues: Iterable[QueueFacts]) -> Iterator[str]:
+    """Yield one text for each error, naming the queues that it makes unreadable."""
+    by_error: dict[str, list[str]] = {}
+    for queue in queues:
+        if queue.error:
+            by_error.setdefault(queue.error, []).append(queue.name)
+    for error, unreadable in by_error.items():
+        yield f"how many messages wait in {listed(unreadable)}: {error}"
+
+
+def _worker(case: Case) -> str:
+    """Return the noun for the known consumers. Only AMQP brokers count unmanaged ones too."""
+    return "worker" if case.facts.driver == "amqp" else "managed worker"

@@ -1,0 +1,240 @@
+"""Applies the rules to the facts of a broker, to find out why queues are stuck.
+
+Laws:
+
+* a certain cause was observed. An inferred cause is marked as uncertain and comes later;
+* a queue is not stuck if it drains, or if its workers can empty it within a minute;
+* if the broker does not answer, no other cause is checked, because that explains everything;
+* a diagnosis of a part finds nothing that the diagnosis of everything would not find.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from typing import Final
+
+from cyme.features.diagnosis.rules.additions import additions_disabled, additions_missing
+from cyme.features.diagnosis.rules.brokers import (
+    backend_down,
+    broker_trouble,
+    key_taken,
+    queue_unreachable,
+    sent_elsewhere,
+)
+from cyme.features.diagnosis.rules.case import Case, Rule
+from cyme.features.diagnosis.rules.consuming import (
+    FAILING,
+    instance_down,
+    no_consumer,
+    not_running,
+    paused,
+    unknown,
+    unread,
+)
+from cyme.features.diagnosis.rules.doubled_runs import doubled
+from cyme.features.diagnosis.rules.failure_rates import tasks_failing
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
+from cyme.features.diagnosis.rules.holding import (
+    consumer_stalled,
+    prefetch_full,
+    runs_text,
+    tasks_held,
+)
+from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.features.diagnosis.rules.losses import (
+    lost_with_worker,
+    messages_expire,
+    other_consumer,
+    queue_full,
+    unrouted,
+)
+from cyme.features.diagnosis.rules.not_run import not_run, why_not_sent
+from cyme.features.diagnosis.rules.redelivery import (
+    consumer_timeout,
+    task_ends_workers,
+    tasks_stranded,
+    visibility_timeout,
+)
+from cyme.features.diagnosis.rules.slots import (
+    hangs,
+    pool_stalled,
+    slots_busy,
+    slots_unused,
+    task_hangs,
+)
+from cyme.features.diagnosis.rules.unmanaged import unmanaged_worker
+from cyme.models.inspection import HeldTask, Holding
+from cyme.monitoring.vitals import TaskSighting
+from cyme.text.words import counted, duration
+
+RULES: Final[tuple[Rule, ...]] = (
+    lambda _case: "the broker answers and accepts messages",  # otherwise no rule would run
+    queue_unreachable,
+    key_taken,
+    not_running,
+    no_consumer,
+    consumer_timeout,
+    visibility_timeout,
+    task_ends_workers,
+    lost_with_worker,
+    tasks_stranded,
+    prefetch_full,
+    consumer_stalled,
+    pool_stalled,
+    slots_unused,
+    tasks_held,
+    queue_full,
+    slots_busy,
+    other_consumer,
+    messages_expire,
+    sent_elsewhere,
+)
+
+#: A finding of these causes names the tasks that hang on its workers.
+_OF_SLOTS: Final = frozenset({Cause.SLOTS_BUSY, Cause.SUBTASK_DEADLOCK, Cause.TASK_HANGS})
+
+_OVER: Final = {
+    "SUCCESS": "has succeeded",
+    "FAILURE": "has failed",
+    "REVOKED": "was revoked",
+    "REJECTED": "was rejected",
+    "LOST": "is lost: its worker ended while it ran",
+}
+
+
+def diagnose(facts: Facts) -> Diagnosis:
+    trouble = broker_trouble(facts)
+    if trouble is not None:
+        gap = f"the queues and workers on {facts.broker} (the broker cannot be used)"
+        return Diagnosis(findings=(trouble,), unknown=(*facts.gaps, gap), is_whole=False)
+    queues = together(_of_queue(Case.of(facts, queue)) for queue in facts.queues)
+    told = {name for found in queues.findings for name in found.instances}
+    names = {queue.name for queue in facts.queues}
+    down = [
+        instance_down(each)
+        for each in facts.workers
+        if each.state in FAILING
+        and not (each.runs or each.instance in told)
+        and (each.instance in facts.instances or not each.queues.isdisjoint(names))
+    ]
+    found = (*down, *_of_workers(facts, queues.findings), *_of_names(facts))
+    gaps = (*facts.gaps, *unread(facts.queues))
+    idle = (each for each in facts.workers if each.instance in facts.instances and not each.runs)
+    states = (f"{each.instance} is {each.state}." for each in idle)
+    state = " ".join((*states, *additions_disabled(facts)))
+    whole = together([Diagnosis(findings=found, unknown=gaps, state=state), queues])
+    return _of_task(facts, whole) if facts.task else whole
+
+
+def _of_workers(facts: Facts, of_queues: Sequence[Finding]) -> Iterator[Finding]:
+    yield from map(backend_down, facts.backends)
+    yield from additions_missing(facts)
+    for each in facts.unmanaged:
+        if found := unmanaged_worker(facts, each):
+            yield found
+    named = {name for found in of_queues if found.cause in _OF_SLOTS for name in found.instances}
+    for worker in facts.workers:
+        if worker.instance not in named and (worker.answer is not None or worker.is_silent):
+            hanging = (task for task in worker.active if hangs(facts, task))
+            yield from (task_hangs(facts, worker, task) for task in hanging)
+
+
+def _of_names(facts: Facts) -> Iterator[Finding]:
+    yield from not_run(facts)
+    yield from filter(None, [unrouted(facts)])
+    yield from (doubled(facts, each) for each in facts.doubled)
+    for each in facts.failing:
+        if found := tasks_failing(each, facts.now):
+            yield found
+
+
+def _of_queue(case: Case) -> Diagnosis:
+    # No worker should consume from a paused queue, so the other rules do not apply.
+    verdicts = [rule(case) for rule in ((paused,) if case.queue.is_paused else RULES)]
+    findings = [each for each in verdicts if isinstance(each, Finding)]
+    queue = case.queue
+    return Diagnosis(
+        findings=tuple(
+            replace(each, queue=queue.name, app=each.app or queue.app) for each in findings
+        ),
+        ruled_out=tuple(each for each in verdicts if isinstance(each, str)),
+        unknown=tuple(unknown(case)),
+        state=_state(case),
+        depth=queue.depth or 0,
+        reserved=case.reserved,
+    )
+
+
+def _state(case: Case) -> str:
+    """Describe in one sentence the state of a queue that is not stuck."""
+    queue = case.queue
+    if queue.depth is None:
+        return ""
+    state = f"{counted(queue.depth, 'message')} in {queue.name}"
+    if case.reserved:
+        wait = "waits" if case.waiting == 1 else "wait"
+        state = (
+            f"{counted(case.waiting, 'task')} of {queue.name} {wait}: {queue.depth} in the queue, "
+            f"{case.reserved} reserved by workers"
+        )
+    elif not queue.depth:
+        state = f"{queue.name} is empty"
+    if queue.done_lately:
+        state += f", {counted(queue.done_lately, 'task')} done in the last minute"
+    if 0 < queue.done_lately < case.waiting:
+        state += f": the backlog will take {duration(60 * case.waiting / queue.done_lately)}"
+    return f"{state}."
+
+
+# --- one task ------------------------------------------------------------------------------------
+
+
+def _of_task(facts: Facts, queues: Diagnosis) -> Diagnosis:
+    """Return why a task is not done. The findings of its queue apply while it waits there.
+
+    Args:
+        facts: ``facts.task`` is the task's id.
+        queues: The diagnosis of its queue, or of all queues if its queue is not known.
+    """
+    for worker in facts.workers:
+        for task in worker.tasks:
+            if task.uuid == facts.task:
+                return _held(facts, queues, worker, task)
+    for failed in facts.not_run:
+        if any(each.uuid == facts.task for each in failed.followers):
+            about = tuple(each for each in queues.findings if failed.uuid in each.tasks)
+            state = f"It was never sent. {why_not_sent(failed)} The task was {failed.uuid}."
+            return replace(queues, findings=about, state=state)
+    return replace(
+        queues, state="No worker has received it: it waits in its queue, or was sent elsewhere."
+    )
+
+
+def _held(facts: Facts, queues: Diagnosis, worker: WorkerFacts, task: HeldTask) -> Diagnosis:
+    about = tuple(each for each in queues.findings if task.uuid in each.tasks)
+    if task.holding is Holding.RESERVED:
+        return replace(
+            queues, state=f"{worker.instance} has reserved it, and runs other tasks first."
+        )
+    if task.holding is Holding.SCHEDULED:
+        soon = duration(max(0.0, (task.eta or 0.0) - facts.now))
+        state = f"{worker.instance} has reserved it, and its ETA is in {soon}."
+        return replace(queues, findings=about, state=state)
+    if hangs(facts, task) and not any(each.cause is Cause.SUBTASK_DEADLOCK for each in about):
+        about = (task_hangs(facts, worker, task),)
+    own = tuple(each for each in about if each.cause not in {Cause.SLOTS_BUSY, Cause.TASKS_HELD})
+    backends = tuple(map(backend_down, facts.backends))
+    return replace(queues, findings=backends + own, state=f"{runs_text(facts, worker, task)}.")
+
+
+def over(task: TaskSighting, now: float) -> str:
+    """Describe in one sentence how a task ended; empty if it has not ended."""
+    if task.state not in _OVER:
+        return ""
+    ago = "" if task.ended_at is None else f" {duration(max(0.0, now - task.ended_at))} ago"
+    where = f" on {task.instance}" if task.instance else ""
+    why = f": {task.exception}" if task.exception and task.state == "FAILURE" else ""
+    if "(SIGKILL)" in why:
+        why += ", possibly because the machine ran out of memory"
+    return f"{task.name or 'The task'} {_OVER[task.state]}{where}{ago}{why}."

@@ -1,0 +1,181 @@
+"""The result of a diagnosis: plain values that branches send to each other."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+from cyme.features.diagnosis.rules.remedies import Remedy
+
+
+class Cause(StrEnum):
+    """The cause of a problem. A cause is listed before the causes that it explains.
+
+    A new cause that the diagnosis of a broker can find needs an entry in ``compatibility``.
+    """
+
+    BROKER_AWAY = "broker-away"
+    BROKER_FULL = "broker-full"
+    RESULT_BACKEND_DOWN = "result-backend-down"
+    BRANCH_FAILED = "branch-failed"
+    DATABASE_LOST = "database-lost"
+    APP_NOT_LOADING = "app-not-loading"
+    RELEASE_FAILED = "release-failed"
+    CONSUMER_TIMEOUT = "consumer-timeout"
+    VISIBILITY_TIMEOUT = "visibility-timeout"
+    TASK_ENDS_WORKERS = "task-ends-workers"
+    TASK_LOOPS = "task-loops"
+    TASKS_STRANDED = "tasks-stranded"
+    LIMIT_NOT_PERMITTED = "limit-not-permitted"
+    QUEUE_PAUSED = "queue-paused"
+    INSTANCE_NOT_RUNNING = "instance-not-running"
+    NO_CONSUMER = "no-consumer"
+    SUBTASK_DEADLOCK = "subtask-deadlock"
+    PREFETCH_FULL = "prefetch-full"
+    CONSUMER_STALLED = "consumer-stalled"
+    SLOTS_UNUSED = "slots-unused"
+    TASKS_HELD = "tasks-held"
+    TASK_HANGS = "task-hangs"
+    QUEUE_FULL = "queue-full"
+    SLOTS_BUSY = "slots-busy"
+    UNMANAGED_WORKER = "unmanaged-worker"
+    QUEUE_SHARED = "queue-shared"
+    TASK_NOT_REGISTERED = "task-not-registered"
+    MESSAGE_REFUSED = "message-refused"
+    TASKS_EXPIRED = "tasks-expired"
+    SENT_ELSEWHERE = "sent-elsewhere"
+    WORKFLOW_BROKEN = "workflow-broken"
+    TASKS_FAILING = "tasks-failing"
+    SCHEDULE_NOT_SENT = "schedule-not-sent"
+    BEAT_DOUBLED = "beat-doubled"
+    MEMORY_GROWING = "memory-growing"
+    SCALING_LIMITED = "scaling-limited"
+    ADDITION_MISSING = "addition-missing"
+    BRANCH_FENCED = "branch-fenced"
+    CLOCK_DIFFERS = "clock-differs"
+    ALERT_UNDELIVERED = "alert-undelivered"
+    SCHEDULE_LATE = "schedule-late"
+    SCHEDULE_FAILING = "schedule-failing"
+    QUEUE_DEEP = "queue-deep"
+
+
+_ORDER: Final = {cause: place for place, cause in enumerate(Cause)}
+
+#: These are effects of other causes, so they come last, even after uncertain causes.
+_EFFECTS: Final = frozenset({Cause.SCHEDULE_LATE, Cause.SCHEDULE_FAILING, Cause.QUEUE_DEEP})
+
+
+@dataclass(frozen=True, slots=True)
+class Evidence:
+    """An observation that supports a finding."""
+
+    text: str
+    age_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Finding:
+    """A cause and its evidence.
+
+    Attributes:
+        queue: The queue that is stuck; empty where it is not about one.
+        broker: The masked URL of the broker, where the broker itself is the cause.
+        name: The name of the task, schedule or unmanaged worker that it is about, if any.
+        reason: The cause in one sentence.
+        remedy: The action that fixes it or shows more; None if Cyme has no such action.
+        command: The remedy as a command line, or a command of another program; may be empty.
+        advice: How to prevent it from happening again; may be empty.
+        is_certain: Whether it was observed, and not only inferred.
+        newer_cause: Carries the cause between branches; see ``compatibility``.
+    """
+
+    cause: Cause
+    queue: str = ""
+    app: str = ""
+    broker: str = ""
+    name: str = ""
+    reason: str
+    evidence: tuple[Evidence, ...] = ()
+    remedy: Remedy | None = None
+    command: str = ""
+    advice: str = ""
+    instances: tuple[str, ...] = ()
+    tasks: tuple[str, ...] = ()
+    is_certain: bool = True
+    newer_cause: str = ""
+
+    def __post_init__(self) -> None:
+        if self.remedy is not None and not self.command:
+            object.__setattr__(self, "command", self.remedy.command)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Diagnosis:
+    """The result of a diagnosis.
+
+    Attributes:
+        findings: The problems that block tasks, the root cause first; empty if nothing is stuck.
+        ruled_out: Sentences that rule out causes.
+        unknown: The facts that could not be determined, and why.
+        is_whole: Whether all brokers in its scope were checked.
+        depth: The messages in the queues that it is about.
+        reserved: The tasks of these queues that workers have taken and not begun.
+    """
+
+    findings: tuple[Finding, ...] = ()
+    ruled_out: tuple[str, ...] = ()
+    unknown: tuple[str, ...] = ()
+    state: str = ""
+    is_whole: bool = True
+    depth: int = 0
+    reserved: int = 0
+
+    @property
+    def waiting(self) -> int:
+        return self.depth + self.reserved
+
+    @property
+    def stuck(self) -> bool:
+        return bool(self.findings)
+
+    @property
+    def summary(self) -> str:
+        if self.findings:
+            return self.findings[0].reason
+        if not self.is_whole:
+            return "Cyme could not find out whether anything is stuck."
+        if self.state or not self.waiting:
+            return self.state or "Nothing is stuck."
+        return (
+            f"Nothing is stuck. Waiting: {self.depth} in queues, {self.reserved} reserved by "
+            "workers."
+        )
+
+
+def _rank(finding: Finding) -> tuple[bool, bool, bool, int]:
+    """Sort causes that stop a queue before those that affect single tasks, and effects last."""
+    place = _ORDER[finding.cause]
+    is_of_tasks = place >= _ORDER[Cause.QUEUE_SHARED]
+    return finding.cause in _EFFECTS, is_of_tasks, not finding.is_certain, place
+
+
+def together(parts: Iterable[Diagnosis]) -> Diagnosis:
+    """Merge diagnoses. The most severe cause comes first, and duplicates are removed."""
+    told = list(parts)
+    findings: dict[object, Finding] = {}
+    for each in (finding for part in told for finding in part.findings):
+        # One worker may be the cause of several stuck queues.
+        key = each.cause, each.app, each.reason, each.command, each.instances
+        if key not in findings or len(each.evidence) > len(findings[key].evidence):
+            findings[key] = each
+    return Diagnosis(
+        findings=tuple(sorted(findings.values(), key=_rank)),
+        ruled_out=tuple(dict.fromkeys(text for part in told for text in part.ruled_out)),
+        unknown=tuple(dict.fromkeys(text for part in told for text in part.unknown)),
+        state=" ".join(dict.fromkeys(part.state for part in told if part.state)),
+        is_whole=all(part.is_whole for part in told),
+        depth=sum(part.depth for part in told),
+        reserved=sum(part.reserved for part in told),
+    )

@@ -1,0 +1,235 @@
+"""Rules: do the queue's workers hold back tasks, or fail to take them?"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
+from cyme.text.words import counted, does, duration, listed
+
+#: A rate limit is a finding if it keeps tasks at their worker for this many seconds.
+LIMITED_S: Final = 120.0
+
+_RATE: Final = re.compile(r"(?P<count>\d+(?:\.\d+)?)(?:/(?P<unit>[smh]))?")
+_UNITS_S: Final = {None: 1.0, "s": 1.0, "m": 60.0, "h": 3600.0}
+
+#: Maximum number of tasks that a finding lists.
+_TOLD_MAX: Final = 5
+
+
+def runs_text(facts: Facts, worker: WorkerFacts, task: HeldTask) -> str:
+    """Describe how long a worker has been running a task, and how long that usually takes."""
+    usual_s = facts.usual_s.get(task.name)
+    usually = "" if usual_s is None else f", usually {duration(usual_s)}"
+    return (
+        f"{worker.instance} has been running {task.name} for "
+        f"{duration(facts.age(task.began_at))}{usually}"
+    )
+
+
+def tasks_held(case: Case) -> Verdict:
+    """One worker has reserved tasks that idle workers could run."""
+    idle = [
+        each for each in case.consuming if each.answer and each.has_free_slot and not each.tasks
+    ]
+    waiting = {
+        worker.instance: [
+            task for task in worker.tasks if task.holding is Holding.RESERVED and case.came_by(task)
+        ]
+        for worker in case.consuming
+        if worker.is_busy and _holds_for_long(case.facts, worker)
+    }
+    holder = max(waiting, key=lambda name: len(waiting[name]), default="")
+    if not holder or not waiting[holder]:
+        return None
+    if not idle:
+        return "no worker is idle while others have reserved tasks"
+    count = len(waiting[holder])
+    wait = "waits" if count == 1 else "wait"
+    busy = next(each for each in case.consuming if each.instance == holder)
+    return Finding(
+        cause=Cause.TASKS_HELD,
+        reason=(
+            f"{holder} has reserved {counted(count, 'task')} that {listed(names(idle))} could run."
+        ),
+        evidence=(
+            Evidence(
+                f"{holder} has reserved {counted(count, 'task')} that {wait} for one of its slots"
+            ),
+            Evidence(runs_text(case.facts, busy, busy.active[0])),
+            Evidence(f"{does(names(idle), 'have')} nothing to run"),
+        ),
+        remedy=busy.remedy(Action.RESTART),
+        advice=(
+            "A restart returns them to the queue. To stop workers from reserving more than they "
+            "can run, set worker_prefetch_multiplier=1, and task_acks_late=True if the tasks may "
+            "run twice."
+        ),
+        instances=(holder, *names(idle)),
+        tasks=tuple(task.uuid for task in waiting[holder][:_TOLD_MAX]),
+    )
+
+
+def _holds_for_long(facts: Facts, worker: WorkerFacts) -> bool:
+    """Return whether no slot of a busy worker is expected to become free soon."""
+    for task in worker.active:
+        runs_s, usual_s = facts.age(task.began_at), facts.usual_s.get(task.name, MINUTE_S)
+        if runs_s < BUSY_S or (usual_s < MINUTE_S and runs_s <= facts.longest(task.name)):
+            return False
+    return True
+
+
+def limited(worker: WorkerFacts, answer: WorkerAnswer) -> list[HeldTask]:
+    """Return the tasks that wait for their rate limit. Only events show them, not the answer."""
+    told = {each.uuid for each in answer.tasks}
+    return [
+        each
+        for each in worker.seen
+        if each.holding is Holding.RESERVED
+        and each.uuid not in told
+        and each.name in answer.rate_limits
+    ]
+
+
+def prefetch_full(case: Case) -> Verdict:
+    """Tasks that wait for their ETA, or for a rate limit, leave a worker no room for others."""
+    for worker in case.consuming:
+        answer = worker.answer
+        if answer is None or not worker.has_free_slot:
+            continue
+        held = [each for each in limited(worker, answer) if case.came_by(each)]
+        if sum(_interval_s(answer.rate_limits[each.name]) for each in held) >= LIMITED_S:
+            return _full_of_limited(case, worker, answer.rate_limits, held)
+        if _is_window_fixed_and_full(case, answer):
+            return _full_of_etas(case, worker, answer, is_fixed=True)
+        if not case.waits:
+            continue
+        if answer.prefetch and answer.scheduled >= answer.prefetch:
+            return _full_of_etas(case, worker, answer, is_fixed=False)
+        if held or (answer.rate_limits and not worker.is_heard and _idles(worker)):
+            return _full_of_limited(case, worker, answer.rate_limits, held)
+    return "no worker is full of tasks that wait for their ETA or a rate limit"
+
+
+def _is_window_fixed_and_full(case: Case, answer: WorkerAnswer) -> bool:
+    """Return whether RabbitMQ delivers nothing although the worker has raised its prefetch count.
+
+    Celery raises the count for each task with an ETA. Without global QoS, a consumer keeps the
+    count that it began with.
+    """
+    window = (answer.prefetch or 0) - answer.scheduled
+    if case.facts.driver != "amqp" or window <= 0 or answer.reserved:
+        return False
+    etas = [each.eta for each in answer.tasks if each.eta is not None]
+    if min(etas, default=0.0) < case.facts.now + PATIENCE_S:
+        return False
+    # Another worker may take the messages, and a message may have arrived a moment ago.
+    depth, before = case.queue.depth or 0, case.queue.depth_before
+    if not (before and depth >= before and (case.waits or len(case.consuming) == 1)):
+        return False
+    return answer.scheduled + sum(not each.is_acknowledged for each in answer.active) >= window
+
+
+def _interval_s(limit: str) -> float:
+    """Return the seconds between two tasks at a rate limit such as ``10/m``; 0 if it is none."""
+    found = _RATE.fullmatch(limit)
+    rate = float(found["count"]) if found else 0.0
+    return _UNITS_S[found["unit"]] / rate if found and rate else 0.0
+
+
+def _full_of_etas(
+    case: Case, worker: WorkerFacts, answer: WorkerAnswer, *, is_fixed: bool
+) -> Finding:
+    etas = [each.eta for each in answer.tasks if each.eta is not None]
+    soonest = f", the first in {duration(min(etas) - case.facts.now)}" if etas else ""
+    most = counted((answer.prefetch or 0) - is_fixed * answer.scheduled, "message")
+    return Finding(
+        cause=Cause.PREFETCH_FULL,
+        reason=(
+            f"{worker.instance} is full of tasks that wait for their ETA, and receives no others."
+        ),
+        evidence=case.evidence(
+            f"{worker.instance} has reserved {counted(answer.scheduled, 'task')} with an ETA or "
+            f"countdown{soonest}",
+            f"without global QoS, RabbitMQ gives it at most {most} of a queue"
+            if is_fixed
+            else f"it reserves at most {most}",
+        ),
+        remedy=case.one_more(worker),
+        advice="Send tasks with an ETA to a queue that has its own workers, or raise "
+        + (
+            "worker_prefetch_multiplier. Celery has no global QoS with quorum queues, with "
+            "RabbitMQ 4.3, or with Kombu 5.7 on RabbitMQ 4. Quorum queues with a topic exchange "
+            "get Celery's delayed delivery, which keeps such tasks at the broker."
+            if is_fixed
+            else "worker_eta_task_limit. Quorum queues need Celery's delayed delivery for such "
+            "tasks."
+        ),
+        instances=(worker.instance,),
+    )
+
+
+def _full_of_limited(
+    case: Case, worker: WorkerFacts, limits: Mapping[str, str], held: Sequence[HeldTask]
+) -> Finding:
+    name = held[0].name if held else next(iter(limits))
+    waits = f"the rate limit delays {counted(len(held), 'task')} on {worker.instance}"
+    return Finding(
+        cause=Cause.PREFETCH_FULL,
+        reason=f"The rate limit of {name} ({limits[name]}) slows down {worker.instance}.",
+        evidence=case.evidence(
+            waits if held else f"{worker.instance} is idle, although messages wait"
+        ),
+        remedy=case.one_more(worker),
+        advice=(
+            f"The limit applies to each worker. Raise the rate_limit of {name}, or send the task "
+            "to its own queue."
+        ),
+        instances=(worker.instance,),
+        tasks=tuple(each.uuid for each in held[:_TOLD_MAX]),
+        is_certain=bool(held),
+    )
+
+
+def consumer_stalled(case: Case) -> Verdict:
+    """A worker answers and lists the queue, and takes nothing from it."""
+    if not case.waits or case.queue.depth_before == 0:
+        return None
+    stalled = [
+        each
+        for each in case.consuming
+        if each.answer is not None
+        and _idles(each)
+        and not limited(each, each.answer)
+        and (each.is_heard or not each.answer.rate_limits)
+    ]
+    if not stalled:
+        return None
+    count = case.queue.consumers
+    counts = () if count is None else (f"the broker counts {counted(count, 'consumer')}",)
+    return Finding(
+        cause=Cause.CONSUMER_STALLED,
+        reason=f"{does(names(stalled), 'take')} nothing from {case.queue.name}, though idle.",
+        evidence=case.evidence(
+            f"{stalled[0].instance} answers, reports that it consumes from {case.queue.name}, and "
+            "has no tasks", *counts
+        ),
+        remedy=Remedy(Action.RESTART, app=stalled[0].app, instances=names(stalled)),
+        advice=(
+            "This happens to Celery workers after some lost connections. Cyme repairs it "
+            "automatically within about two minutes."
+        ),
+        instances=names(stalled),
+    )  # fmt: skip
+
+
+def _idles(worker: WorkerFacts) -> bool:
+    """Return whether a worker has been running but idle for a while."""
+    took_s = worker.state_s if worker.took_s is None else worker.took_s
+    return worker.has_free_slot and not worker.tasks and took_s >= PATIENCE_S

@@ -1,0 +1,323 @@
+"""The input of a diagnosis: plain values.
+
+An unknown value is None, never 0.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.status import InstanceState
+from cyme.models.task_events import Follower
+from cyme.models.unmanaged_workers import UnmanagedWorker
+from cyme.monitoring.outcomes import NameOutcomes
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class QueueFacts:
+    """A queue.
+
+    Attributes:
+        depth_before: The depth about a second earlier.
+        consumers: How many consumers the broker counts; None where it does not count them.
+        done_lately: How many of its tasks its workers finished within the last minute.
+        per_minute: Their throughput per minute, computed from those tasks.
+        error: Why the broker does not report the queue; empty if it does.
+        age_s: How long ago the broker reported these figures, in seconds.
+        is_growing: Whether more messages have arrived than left for a while.
+        consumed_at: Where else workers consume from a queue of that name: ``w1 on URL``.
+        length_max: The ``x-max-length`` that it is declared with.
+        rejects: Whether it rejects new messages at that length, and does not drop the oldest.
+        ttl_s: The ``x-message-ttl`` that it is declared with, in seconds.
+    """
+
+    name: str
+    app: str = ""
+    depth: int | None = None
+    depth_before: int | None = None
+    consumers: int | None = None
+    oldest_s: float | None = None
+    in_rate: float | None = None
+    out_rate: float | None = None
+    done_lately: int = 0
+    per_minute: float = 0.0
+    error: str = ""
+    is_paused: bool = False
+    age_s: float = 0.0
+    is_growing: bool = False
+    consumed_at: tuple[str, ...] = ()
+    length_max: int | None = None
+    rejects: bool = False
+    ttl_s: float | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerFacts:
+    """The worker of an instance.
+
+    Attributes:
+        queues: The queues that it should consume from, its direct one included.
+        state: The state of the instance, as its supervisor reports it.
+        state_s: How long it has been in that state, in seconds.
+        lost_branch: Its branch if that has failed; else empty.
+        heard_s: The age of the reported state, in seconds.
+        changed_s: Seconds since the instance was changed, which is when its worker was updated.
+        answer: Its own report; None if it did not answer.
+        is_silent: Whether it has not answered for a while, because its tasks block it.
+        is_heard: Whether its events arrive.
+        seen: Its tasks according to its events.
+        took_s: Seconds since it last received a task; None if no event shows that.
+        done_lately: How many tasks it ended within the last minute.
+        slots: How many tasks it was started to run at a time.
+        timeouts: How often RabbitMQ ended a delivery to it recently, according to its log.
+        losses: How often a process of its pool was killed recently, according to its log.
+        late_starts: How many processes of its pool did not start in time, according to its log.
+        refused: Why the broker refused queues to it, by their names, according to its log.
+    """
+
+    instance: str
+    app: str = ""
+    queues: frozenset[str] = frozenset()
+    state: InstanceState = InstanceState.RUNNING
+    reason: str = ""
+    state_s: float = 0.0
+    is_reported: bool = True  # whether its branch has reported a state since it got the instance
+    lost_branch: str = ""
+    heard_s: float = 0.0
+    changed_s: float = 3600.0
+    answer: WorkerAnswer | None = None
+    is_silent: bool = False
+    is_heard: bool = True
+    seen: tuple[HeldTask, ...] = ()
+    took_s: float | None = None
+    done_lately: int = 0
+    slots: int | None = None
+    failures: int = 0
+    failure: str = ""
+    timeouts: int = 0
+    losses: int = 0
+    late_starts: int = 0
+    refused: Mapping[str, str] = field(default_factory=dict)
+
+    def remedy(self, action: Action, task: str = "") -> Remedy:
+        """Return an action on this instance, or on one of its tasks."""
+        return Remedy(action, app=self.app, instances=(self.instance,), task=task)
+
+    @property
+    def runs(self) -> bool:
+        """Whether it runs, according to itself or its supervisor."""
+        return self.answer is not None or self.is_silent or self.state is InstanceState.RUNNING
+
+    @property
+    def tasks(self) -> tuple[HeldTask, ...]:
+        """Its tasks, from its own answer or else from its events."""
+        return self.seen if self.answer is None else self.answer.tasks
+
+    @property
+    def active(self) -> tuple[HeldTask, ...]:
+        return tuple(each for each in self.tasks if each.holding is Holding.ACTIVE)
+
+    @property
+    def reserved(self) -> int:
+        """How many tasks it has taken that wait for a slot."""
+        if self.answer is not None:
+            return self.answer.reserved
+        return sum(each.holding is Holding.RESERVED for each in self.seen)
+
+    @property
+    def registered(self) -> tuple[str, ...]:
+        return () if self.answer is None else self.answer.registered
+
+    @property
+    def slots_max(self) -> int | None:
+        """How many tasks it can run at a time, from its own answer if that has the number."""
+        return (self.answer.slots if self.answer else None) or self.slots
+
+    @property
+    def has_free_slot(self) -> bool:
+        """Whether it answered, and could run more."""
+        return self.answer is not None and len(self.active) < (self.slots_max or 0)
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether it runs as many tasks as it can."""
+        return len(self.active) >= (self.slots_max or 1)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TroubledTask:
+    """A task that was delivered more than once, or whose worker has ended.
+
+    Attributes:
+        deliveries: How often workers received it, not counting its own retries.
+    """
+
+    uuid: str
+    name: str
+    instance: str
+    queue: str = ""
+    deliveries: int = 1
+    at_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnrunTask:
+    """A task that a worker refused or found expired, or whose failure left others unsent.
+
+    Attributes:
+        at_s: How long ago that was, in seconds.
+        succeeded_since: How many tasks of its name have succeeded since.
+        is_usual: Whether tasks of its name fail now and then anyway.
+    """
+
+    uuid: str
+    name: str
+    instance: str
+    queue: str = ""
+    exception: str = ""
+    at_s: float = 0.0
+    followers: tuple[Follower, ...] = ()
+    is_revoked: bool = False
+    succeeded_since: int = 0
+    is_usual: bool = False
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class UnreceivedTask:
+    """A task that was sent ``sent_s`` seconds ago, and that no worker has reported since.
+
+    Attributes:
+        queue: Empty where the sender named only an exchange.
+    """
+
+    uuid: str
+    name: str
+    queue: str = ""
+    sent_s: float = 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class Tally:
+    """How many tasks succeeded, and how many failed."""
+
+    succeeded: int = 0
+    failed: int = 0
+
+    @property
+    def ended(self) -> int:
+        return self.succeeded + self.failed
+
+    @property
+    def rate(self) -> float:
+        return self.failed / self.ended if self.ended else 0.0
+
+    def __add__(self, other: Tally) -> Tally:
+        return Tally(self.succeeded + other.succeeded, self.failed + other.failed)
+
+    def __sub__(self, other: Tally) -> Tally:
+        return Tally(self.succeeded - other.succeeded, self.failed - other.failed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FailingName:
+    """A name of tasks that failed lately; ``uuid`` and the fields after it are of the last one.
+
+    Attributes:
+        earlier: Its tasks in the hours before ``outcomes`` begin, from the history.
+        app: Empty where the last one failed on a worker that Cyme does not manage.
+    """
+
+    name: str
+    outcomes: NameOutcomes
+    earlier: Tally = Tally()
+    uuid: str = ""
+    exception: str = ""
+    instance: str = ""
+    app: str = ""
+    queue: str = ""
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DoubledSchedule:
+    """A schedule whose task another sender sends at the same period."""
+
+    app: str
+    name: str
+    task: str
+    period_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class BackendFault:
+    """A result backend that cannot be used; ``url`` is masked."""
+
+    url: str
+    fault: str
+    app: str
+    instances: tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Facts:
+    """The facts about one broker, its queues and their workers.
+
+    Attributes:
+        now: When this was gathered, seconds since 1970 UTC.
+        driver: The kind of broker: ``amqp``, ``redis`` or another.
+        failure: Why it does not answer, in words; empty if it does.
+        instances: The instances that are asked about by their names.
+        tasks: Tasks that were recently delivered more than once.
+        lost: Tasks that ended with their worker after the last success of their name.
+        stranded: Tasks that a worker had when it ended, and that Redis still assigns to it.
+        sizes: How many instances apps have.
+        usual_s: How long tasks usually run, in seconds, by name.
+        longest_s: How long the longest of them ran lately, in seconds, by name.
+        parents: The ids of tasks that have sent a task which has not begun.
+        awaiting: The ids of running tasks whose stacks show that they wait for a result.
+        strays: Queues with messages where the workers do not look.
+        known_tasks: The names of the tasks of the apps on this broker.
+        beats: The node names of the unmanaged workers that run a beat.
+        has_schedules: Whether Cyme sends schedules on this broker.
+        gaps: Descriptions of the facts that could not be gathered.
+    """
+
+    now: float
+    broker: str = ""
+    driver: str = "amqp"
+    rabbitmq_version: tuple[int, ...] = ()
+    failure: str = ""
+    failure_s: float = 0.0
+    queues: tuple[QueueFacts, ...] = ()
+    instances: tuple[str, ...] = ()
+    task: str = ""
+    workers: tuple[WorkerFacts, ...] = ()
+    tasks: tuple[TroubledTask, ...] = ()
+    lost: tuple[TroubledTask, ...] = ()
+    stranded: tuple[TroubledTask, ...] = ()
+    sizes: Mapping[str, int] = field(default_factory=dict)
+    usual_s: Mapping[str, float] = field(default_factory=dict)
+    longest_s: Mapping[str, float] = field(default_factory=dict)
+    parents: frozenset[str] = frozenset()
+    awaiting: frozenset[str] = frozenset()
+    not_run: tuple[UnrunTask, ...] = ()
+    unreceived: tuple[UnreceivedTask, ...] = ()
+    failing: tuple[FailingName, ...] = ()
+    backends: tuple[BackendFault, ...] = ()
+    strays: tuple[StrayQueue, ...] = ()
+    known_tasks: frozenset[str] = frozenset()
+    unmanaged: tuple[UnmanagedWorker, ...] = ()
+    beats: frozenset[str] = frozenset()
+    has_schedules: bool = False
+    doubled: tuple[DoubledSchedule, ...] = ()
+    gaps: tuple[str, ...] = ()
+
+    def longest(self, name: str) -> float:
+        """Return the longest run of a name that is known, in seconds."""
+        return max(self.longest_s.get(name, 0.0), self.usual_s.get(name, 0.0))
+
+    def age(self, moment: float | None) -> float:
+        """Return the seconds since a moment. Never negative, although clocks differ a little."""
+        return 0.0 if moment is None else max(0.0, self.now - moment)

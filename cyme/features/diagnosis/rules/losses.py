@@ -1,0 +1,170 @@
+"""Rules: do messages leave a queue, or miss it, or end with their worker?
+
+No worker reports such a message. The evidence is a limit of the queue, the event of a sender
+(``task_send_sent_event``) that no event of a worker has followed, or the failures of a worker.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from itertools import pairwise
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import Case, Verdict
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, UnreceivedTask
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.seen import UNRECEIVED_FROM_S
+from cyme.text.words import counted, duration, listed
+
+#: A queue is full from this fraction of its limit, because workers take a few messages between two
+#: polls.
+FULL_PART: Final = 0.9
+
+#: A smaller limit is a way to keep only the latest messages, and is reached on purpose.
+LIMIT_MIN: Final = 10
+
+#: Minimum number of expired messages, or of a worker's failures with the same task.
+LOSSES_MIN: Final = 3
+
+#: Tasks that are found lost within this many seconds of each other ended with the same worker.
+_TOGETHER_S: Final = 3.0
+
+#: Maximum number of tasks that a finding lists.
+_TASKS_MAX: Final = 200
+
+
+def queue_full(case: Case) -> Verdict:
+    """The queue has reached its ``x-max-length``."""
+    queue, limit = case.queue, case.queue.length_max
+    if limit is None or limit < LIMIT_MIN or (queue.depth or 0) < FULL_PART * limit:
+        return None
+    fate = "rejects new messages" if queue.rejects else "drops the oldest messages"
+    return Finding(
+        cause=Cause.QUEUE_FULL,
+        reason=f"{queue.name} is full: RabbitMQ {fate} beyond its x-max-length of {limit}.",
+        evidence=case.evidence(),
+        remedy=case.one_more(case.consuming[0])
+        if case.consuming
+        else Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        advice=(
+            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
+            "letter exchange."
+        ),
+    )
+
+
+def messages_expire(case: Case) -> Verdict:
+    """Messages reach the ``x-message-ttl`` of their queue before a worker takes them."""
+    queue, ttl_s = case.queue, case.queue.ttl_s
+    if ttl_s is None or case.unmanaged or (queue.consumers or 0) > len(case.workers):
+        return None
+    tasks = [
+        each
+        for each in case.facts.unreceived
+        if each.queue == queue.name and each.sent_s > ttl_s + UNRECEIVED_FROM_S
+    ]
+    if len(tasks) < LOSSES_MIN:
+        return None
+    return Finding(
+        cause=Cause.TASKS_EXPIRED,
+        reason=f"Messages expire in {queue.name} before a worker takes them: its x-message-ttl is "
+        f"{duration(ttl_s)}.",
+        evidence=case.evidence(_never_received(tasks).text),
+        remedy=Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        advice=(
+            "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
+            "letter exchange."
+        ),
+        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        is_certain=False,
+    )
+
+
+def lost_with_worker(case: Case) -> Verdict:
+    """A worker fails repeatedly while it runs tasks of one name, and those tasks are lost."""
+    for worker in case.workers:
+        by_name: dict[str, list[TroubledTask]] = {}
+        for task in case.facts.lost:
+            if task.instance == worker.instance and case.came_by(task):
+                by_name.setdefault(task.name, []).append(task)
+        tasks = max(by_name.values(), key=_occasions, default=[])
+        times = min(worker.failures, _occasions(tasks))
+        if times >= LOSSES_MIN:
+            last = tasks[0]
+            return Finding(
+                cause=Cause.TASK_ENDS_WORKERS,
+                name=last.name,
+                reason=f"{worker.instance} has failed {times} times while it ran {last.name}, and "
+                "no task of that name has succeeded since.",
+                evidence=(
+                    Evidence(f"{counted(len(tasks), 'task')} lost, the last is {last.uuid}"),
+                    Evidence(f"the last failure of {worker.instance}: {worker.failure}"),
+                ),
+                remedy=worker.remedy(Action.LOGS),
+                advice=(
+                    "The usual cause is lack of memory. Route the task to a queue with its own "
+                    "worker, so that other tasks are not lost with it."
+                ),
+                instances=(worker.instance,),
+                tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+            )
+    return None
+
+
+def _occasions(tasks: Sequence[TroubledTask]) -> int:
+    """Return on how many occasions some tasks were lost."""
+    ages = sorted(each.at_s for each in tasks)
+    return bool(ages) + sum(later - earlier > _TOGETHER_S for earlier, later in pairwise(ages))
+
+
+def other_consumer(case: Case) -> Verdict:
+    """A program that is not a Celery worker takes the tasks of Cyme's workers."""
+    queue = case.queue
+    others = (queue.consumers or 0) - len(case.workers)
+    tasks = [each for each in case.facts.unreceived if each.queue == queue.name]
+    if others <= 0 or not case.consuming or case.unmanaged or queue.depth or not tasks:
+        return None
+    consumers = f"RabbitMQ counts {counted(queue.consumers or 0, 'consumer')} of {queue.name}"
+    return Finding(
+        cause=Cause.UNMANAGED_WORKER,
+        reason=f"A consumer that Cyme does not manage takes tasks from {queue.name}.",
+        evidence=(
+            Evidence(f"{consumers}, and Cyme has {counted(len(case.workers), 'worker')} there"),
+            _never_received(tasks),
+        ),
+        command="rabbitmqctl list_consumers -p VHOST",
+        advice="Stop that program. Its unacknowledged messages then return to the queue.",
+        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        is_certain=False,
+    )
+
+
+def unrouted(facts: Facts) -> Finding | None:
+    """Return the finding of tasks that were sent to an exchange, and are in no queue."""
+    tasks = [each for each in facts.unreceived if not each.queue and each.name in facts.known_tasks]
+    may_be_somewhere = facts.strays or facts.unmanaged or any(q.depth != 0 for q in facts.queues)
+    if not tasks or may_be_somewhere:
+        return None
+    names = list(dict.fromkeys(each.name for each in tasks))
+    app = next((each.app for each in facts.workers if names[0] in each.registered), "")
+    return Finding(
+        cause=Cause.SENT_ELSEWHERE,
+        app=app,
+        name=names[0],
+        reason=f"The route of {listed(names)} leads to no queue that workers consume from.",
+        evidence=(
+            _never_received(tasks),
+            Evidence("the sender named an exchange and no queue, and all queues are empty"),
+        ),
+        remedy=Remedy(Action.DESCRIBE_APP, app=app),
+        advice="Compare the exchange and routing_key in task_routes with the bindings in "
+        "task_queues. The broker drops a message that matches no binding.",
+        tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),
+        is_certain=False,
+    )
+
+
+def _never_received(tasks: Sequence[UnreceivedTask]) -> Evidence:
+    seen = f"no worker has received {counted(len(tasks), 'task')}, the last is {tasks[0].uuid}"
+    return Evidence(seen, tasks[0].sent_s)

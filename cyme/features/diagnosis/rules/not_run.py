@@ -1,0 +1,195 @@
+"""Rules: which tasks were sent, or were to be sent, and never ran?"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from cyme.features.diagnosis.rules.consuming import near
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.task_events import EXPIRED, REFUSALS, exception_class
+from cyme.text.words import counted, listed
+
+#: Such tasks stay a finding for this many seconds.
+LATELY_S: Final = 600.0
+
+#: Expired tasks are a finding if they are at least this fraction of the tasks of their name.
+EXPIRED_PART: Final = 0.1
+
+#: Maximum number of task ids that a finding lists.
+TASKS_MAX: Final = 200
+
+_REFUSED: Final = {
+    "ContentDisallowed": (
+        "it does not accept their serializer",
+        "Change task_serializer of the sender, or add its serializer to accept_content.",
+    ),
+    "DecodeError": (
+        "it cannot decode them",
+        "Check the serializer of the sender, and that the workers can import what it pickles.",
+    ),
+}
+_NO_TASK: Final = ("they are not valid tasks", "Find the program that publishes to this queue.")
+
+
+def not_run(facts: Facts) -> Iterator[Finding]:
+    """Yield a finding for each name and reason; the tasks of unmanaged workers have their own."""
+    workers = {each.instance: each for each in facts.workers}
+    alike: dict[tuple[str, str, str], list[UnrunTask]] = {}
+    for task in facts.not_run:
+        if task.at_s < LATELY_S and task.instance in workers:
+            kind = exception_class(task.exception)
+            kind = EXPIRED if task.exception == EXPIRED else kind if kind in REFUSALS else ""
+            alike.setdefault((workers[task.instance].app, task.name, kind), []).append(task)
+    for (_, _, kind), tasks in alike.items():
+        rule = {"NotRegistered": _unknown, EXPIRED: _expired, "": _broken}.get(kind, _refused)
+        if found := rule(facts, workers[tasks[0].instance], tasks):
+            yield found
+
+
+def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+    task = tasks[0]
+    if task.name in worker.registered:
+        return None  # it was restarted with the code that it lacked
+    queues = {task.queue} if task.queue else worker.queues
+    knowing = [
+        each
+        for each in facts.workers
+        if task.name in each.registered and not each.queues.isdisjoint(queues)
+    ]
+    other = next((each for each in knowing if each.app != worker.app), None)
+    if other is not None:
+        return _shared(worker, other, tasks) if queues & worker.queues & other.queues else None
+    alike = near(task.name, worker.registered)
+    known = f"; it knows {listed(alike)}" if alike else ""
+    others = [
+        Evidence(f"{each.instance} knows the task, and runs different code") for each in knowing[:1]
+    ]
+    return _about(
+        Cause.TASK_NOT_REGISTERED,
+        worker,
+        tasks,
+        f"{worker.instance} does not know the task {task.name}, and does not run it{known}.",
+        evidence=(_count(tasks, "failed as not registered"), *others),
+        remedy=Remedy(Action.RESTART_APP, app=worker.app),
+        advice=(
+            "A worker knows only the tasks of the code that it started with. If a restart does not "
+            "help, import the task's module in the application (include, autodiscover_tasks). Then "
+            "'cyme retry' sends the tasks again."
+        ),
+    )
+
+
+def _shared(worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding:
+    queue = tasks[0].queue or min(worker.queues & other.queues)
+    return _about(
+        Cause.QUEUE_SHARED,
+        worker,
+        tasks,
+        f"The apps {other.app} and {worker.app} share the queue {queue}: {worker.instance} of "
+        f"{worker.app} receives {tasks[0].name}, which it does not know.",
+        evidence=(
+            _count(tasks, "failed as not registered"),
+            Evidence(f"{other.instance} of {other.app} knows it, and consumes from {queue} too"),
+        ),
+        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        advice=(
+            "Give each application its own queue (task_default_queue), virtual host or database. "
+            "Then 'cyme retry' sends the tasks again."
+        ),
+    )
+
+
+def _refused(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+    task = tasks[0]
+    if worker.state_s < task.at_s:
+        return None  # it was restarted since, and has refused none
+    why, advice = _REFUSED.get(exception_class(task.exception), _NO_TASK)
+    return _about(
+        Cause.MESSAGE_REFUSED,
+        worker,
+        tasks,
+        f"{worker.instance} refuses messages{f' of {task.name}' if task.name else ''}: {why}.",
+        evidence=(_count(tasks, "refused"), Evidence(task.exception, task.at_s)),
+        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        advice=advice,
+    )
+
+
+def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+    if len(tasks) < EXPIRED_PART * (len(tasks) + tasks[-1].succeeded_since):
+        return None
+    return _about(
+        Cause.TASKS_EXPIRED,
+        worker,
+        tasks,
+        f"{worker.instance} discards {tasks[0].name}: the tasks expire before the worker can "
+        "start them.",
+        evidence=(_count(tasks, "expired"),),
+        remedy=Remedy(Action.DESCRIBE_INSTANCE, app=worker.app, instances=(worker.instance,)),
+        advice="Send them with a later 'expires', or add workers. If they expire at once, compare "
+        "the clocks and time zones of the sender and the worker.",
+    )
+
+
+def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> Finding | None:
+    """Return the finding of a failed chain or chord, unless failures of its task are usual."""
+    task = tasks[0]
+    if task.is_usual or task.is_revoked:
+        return None
+    return _about(
+        Cause.WORKFLOW_BROKEN,
+        worker,
+        tasks,
+        why_not_sent(task),
+        evidence=(
+            Evidence(f"{task.uuid} raised {task.exception} on {worker.instance}", task.at_s),
+            *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
+        ),
+        remedy=Remedy(Action.RETRY, app=worker.app, task=task.uuid),
+        advice=(
+            "Correct the cause first. A chain continues when the failed task succeeds; a failed "
+            "chord must be sent again. An error callback (link_error) can react to both."
+        ),
+    )
+
+
+def why_not_sent(task: UnrunTask) -> str:
+    """Return why the followers of a task were not sent, in a sentence."""
+    names = listed(list(dict.fromkeys(each.name for each in task.followers)))
+    what = "the rest of its chain"
+    if all(each.is_callback for each in task.followers):
+        what = "the callback of its chord"
+    how = "was revoked" if task.is_revoked else "has failed"
+    return f"{task.name or task.uuid} {how}, so {what} is not sent: {names}."
+
+
+def _count(tasks: Sequence[UnrunTask], what: str) -> Evidence:
+    last = tasks[0]
+    return Evidence(f"{counted(len(tasks), 'task')} {what}, the last is {last.uuid}", last.at_s)
+
+
+def _about(
+    cause: Cause,
+    worker: WorkerFacts,
+    tasks: Sequence[UnrunTask],
+    reason: str,
+    *,
+    evidence: tuple[Evidence, ...],
+    remedy: Remedy,
+    advice: str,
+) -> Finding:
+    return Finding(
+        cause=cause,
+        app=worker.app,
+        queue=tasks[0].queue,
+        name=tasks[0].name,
+        reason=reason,
+        evidence=evidence,
+        remedy=remedy,
+        advice=advice,
+        instances=tuple(dict.fromkeys(each.instance for each in tasks)),
+        tasks=tuple(each.uuid for each in tasks[:TASKS_MAX]),
+    )

@@ -1,0 +1,222 @@
+"""Rules: does the broker deliver tasks repeatedly?"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Final
+
+from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.inspection import HeldTask, Holding
+from cyme.text.words import counted, duration
+
+#: RabbitMQ's default ``consumer_timeout``, in seconds.
+CONSUMER_TIMEOUT_S: Final = 1800.0
+
+#: From this version of RabbitMQ on, that timeout applies to quorum queues alone.
+_QUORUM_TIMEOUT_ONLY: Final = (4, 3)
+
+#: Celery's default ``visibility_timeout`` on Redis, in seconds.
+VISIBILITY_TIMEOUT_S: Final = 3600.0
+
+#: This many deliveries of an unfinished task are not a coincidence.
+DELIVERIES_MIN: Final = 3
+
+#: A task that was delivered this many times is in a loop.
+LOOPS_MIN: Final = 10
+
+#: Maximum number of tasks that the evidence lists.
+_TOLD_MAX: Final = 5
+
+
+def consumer_timeout(case: Case) -> Verdict:
+    """RabbitMQ ended a delivery that was not acknowledged in time."""
+    if case.facts.driver != "amqp":
+        return None
+    told = [each for each in case.workers if each.timeouts]
+    held = [
+        (worker, task)
+        for worker in case.consuming
+        for task in worker.active
+        if not task.is_acknowledged and case.facts.age(task.began_at) > CONSUMER_TIMEOUT_S
+    ]
+    if not told and case.facts.rabbitmq_version >= _QUORUM_TIMEOUT_ONLY:
+        held = []  # the type of the queue is not known, so a long task alone is no evidence
+    if not (told or held):
+        return "no delivery exceeded RabbitMQ's consumer_timeout"
+    worker = told[0] if told else held[0][0]
+    tasks = [task for _, task in held] or list(worker.active)
+    return Finding(
+        cause=Cause.CONSUMER_TIMEOUT,
+        reason=(
+            f"RabbitMQ redelivers tasks that {worker.instance} does not acknowledge within the "
+            "consumer_timeout."
+        ),
+        evidence=(
+            *(
+                Evidence(f"{each.instance} logged {counted(each.timeouts, 'such timeout')}")
+                for each in told
+            ),
+            *(Evidence(_unacknowledged(case, task)) for task in tasks[:1]),
+        ),
+        command="rabbitmqctl eval 'application:set_env(rabbit, consumer_timeout, 86400000).'",
+        advice=(
+            "Also set consumer_timeout = 86400000 in rabbitmq.conf, or acknowledge long tasks "
+            "early (task_acks_late=False)."
+        ),
+        instances=names(told) or (worker.instance,),
+        tasks=tuple(each.uuid for each in tasks[:1]),
+        is_certain=bool(told),
+    )  # fmt: skip
+
+
+def _unacknowledged(case: Case, task: HeldTask) -> str:
+    for_s = duration(case.facts.age(task.began_at))
+    return f"{task.name} has been running for {for_s} and is not acknowledged ({task.uuid})"
+
+
+def visibility_timeout(case: Case) -> Verdict:
+    """Redis delivers a task again while a worker still has it."""
+    if case.facts.driver != "redis":
+        return None
+    # Count only the workers' own answers, because a killed worker's events still show its tasks.
+    told = [each.answer.tasks for each in case.consuming if each.answer is not None]
+    copies = Counter(task.uuid for tasks in told for task in tasks)
+    often = {each.uuid: each.deliveries for each in case.facts.tasks}
+    for worker in case.consuming:
+        limit_s = _limit_s(worker)
+        for task in worker.tasks:
+            if task.is_acknowledged or not case.came_by(task):
+                continue
+            held_s = _held_s(case, task)
+            deliveries = max(often.get(task.uuid, 1), copies[task.uuid])
+            if held_s > limit_s or copies[task.uuid] > 1:
+                return _redelivered(worker, task, held_s, deliveries)
+    return "no task exceeds the visibility_timeout of Redis"
+
+
+def _limit_s(worker: WorkerFacts) -> float:
+    told = worker.answer.visibility_timeout_s if worker.answer else None
+    return told or VISIBILITY_TIMEOUT_S
+
+
+def _held_s(case: Case, task: HeldTask) -> float:
+    """Return a lower bound for the seconds that a worker keeps a task unacknowledged."""
+    if task.holding is Holding.SCHEDULED:
+        return max(0.0, (task.eta or 0.0) - case.facts.now)
+    return case.facts.age(task.began_at)
+
+
+def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries: int) -> Finding:
+    waits = task.holding is Holding.SCHEDULED
+    does = (
+        f"waits {duration(held_s)} more for its ETA"
+        if waits
+        else f"has been running for {duration(held_s)}"
+    )
+    times = f"it was delivered {deliveries} times"
+    limit = f"its visibility_timeout is {duration(_limit_s(worker))}"
+    reason = f"Redis delivers {task.name} again while {worker.instance} still has it: {limit}."
+    if waits and deliveries == 1:
+        reason = f"{task.name} {does}, and Redis will deliver it again before it ends: {limit}."
+    return Finding(
+        cause=Cause.VISIBILITY_TIMEOUT,
+        reason=reason,
+        evidence=(
+            Evidence(f"{task.name} {does} ({task.uuid})"),
+            *([Evidence(times)] if deliveries > 1 else []),
+        ),
+        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        advice=(
+            "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application and "
+            "in the sender. SECONDS must exceed the longest task and the longest countdown."
+        ),
+        instances=(worker.instance,),
+        tasks=(task.uuid,),
+    )
+
+
+def task_ends_workers(case: Case) -> Verdict:
+    """One task crashes each worker that takes it, or is requeued each time."""
+    workers = {each.instance: each for each in case.workers}
+    for task in case.facts.tasks:
+        worker = workers.get(task.instance)
+        if worker is None or task.deliveries < DELIVERIES_MIN or not case.came_by(task):
+            continue
+        if worker.failures or worker.losses:
+            return _ends(task, worker)
+        if task.deliveries >= LOOPS_MIN and task.at_s < MINUTE_S:
+            return _loops(task, worker)
+    return "no task was redelivered after it crashed its worker"
+
+
+def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
+    seen = f"{task.uuid} was delivered {task.deliveries} times, last to {worker.instance}"
+    return Finding(
+        cause=Cause.TASK_LOOPS,
+        name=task.name,
+        reason=f"The task {task.name} is requeued repeatedly and never ends.",
+        evidence=(Evidence(seen, task.at_s),),
+        remedy=worker.remedy(Action.CANCEL, task.uuid),
+        advice="It raises Reject(requeue=True), or it fails with task_acks_on_failure_or_timeout "
+        "off. Use retry() with max_retries.",
+        instances=(worker.instance,),
+        tasks=(task.uuid,),
+    )
+
+
+def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
+    ended = (
+        f"{worker.instance} failed {counted(worker.failures, 'time')} lately: {worker.failure}"
+        if worker.failures
+        else f"processes of {worker.instance} were killed {counted(worker.losses, 'time')} lately"
+    )
+    return Finding(
+        cause=Cause.TASK_ENDS_WORKERS,
+        reason=f"The task {task.name} crashes each worker that runs it, and is delivered again.",
+        evidence=(
+            Evidence(
+                f"{task.uuid} was delivered {counted(task.deliveries, 'time')}, last to "
+                f"{worker.instance}",
+                age_s=task.at_s,
+            ),
+            Evidence(ended),
+        ),
+        remedy=worker.remedy(Action.CANCEL, task.uuid),
+        advice=(
+            f"Then look for the cause in 'cyme logs {worker.instance}'. Usually the worker ran out "
+            "of memory."
+        ),
+        instances=(worker.instance,),
+        tasks=(task.uuid,),
+    )
+
+
+def tasks_stranded(case: Case) -> Verdict:
+    """A worker was killed, and Redis gives its tasks back only after a while."""
+    tasks = [each for each in case.facts.stranded if each.queue == case.queue.name]
+    if not tasks:
+        return None
+    instance = tasks[0].instance
+    limit_s = next((_limit_s(each) for each in case.workers if each.answer), VISIBILITY_TIMEOUT_S)
+    left_s = max(0.0, limit_s - max(each.at_s for each in tasks))
+    return Finding(
+        cause=Cause.TASKS_STRANDED,
+        reason=(
+            f"{instance} ended with {counted(len(tasks), 'task')} of {case.queue.name} "
+            f"unacknowledged; Redis delivers them again in {duration(left_s)}."
+        ),
+        evidence=tuple(
+            Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
+            for each in tasks[:_TOLD_MAX]
+        ),
+        remedy=Remedy(Action.LOGS, app=case.queue.app, instances=(instance,)),
+        advice=(
+            "That delay is the application's visibility_timeout. You can shorten it, but not below "
+            "the longest task and countdown. Find out why the worker ended."
+        ),
+        instances=(instance,),
+        tasks=tuple(each.uuid for each in tasks),
+    )

@@ -1,0 +1,258 @@
+"""Derives facts about workers and queues from task events and the logs of workers."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from statistics import median
+from typing import Final
+
+from cyme.features.diagnosis.rules.inputs import TroubledTask, UnreceivedTask, UnrunTask
+from cyme.models.inspection import DeliveredTask, HeldTask, Holding
+from cyme.models.stacks import Thread
+from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class
+from cyme.monitoring.outcomes import STEP_S, Outcomes
+from cyme.monitoring.recent_tasks import SeenTask
+
+_LATELY_S: Final = 60.0
+
+#: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
+_NOT_REGISTERED: Final = "NotRegistered("
+
+#: The file of Celery in which a task waits for a result.
+_RESULTS: Final = "celery/result.py"
+
+#: RabbitMQ closed the channel, because a delivery was not acknowledged in time.
+_TIMEOUT: Final = re.compile(r"delivery acknowledgement on channel \d+ timed out")
+
+#: Celery's pool found one of its processes killed.
+_KILLED: Final = re.compile(r"Process '[^']*' pid:\d+ exited with 'signal")
+
+#: A process of the pool did not start within ``worker_proc_alive_timeout``.
+_LATE_START: Final = "Timed out waiting for UP message"
+
+#: A worker continues without a queue. The traceback after that line ends with RabbitMQ's reason.
+_LEFT_OUT: Final = re.compile(r"the queue (.+) cannot be declared and is left out")
+_REFUSAL: Final = re.compile(r"\(\d{3}\) ([A-Z_]+ - .*)")
+
+#: A task counts as missing once no worker has reported it for this many seconds.
+UNRECEIVED_FROM_S: Final = 30.0
+
+#: A missing or lost task counts as evidence for this many seconds.
+MISSED_FOR_S: Final = 600.0
+
+_HELD: Final = {
+    TaskEventKind.STARTED: Holding.ACTIVE,
+    TaskEventKind.RECEIVED: Holding.RESERVED,
+}
+
+
+@dataclass(slots=True)
+class WorkerSeen:
+    """The state of one worker according to its events.
+
+    Attributes:
+        took_at: When it last received a task, in seconds since 1970 UTC.
+        done: The start times of the tasks that it finished within the last minute, by queue, in
+            seconds since 1970 UTC. Tasks with an unknown queue are under the empty name.
+    """
+
+    tasks: list[HeldTask] = field(default_factory=list)
+    took_at: float | None = None
+    done: dict[str, list[float]] = field(default_factory=dict)
+
+    def done_of(self, queue: str) -> list[float]:
+        """Return ``done`` for a queue, including the tasks whose queue is unknown."""
+        return self.done.get(queue, []) + self.done.get("", [])
+
+
+def workers_seen(tasks: Iterable[SeenTask], now: float) -> Mapping[str, WorkerSeen]:
+    found: defaultdict[str, WorkerSeen] = defaultdict(WorkerSeen)
+    for task in tasks:
+        worker = found[task.worker]
+        if task.received_at is not None:
+            worker.took_at = max(worker.took_at or 0.0, task.received_at)
+        if task.kind in _HELD:
+            worker.tasks.append(
+                HeldTask(
+                    uuid=task.uuid,
+                    name=task.name,
+                    holding=_holding(task),
+                    began_at=task.started_at,
+                    queue=task.queue,
+                )
+            )
+        elif _was_done(task) and now - (task.ended_at or 0.0) < _LATELY_S:
+            began_at = task.started_at or task.ended_at or now
+            worker.done.setdefault(task.queue, []).append(max(began_at, now - _LATELY_S))
+    return found
+
+
+def _holding(task: SeenTask) -> Holding:
+    holding = _HELD[task.kind]
+    return Holding.SCHEDULED if holding is Holding.RESERVED and task.has_eta else holding
+
+
+def _was_done(task: SeenTask) -> bool:
+    return task.ended_at is not None and exception_class(task.exception) not in REFUSALS
+
+
+def per_minute(began: Sequence[float], now: float) -> float:
+    """Return the tasks per minute, given the start times of the finished tasks."""
+    return _LATELY_S * len(began) / max(1.0, now - min(began)) if began else 0.0
+
+
+def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
+    """Return the unfinished tasks that were delivered more than once."""
+    return [
+        TroubledTask(
+            uuid=task.uuid,
+            name=task.name,
+            instance=task.worker.partition("@")[0],
+            queue=task.queue,
+            deliveries=task.deliveries,
+            at_s=max(0.0, now - task.at),
+        )
+        for task in tasks
+        if task.deliveries > 1 and (task.ended_at is None or task.kind is TaskEventKind.REJECTED)
+    ]
+
+
+def stranded(
+    delivered: Iterable[DeliveredTask], tasks: Iterable[SeenTask], now: float
+) -> list[TroubledTask]:
+    """Return the tasks that a worker had when it ended, and that no other worker can take yet."""
+    left = {task.uuid: task for task in tasks if task.kind is TaskEventKind.REQUEUED}
+    return [
+        TroubledTask(
+            uuid=each.uuid,
+            name=each.name,
+            instance=left[each.uuid].worker.partition("@")[0],
+            queue=each.queue,
+            at_s=max(0.0, now - each.delivered_at),
+        )
+        for each in delivered
+        if each.uuid in left
+    ]
+
+
+def lost(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
+    """Return the tasks that were lost after the last success of their name; the newest is first."""
+    found, succeeded = [], set()
+    for task in tasks:
+        if task.kind is TaskEventKind.SUCCEEDED:
+            succeeded.add(task.name)
+        elif task.kind is TaskEventKind.LOST and task.name not in succeeded:
+            found.append(
+                TroubledTask(
+                    uuid=task.uuid,
+                    name=task.name,
+                    instance=task.worker.partition("@")[0],
+                    queue=task.queue,
+                    at_s=max(0.0, now - task.at),
+                )
+            )
+    return [each for each in found if each.at_s < MISSED_FOR_S]
+
+
+def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[UnreceivedTask]:
+    """Return the tasks that were sent a while ago, and that no worker has reported.
+
+    Args:
+        missed_at: The last time that events may have been missed; earlier tasks may have been
+            received.
+    """
+    since = max(missed_at, now - MISSED_FOR_S)
+    return [
+        UnreceivedTask(uuid=task.uuid, name=task.name, queue=task.queue, sent_s=now - task.at)
+        for task in tasks
+        # RabbitMQ keeps a delayed task of a quorum queue elsewhere until it is due.
+        if task.kind is TaskEventKind.SENT
+        and not task.has_eta
+        and since < task.at <= now - UNRECEIVED_FROM_S
+    ]
+
+
+def usual_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
+    """Return how long tasks usually run, in seconds: the median of the latest, by name."""
+    runtimes: defaultdict[str, list[float]] = defaultdict(list)
+    for task in tasks:
+        if task.runtime_s is not None:
+            runtimes[task.name].append(task.runtime_s)
+    return {name: median(each) for name, each in runtimes.items()}
+
+
+def longest_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
+    """Return the longest run of each name, in seconds."""
+    longest: dict[str, float] = {}
+    for task in tasks:
+        if task.runtime_s is not None:
+            longest[task.name] = max(task.runtime_s, longest.get(task.name, 0.0))
+    return longest
+
+
+def parents(tasks: Iterable[SeenTask]) -> frozenset[str]:
+    """Return the ids of the tasks that have sent a task which has not begun."""
+    waiting = {TaskEventKind.SENT, TaskEventKind.RECEIVED}
+    return frozenset(task.parent for task in tasks if task.parent and task.kind in waiting)
+
+
+def awaits_result(threads: Iterable[Thread]) -> bool:
+    """Return whether the stacks of a process show that all its tasks wait for results."""
+    running = [each for each in threads if each.runs_a_task]
+    return bool(running) and all(
+        any(frame.file.endswith(_RESULTS) for frame in each.frames) for each in running
+    )
+
+
+def unrun(outcomes: Outcomes, now: float) -> list[UnrunTask]:
+    """Return the tasks that were not run or whose followers were not, the newest first."""
+    found = []
+    for task in reversed(outcomes.not_run.values()):
+        its = outcomes.by_name.get(task.name)
+        since = (step for step in its.steps if step.at > task.at - STEP_S) if its else ()
+        is_unknown = task.exception.startswith(_NOT_REGISTERED)
+        found.append(
+            UnrunTask(
+                uuid=task.uuid,
+                name=task.name or (_name_in(task.exception) if is_unknown else ""),
+                instance=task.worker.partition("@")[0],
+                queue=task.queue,
+                exception=task.exception,
+                at_s=max(0.0, now - task.at),
+                followers=task.followers,
+                is_revoked=task.kind is TaskEventKind.REVOKED,
+                succeeded_since=sum(step.succeeded for step in since),
+            )
+        )
+    return found
+
+
+def _name_in(exception: str) -> str:
+    return exception.removeprefix(_NOT_REGISTERED).strip("')\"")
+
+
+def timeouts_in(text: str) -> int:
+    """Return how often RabbitMQ timed out a delivery, ignoring repeats in a traceback."""
+    return len({line[:20] for line in text.splitlines() if _TIMEOUT.search(line)})
+
+
+def losses_in(text: str) -> int:
+    return len(_KILLED.findall(text))
+
+
+def late_starts_in(text: str) -> int:
+    return text.count(_LATE_START)
+
+
+def refused_in(text: str) -> dict[str, str]:
+    """Return why RabbitMQ refused queues to a worker, by their names."""
+    refused, queue = {}, ""
+    for line in text.splitlines():
+        if left_out := _LEFT_OUT.search(line):
+            queue = left_out[1]
+        elif queue and (refusal := _REFUSAL.search(line)):
+            refused[queue], queue = refusal[1], ""
+    return refused

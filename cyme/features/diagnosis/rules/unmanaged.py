@@ -1,0 +1,50 @@
+"""Rule: does a worker that Cyme does not manage take the tasks of an app?"""
+
+from __future__ import annotations
+
+from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
+from cyme.features.diagnosis.rules.inputs import Facts
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.text.words import counted, duration, listed
+
+
+def unmanaged_worker(facts: Facts, worker: UnmanagedWorker) -> Finding | None:
+    """Return the finding of a worker that discards tasks, sends them twice, or competes for them.
+
+    A worker is not a finding if it is the only consumer of an app's queue and works correctly.
+    """
+    if worker.state is Presence.GONE:
+        return None
+    ours = {name for each in facts.workers if each.runs for name in each.queues}
+    contested = [name for name in worker.shared_queues if name in ours]
+    queues = listed(contested or worker.shared_queues)
+    has_beat = worker.node in facts.beats
+    if worker.shared_queues and (worker.discarded or (worker.missing_tasks and contested)):
+        harm = f"takes tasks from {queues} and discards those that it cannot run"
+    elif has_beat and facts.has_schedules:
+        harm = "runs its own beat (-B), so periodic tasks are sent twice"
+    elif contested and (worker.taken or worker.sends_events):
+        harm = f"takes tasks from {queues}"
+    else:
+        return None
+    process = f"it is process {worker.pid}, and has run for {duration(worker.uptime_s or 0.0)}"
+    seen = (
+        *worker.problems,
+        has_beat and "it runs its own beat (-B), which also sends periodic tasks",
+        worker.taken and f"it has started {counted(worker.taken, 'task')}",
+        worker.pid and process,
+    )
+    age_s = facts.age(worker.seen_at)
+    return Finding(
+        cause=Cause.UNMANAGED_WORKER,
+        app=next(iter(worker.apps), ""),
+        queue=next(iter(contested or worker.shared_queues), ""),
+        name=worker.node,
+        reason=f"{worker.node}, a worker that Cyme does not manage, {harm}.",
+        evidence=tuple(Evidence(each, age_s) for each in seen if each and isinstance(each, str)),
+        command="cyme get unmanaged-workers",
+        advice=(
+            "Stop it on its machine, or give it its own queues. It may run different code from "
+            "Cyme's workers, and Cyme does not restart it."
+        ),
+    )

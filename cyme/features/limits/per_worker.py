@@ -1,0 +1,191 @@
+"""Use cases of the limits of a task type: seen and changed in the workers that run."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import chain
+from typing import Final
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import Broker
+from cyme.peers.remote import UseCases, remote
+
+#: What workers tell and take of a task, as Celery names it.
+LIMITS: Final = ("rate_limit", "time_limit", "soft_time_limit")
+
+#: So many workers of an app are asked; the others have the same application.
+ASKED_MAX: Final = 32
+
+ANSWER_S: Final = 2.0
+
+#: Celery's answer from a worker that does not have the task.
+_UNKNOWN_TASK: Final = "unknown task"
+
+_TOLD = re.compile(r"(?P<name>.*?)(?: \[(?P<limits>[^\]]*)\])?", re.DOTALL)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TaskType:
+    """A task of an application."""
+
+    name: str
+    limits: Mapping[str, str]  # those of ``LIMITS`` that it has, as its workers write them
+    #: Those that are not the same in all workers; ``limits`` has one of the values.
+    differing: tuple[str, ...] = ()
+    workers: int = 0
+    lacking: int = 0  # the workers that answered and do not have it
+    silent: int = 0  # after a change: the workers that were asked and did not confirm it
+
+
+class TaskLimits(UseCases):
+    def list(self, app: str, *, timeout_s: float) -> Sequence[TaskType]:
+        """Return the tasks of an app's application, with their limits as running workers tell."""
+        record = self._find.app(app)
+        with suppress(CymeError):  # an application that cannot be loaded has no tasks
+            self._controller.applications.insist_on(record, timeout_s)
+        said = self._records.said(record.spec)
+        names = said.tasks if said is not None else ()
+        found = {name: TaskType(name=name, limits={}) for name in names}
+        return sorted((found | self._ask(app, timeout_s)).values(), key=lambda task: task.name)
+
+    def _ask(self, app: str, timeout_s: float) -> dict[str, TaskType]:
+        """Return the tasks that workers know, by name."""
+        return {task.name: task for task in chain(*self._ask_leaders(app, timeout_s))}
+
+    def _ask_leaders(self, app: str, timeout_s: float) -> Sequence[Sequence[TaskType]]:
+        leaders = sorted({self._owners.leader_of(broker) for broker in self._nodes(app)})
+        told = self._owners.gather(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
+        return tuple(told.values())
+
+    @remote(writes=False)
+    def task_types_here(self, app: str, *, timeout_s: float) -> tuple[TaskType, ...]:
+        """Return what workers tell of their tasks on the brokers whose events this branch reads."""
+        told: dict[str, list[Mapping[str, str]]] = {}
+        asked = {"taskinfoitems": list(LIMITS)}
+        answers = self._answers(app, "registered", asked, timeout_s, ASKED_MAX)
+        lists = [answer for answer in answers if isinstance(answer, list)]
+        for lines in lists:
+            for line in lines:
+                name, limits = _read(str(line))
+                told.setdefault(name, []).append(limits)
+        return tuple(_task_type(name, limits, len(lists)) for name, limits in sorted(told.items()))
+
+    def change(
+        self,
+        app: str,
+        name: str,
+        changes: Mapping[str, str | float | None],
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> TaskType:
+        """Change limits of a task in all workers of an app; it lasts until they restart.
+
+        ``changes`` are those of ``LIMITS`` that are to change, None for none. Returns the task as
+        its workers tell then.
+        """
+        require(caller, Role.OPERATOR, "change limits of tasks")
+        self._find.app(app)
+        if not self._nodes(app):
+            raise Conflict(f"The app {app!r} has no worker to apply the limits to.")
+        known = self._ask(app, timeout_s)
+        if name not in known:
+            raise NotFound.of("task", name, Remedy("list-task-names", app))
+        limits = {**dict.fromkeys(LIMITS), **known[name].limits, **changes}
+        commands: dict[str, dict[str, object]] = {}
+        if "rate_limit" in changes:
+            commands["rate_limit"] = {"task_name": name, "rate_limit": limits["rate_limit"] or "0"}
+        if changes.keys() & {"time_limit", "soft_time_limit"}:
+            # Celery sets both, or takes one of them away.
+            hard, soft = (_seconds(limits[each]) for each in ("time_limit", "soft_time_limit"))
+            commands["time_limit"] = {"task_name": name, "hard": hard, "soft": soft}
+        for leader in sorted({self._owners.leader_of(broker) for broker in self._nodes(app)}):
+            self._owners.at(
+                leader,
+                self.limit_task_here,
+                app=app,
+                commands=commands,
+                caller=caller,
+                timeout_s=timeout_s,
+            )
+        told = ", ".join(f"{limit} {value or 'none'}" for limit, value in changes.items())
+        self._writes.record("tasks.limited", caller, f"{name}: {told}, set", app=app, task=name)
+        parts = self._ask_leaders(app, timeout_s)
+        found = {task.name: task for task in chain(*parts)}
+        task = found.get(name, replace(known[name], workers=0))
+        answered = sum(
+            max((its.workers + its.lacking for its in part), default=0) for part in parts
+        )
+        asked = sum(min(len(nodes), ASKED_MAX) for nodes in self._nodes(app).values())
+        return replace(task, silent=max(0, asked - answered))
+
+    @remote(writes=True)
+    def limit_task_here(
+        self,
+        app: str,
+        commands: Mapping[str, Mapping[str, object]],
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> None:
+        """Give the workers of an app the commands that change limits of a task."""
+        require(caller, Role.OPERATOR, "change limits of tasks")
+        for command, arguments in commands.items():
+            if command not in LIMITS:
+                raise InvalidRequest.of("command", f"{command!r} changes no limit")
+            for answer in self._answers(app, command, arguments, timeout_s):
+                error = answer.get("error") if isinstance(answer, dict) else None
+                if error is not None and error != _UNKNOWN_TASK:
+                    raise InvalidRequest.of(command, str(error))
+
+    def _answers(
+        self,
+        app: str,
+        command: str,
+        arguments: Mapping[str, object],
+        timeout_s: float,
+        workers_max: int | None = None,
+    ) -> Iterator[object]:
+        """Yield what workers answer on the brokers whose events this branch reads."""
+        for broker, nodes in self._nodes(app).items():
+            if self._owners.leader_of(broker) == self._records.branch_id:
+                ask, answer_s = self._brokers.control(broker).ask, min(ANSWER_S, timeout_s)
+                told = ask(nodes[:workers_max], command, arguments, timeout_s=answer_s)
+                yield from told.values()
+
+    def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
+        nodes: dict[str, tuple[Broker, list[str]]] = {}
+        for instance in self._records.instances_of(app):
+            if self._find.effective(instance).is_enabled is not False:
+                broker = self._find.broker_of(instance)
+                _, its = nodes.setdefault(broker_key(broker), (broker, []))
+                its.append(instance.node)
+        return dict(nodes.values())
+
+
+def _read(line: str) -> tuple[str, Mapping[str, str]]:
+    """Read how ``celery inspect registered`` writes a task: ``name [rate_limit=10/m ...]``."""
+    found = _TOLD.fullmatch(line)
+    assert found is not None
+    pairs = (each.partition("=") for each in (found["limits"] or "").split())
+    return found["name"], {name: value for name, _, value in pairs if name in LIMITS}
+
+
+def _task_type(name: str, told: Sequence[Mapping[str, str]], answered: int) -> TaskType:
+    differing = [limit for limit in LIMITS if len({each.get(limit) for each in told}) > 1]
+    return TaskType(
+        name=name,
+        limits=told[0],
+        differing=tuple(differing),
+        workers=len(told),
+        lacking=answered - len(told),
+    )
+
+
+def _seconds(value: object) -> float | None:
+    return None if value is None else float(str(value))

@@ -1,0 +1,229 @@
+"""Use cases of limits over all workers of an app. ``task_limits`` has Celery's own, per worker."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from math import inf
+from typing import TYPE_CHECKING, Any, Final
+
+from cyme.controller.results import Written
+from cyme.controller.writes import check_match
+from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
+from cyme.greenlets.gather import for_all
+from cyme.models.access import Caller, Role, require
+from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
+from cyme.models.policies import policy_name, value_of
+from cyme.models.records import Policy
+from cyme.peers.remote import UseCases, remote
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+logger = logging.getLogger(__name__)
+
+#: The figures of the broker serve all who ask for this long, in seconds.
+FRESH_S: Final = 0.5
+#: With very many lines they serve longer, so that reading takes at most this share of the time.
+READING_SHARE: Final = 0.2
+
+#: A broker has this long to show whether it permits a limit, in seconds.
+CHECK_S: Final = 3.0
+
+#: If an app has only removed limits, and no task has waited for ``SETTLE_S``, the broker is asked
+#: once in ``SETTLED_FRESH_S``. A dead worker returns its tasks within 90 seconds. Only a worker
+#: whose branch is away can add a task later. In seconds.
+SETTLE_S: Final = 120.0
+SETTLED_FRESH_S: Final = 300.0
+
+APPS_AT_A_TIME: Final = 8
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Reading:
+    """The figures of an app's limits; moments are monotonic seconds."""
+
+    at: float
+    took_s: float
+    policies: Sequence[Policy]
+    usages: tuple[LimitUsage, ...]
+    empty_since: float  # infinite while the app has a limit or a waiting task
+
+    def is_fresh(self, now: float) -> bool:
+        is_settled = self.at - self.empty_since >= SETTLE_S
+        fresh_s = max(FRESH_S, self.took_s / READING_SHARE)
+        return now - self.at < (SETTLED_FRESH_S if is_settled else fresh_s)
+
+
+class Limits(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._read: dict[str, _Reading] = {}
+
+    def all(self, app: str, *, removed: bool = False) -> list[Limit]:
+        """Return the limits of an app; with ``removed`` also those that tasks may be left of."""
+        limits = limits_in(self._records.policies_of(app, KIND))
+        return [each for each in limits if removed or not each.is_removed]
+
+    def get(self, app: str, task: str) -> Policy:
+        policy = self._policy(self._find.app(app).name, task)
+        if policy is None:
+            raise NotFound.of("limit", task, Remedy("create-limit", app, task))
+        return policy
+
+    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> Limit:
+        """Return a limit as a change would leave it, or raise the fault of the change."""
+        policy = self._policy(app, task)
+        if policy is None and len(self.all(app)) >= LIMITS_PER_APP_MAX:
+            raise TooLarge(f"The app {app!r} has {LIMITS_PER_APP_MAX} limits already. Delete one.")
+        return changed_limit((policy and value_of(policy, Limit)) or Limit(task=task), changes)
+
+    def put(
+        self,
+        app: str,
+        task: str,
+        changes: Mapping[str, Any],
+        *,
+        caller: Caller,
+        if_match: int | None = None,
+        timeout_s: float,
+    ) -> Written[Policy]:
+        """Create a limit, or change some of its fields."""
+        require(caller, Role.OPERATOR, "change limits")
+        deadline = self._deadlines.after(timeout_s)
+        self._check_permissions(app, self.proposal(app, task, changes), timeout_s)
+        with self._writes.holding(KIND, app, task, deadline):
+            record, before = self._find.app(app), self._policy(app, task)
+            check_match(KIND, before, if_match)
+            limit = self.proposal(app, task, changes)
+            if before is not None and value_of(before, Limit) == limit:
+                return Written(before, created=False, changed=False)
+            policy = self._writes.policy_with(record, policy_name(KIND, task), limit)
+            self._writes.commit([policy], deadline)
+        kind = "limit.created" if before is None else "limit.changed"
+        self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
+        return Written(policy, created=before is None, changed=True)
+
+    def _check_permissions(self, app: str, limit: Limit, timeout_s: float) -> None:
+        """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
+        broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
+        try:
+            ask = self.check_limit_here
+            self._owners.at_leader(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
+        except BrokerRefused:
+            raise
+        except CymeError as exc:
+            logger.info("The permissions for a limit of %s are not checked: %s", app, exc.detail)
+
+    @remote(writes=False)
+    def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
+        if (reader := self._parts.limit_reader) is not None:
+            broker = self._find.broker_of(self._find.app(app))
+            reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
+
+    def delete(
+        self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
+    ) -> None:
+        """Remove a limit. The tasks that wait for it run as workers become free."""
+        require(caller, Role.OPERATOR, "delete limits")
+        deadline = self._deadlines.after(timeout_s)
+        with self._writes.holding(KIND, app, task, deadline):
+            check_match(KIND, self.get(app, task), if_match)
+            name = policy_name(KIND, task)
+            removed = self._writes.policy_with(self._find.app(app), name, Limit(task=task))
+            self._writes.commit([removed, *self._oldest_removed(app)], deadline)
+        action = f"the limit of {task} deleted"
+        self._writes.record("limit.deleted", caller, action, app=app, task=task)
+
+    def warning(self, app: str, task: str) -> str:
+        """Return why a limit may have no effect; empty if no reason is known."""
+        application = self._records.said(self._find.app(app).spec)
+        if application is not None and application.tasks and task not in application.tasks:
+            return f"The application of {app} has no task named {task!r}."
+        if application is not None and task in application.own_strategies:
+            return (
+                f"{task} has its own Strategy. The limit applies only if that passes the messages "
+                "on to Celery's default strategy, which celery-batches does not."
+            )
+        return self._find.missing_addition("limits", [app])
+
+    def cost_warning(self, app: str, limit: Limit) -> str:
+        """Return why a limit is costly on the app's broker; empty if it is not."""
+        if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
+            return ""
+        return (
+            f"On RabbitMQ, a rate for each {limit.per} needs two durable queues for each value, "
+            "and one of them stays for the rate's period. For more than some hundred values, "
+            "limit the tasks at once instead, or use Redis as the broker."
+        )
+
+    def usage(self, app: str, *, timeout_s: float) -> Sequence[LimitUsage]:
+        """Return the figures of an app's limits, and of removed ones that tasks are left of.
+
+        An app that has never had a limit costs no call of a branch or a broker.
+        """
+        if not self.all(app, removed=True):
+            return ()
+        broker = self._find.broker_of(self._find.app(app))
+        return self._owners.at_leader(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
+
+    def limited_apps(self) -> list[str]:
+        """Return the apps that have, or had, a limit."""
+        return [each.name for each in self._records.apps() if self.all(each.name, removed=True)]
+
+    def usages(
+        self, apps: Sequence[str], *, timeout_s: float, refusals: dict[str, str] | None = None
+    ) -> dict[str, Sequence[LimitUsage]]:
+        """Return the figures of several apps; an app whose broker does not answer is left out.
+
+        Args:
+            refusals: Gets the reason for each app whose broker does not permit limits.
+        """
+        found = {}
+
+        def read(app: str) -> None:
+            try:
+                found[app] = self.usage(app, timeout_s=timeout_s)
+            except CymeError as exc:
+                if refusals is not None and isinstance(exc, BrokerRefused):
+                    refusals[app] = exc.detail
+
+        for_all(apps, read, at_once_max=APPS_AT_A_TIME, timeout_s=timeout_s)
+        return found
+
+    @remote(writes=False)
+    def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:
+        reader, limits = self._parts.limit_reader, self.all(app, removed=True)
+        if reader is None:
+            raise NotSupported("Only a running branch reads the figures of limits.")
+        self._read = {name: each for name, each in self._read.items() if self._records.app(name)}
+        policies, last = list(self._records.policies_of(app, KIND)), self._read.get(app)
+        if last is not None and last.policies != policies:
+            last = None
+        if last is not None and last.is_fresh(self._clock.monotonic()):
+            return last.usages
+        broker, began = self._find.broker_of(self._find.app(app)), self._clock.monotonic()
+        read = zip(limits, reader.usage(broker, app, limits, timeout_s=timeout_s), strict=True)
+        usages = tuple(usage for limit, usage in read if usage.waiting or not limit.is_removed)
+        now = self._clock.monotonic()
+        since = inf if usages else min(now, last.empty_since if last else inf)
+        self._read[app] = _Reading(
+            at=now, took_s=now - began, policies=policies, usages=usages, empty_since=since
+        )
+        return usages
+
+    def _policy(self, app: str, task: str) -> Policy | None:
+        policy = self._records.policy(app, policy_name(KIND, task))
+        return None if policy is None or _is_removed(policy) else policy
+
+    def _oldest_removed(self, app: str) -> list[Policy]:
+        """Return tombstones for the removed limits beyond the number that an app keeps."""
+        removed = filter(_is_removed, self._records.policies_of(app, KIND))
+        by_age = sorted(removed, key=lambda policy: policy.updated_at)
+        return [self._writes.tombstone(each) for each in by_age[:-LIMITS_PER_APP_MAX]]
+
+
+def _is_removed(policy: Policy) -> bool:
+    limit = value_of(policy, Limit)
+    return limit is None or limit.is_removed

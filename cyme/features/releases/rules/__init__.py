@@ -1,0 +1,1 @@
+"""The next step of a release, and the comparison of its tasks."""

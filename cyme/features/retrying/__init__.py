@@ -1,0 +1,1 @@
+"""Runs failed tasks again."""

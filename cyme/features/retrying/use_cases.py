@@ -1,0 +1,411 @@
+"""Use cases that run failed tasks again, from their original messages.
+
+Workers keep the messages of failed tasks at their broker. The event leader of a broker processes
+them, one retry at a time, and selects the tasks by their events.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from functools import cache, partial
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+from uuid import uuid4
+
+import gevent
+from gevent.pool import Group
+
+from cyme.brokers.keys import shares_queues
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.errors import Conflict, CymeError, NotFound
+from cyme.features.retrying.run import RetryRun, RetryState, TaskRetry
+from cyme.models.access import Caller, Role, require
+from cyme.models.records import BranchId, Broker
+from cyme.models.tasks import TaskState
+from cyme.monitoring.task_filter import TaskFilter, matcher
+from cyme.monitoring.vitals import TaskSighting
+from cyme.peers.remote import UseCases, remote
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
+from cyme.reports.tasks import SELECTED_MAX
+from cyme.text.words import counted
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+logger = logging.getLogger(__name__)
+
+#: How long a request waits for a short retry, so that the reply has its result, in seconds.
+WAIT_S: Final = 5.0
+
+#: Number of its own retries that a branch remembers.
+REMEMBERED_MAX: Final = 20
+
+#: Timeout for all branches to report their retries, in seconds.
+ASK_S: Final = 2.0
+
+RATE_DEFAULT: Final = 50.0
+
+#: The states of tasks that may be retried. No message is kept for a lost task.
+_FAILED: Final = (TaskState.FAILURE, TaskState.LOST, TaskState.REJECTED)
+_UNDER_WAY: Final = frozenset(state for state in TaskState if not state.is_final)
+
+#: A retry names this many of the tasks that may have run again.
+NAMED_MAX: Final = 10
+
+
+def _in_doubt(uuids: Sequence[str]) -> str:
+    if not uuids:
+        return ""
+    named = ", ".join(uuids[:NAMED_MAX]) + (", ..." if uuids[NAMED_MAX:] else "")
+    return (
+        f"Failed tasks left out because they may have succeeded since: {len(uuids)}. A branch did "
+        "not answer, or its task history does not reach back to their failure. To send one anyway, "
+        f"retry it by its id: {named}"
+    )
+
+
+class TaskRetries(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._retries: dict[str, TaskRetry] = {}
+        self._running: dict[str, RetryRun] = {}
+        self._greenlets = Group()
+
+    def stop(self, timeout_s: float) -> None:
+        """Stop all retries because this branch stops. Unsent tasks stay at the broker."""
+        self._greenlets.kill(timeout=timeout_s)
+
+    def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
+        """Run a failed task again if its message was kept, or the failed tasks of a group."""
+        require(caller, Role.OPERATOR, "run tasks again")
+        if uuid in self._controller.cancelled:
+            raise Conflict(
+                f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
+            )
+        wanted, other_state = TaskFilter(), ""
+        try:
+            seen = self._controller.task_reports.find(uuid)
+        except NotFound:
+            members = TaskFilter(group=uuid, limit=SELECTED_MAX)
+            if self._controller.task_reports.recent(replace(members, limit=1)):
+                return self.retry_all(
+                    members, rate=RATE_DEFAULT, dry_run=False, caller=caller, timeout_s=timeout_s
+                )
+            # A task's message may be kept for longer than its events.
+        else:
+            if seen.group in self._controller.cancelled:
+                raise Conflict(
+                    f"The group of the task {uuid!r} was cancelled. Send it as a new task."
+                )
+            wanted = TaskFilter(apps=None if seen.app is None else (seen.app,))
+            if seen.state not in _FAILED:  # it may have failed since, while no branch listened
+                wanted, other_state = replace(wanted, since=seen.at), seen.state
+        retries = self._begin(
+            wanted, uuid=uuid, rate=RATE_DEFAULT, caller=caller, timeout_s=timeout_s
+        )
+        failure = next((each for each in retries if each.state is RetryState.FAILED), None)
+        if any(each.sent or each.state is RetryState.RUNNING for each in retries):
+            return retries
+        if any(each.refused for each in retries):
+            raise Conflict(f"The queue of the task {uuid!r} no longer exists. Its message is kept.")
+        if other_state:
+            raise Conflict(f"The task {uuid!r} has not failed: it is {other_state}.")
+        raise Conflict(
+            f"The message of the task {uuid!r} was not kept, so it cannot run "
+            f"again{'' if failure is None else f': {failure.reason}'}. Send it as a new task. "
+            f"{self._why_not_kept(wanted)}".strip()
+        )
+
+    def _why_not_kept(self, wanted: TaskFilter) -> str:
+        apps = wanted.apps or [each.name for each in self._records.apps()]
+        return self._find.missing_addition("failed-tasks", apps)
+
+    def retry_all(
+        self, wanted: TaskFilter, *, rate: float, dry_run: bool, caller: Caller, timeout_s: float
+    ) -> Sequence[TaskRetry]:
+        """Run all matching failed tasks again, or count them.
+
+        At most ``rate`` tasks are sent per second. Returns the progress on each broker. The retry
+        continues in the background, and a broker has only one retry at a time.
+        """
+        require(caller, Role.OPERATOR, "run tasks again")
+        if not dry_run:  # the sending branch records the end, but it may die first
+            self._writes.record("tasks.retry-asked", caller, "retry of failed tasks requested")
+        return self._begin(
+            wanted, rate=0.0 if dry_run else rate, caller=caller, timeout_s=timeout_s
+        )
+
+    def _begin(
+        self,
+        wanted: TaskFilter,
+        *,
+        uuid: str | None = None,
+        rate: float,
+        caller: Caller,
+        timeout_s: float,
+    ) -> Sequence[TaskRetry]:
+        leaders = {self._owners.leader_of(broker) for broker in self._brokers_of(wanted)}
+        # A branch of release 0.1 would ignore the failure, and send all failed tasks.
+        call = self.retry_tasks_here if wanted.failure is None else self.retry_failure_here
+        return [
+            retry
+            for leader in sorted(leaders)
+            for retry in self._owners.at(
+                leader,
+                call,
+                wanted=wanted,
+                uuid=uuid,
+                rate=rate,
+                caller=caller,
+                timeout_s=timeout_s,
+            )
+        ]
+
+    @remote(writes=True)
+    def retry_tasks_here(
+        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
+    ) -> tuple[TaskRetry, ...]:
+        """Run failed tasks again on the brokers whose events this branch reads.
+
+        With ``uuid``, only that task is retried, whatever its events show, unless it failed before
+        ``wanted.since``. A ``rate`` of 0 only counts.
+        """
+        require(caller, Role.OPERATOR, "run tasks again")
+        here = self._records.branch_id
+        brokers = [
+            each for each in self._brokers_of(wanted) if self._owners.leader_of(each) == here
+        ]
+        for run in self._running.values():
+            if any(shares_queues(run.broker, each, self._records.place_of) for each in brokers):
+                raise Conflict(
+                    f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
+                    "until it ends (GET /cluster/tasks/retry/)."
+                )
+        begun = [self._start(broker, wanted, uuid, rate, caller) for broker in brokers]
+        greenlets = [greenlet for _, greenlet in begun]
+        # Wait for a single task or a count. A longer retry is reported while it runs.
+        if uuid is not None or not rate:
+            gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
+        return tuple(self._as_it_is(retry) for retry, _ in begun)
+
+    @remote(writes=True)
+    def retry_failure_here(
+        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
+    ) -> tuple[TaskRetry, ...]:
+        """Like ``retry_tasks_here``, for a filter that names a group of failures."""
+        return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
+
+    def retries(self) -> Sequence[TaskRetry]:
+        """Return the latest retries of all branches, the newest first."""
+        branches = [self._records.branch_id, *self._owners.others()]
+        told = self._owners.gather(branches, self.task_retries_here, timeout_s=ASK_S)
+        return sorted(chain(*told.values()), key=lambda each: each.began_at, reverse=True)
+
+    @remote(writes=False)
+    def task_retries_here(self) -> tuple[TaskRetry, ...]:
+        return tuple(self._as_it_is(retry) for retry in self._retries)
+
+    def stop_all(self, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
+        """Stop the running retries on all branches. Unsent tasks stay at the broker."""
+        require(caller, Role.OPERATOR, "run tasks again")
+        branches = {each.branch for each in self.retries() if each.state is RetryState.RUNNING}
+        return [
+            stopped
+            for branch in sorted(branches)
+            for stopped in self._owners.at(
+                BranchId(branch), self.stop_retries_here, caller=caller, timeout_s=timeout_s
+            )
+        ]
+
+    @remote(writes=True)
+    def stop_retries_here(self, *, caller: Caller, timeout_s: float) -> tuple[TaskRetry, ...]:
+        require(caller, Role.OPERATOR, "run tasks again")
+        ids = list(self._running)
+        self._greenlets.kill(timeout=timeout_s / 2)
+        return tuple(self._as_it_is(each) for each in ids)
+
+    # --- one retry -------------------------------------------------------------------------------
+
+    def _start(
+        self, broker: Broker, wanted: TaskFilter, uuid: str | None, rate: float, caller: Caller
+    ) -> tuple[str, gevent.Greenlet]:
+        retry = TaskRetry(
+            id=str(uuid4()),
+            branch=self._records.branch_id,
+            broker=broker.masked_url,
+            by=caller.name,
+            dry_run=not rate,
+            rate=rate,
+            began_at=self._clock.wall(),
+        )
+        ended = [each for each in self._retries if each not in self._running]
+        for old in ended[: max(0, len(self._retries) - REMEMBERED_MAX + 1)]:
+            del self._retries[old]
+        self._retries[retry.id] = retry
+        wanted = self._of_broker(broker, wanted)
+        everywhere = broker_plans(self._records, self._default_broker)
+        place_of = self._records.place_of
+        plans = [each for each in everywhere if shares_queues(each.broker, broker, place_of)]
+        run = self._running[retry.id] = RetryRun(
+            self._gateway,
+            broker,
+            self._clock,
+            wanted=() if uuid is None else (uuid,),
+            unreported=partial(self._unreported, retry.began_at) if uuid is None else None,
+            is_wanted=partial(self._is_wanted, wanted, plans),
+            since=0.0 if uuid is None else wanted.since or 0.0,
+            has_succeeded=self._has_succeeded,
+            rate=rate,
+            on_sent=self._note_resent,
+        )
+        return retry.id, self._greenlets.spawn(self._run, retry, run, wanted, caller)
+
+    def _run(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter, caller: Caller) -> None:
+        state, reason = RetryState.STOPPED, ""
+        try:
+            if not run.wanted:
+                reason = self._select(retry, run, wanted)
+            run.run()
+            in_doubt = _in_doubt(sorted(run.in_doubt - run.wanted))
+            state, reason = RetryState.DONE, f"{reason} {in_doubt}".strip()
+        except CymeError as exc:
+            state, reason = RetryState.FAILED, exc.detail
+        except Exception:  # the top of a greenlet
+            logger.exception("running tasks again failed")
+            state, reason = RetryState.FAILED, "an internal error; see the branch's log"
+        finally:
+            ended = replace(
+                self._as_it_is(retry.id), state=state, reason=reason, ended_at=self._clock.wall()
+            )
+            if state is RetryState.DONE:
+                ended = replace(ended, not_kept=ended.matched - ended.kept)
+            if ended.not_kept:
+                ended = replace(ended, reason=f"{reason} {self._why_not_kept(wanted)}".strip())
+            self._retries[retry.id] = ended
+            del self._running[retry.id]
+            if ended.sent:
+                action = f"{counted(ended.sent, 'failed task')} run again"
+                self._writes.record("tasks.retried", caller, action)
+
+    def _as_it_is(self, retry_id: str) -> TaskRetry:
+        retry, run = self._retries[retry_id], self._running.get(retry_id)
+        if run is None:
+            return retry
+        return replace(
+            retry,
+            matched=len(run.wanted),
+            kept=run.kept,
+            sent=run.sent,
+            succeeded=len(run.succeeded),
+            refused=len(run.refused),
+            unsure=len(run.unsure),
+            in_chord=len(run.in_chord),
+        )
+
+    # --- selecting tasks -------------------------------------------------------------------------
+
+    def _select(self, retry: TaskRetry, run: RetryRun, wanted: TaskFilter) -> str:
+        """Give a run the tasks whose events match; return a sentence if the limit cut them off."""
+        states = (TaskState.FAILURE,) if wanted.states is None else wanted.states
+        states = tuple(str(state) for state in states if state in _FAILED)
+        reports = self._controller.task_reports
+        found = list(reports.matching(replace(wanted, states=states))) if states else []
+        cancelled = {each.uuid for each in found if self._is_cancelled(each.uuid, each.group)}
+        run.wanted = {each.uuid for each in found} - cancelled
+        self._retries[retry.id] = replace(retry, cancelled=len(cancelled))
+        if len(found) < min(wanted.limit, SELECTED_MAX):
+            return ""
+        return f"A retry takes the newest {len(found)} tasks; more may match. Retry again."
+
+    def _is_cancelled(self, uuid: str, group: str | None) -> bool:
+        return uuid in self._controller.cancelled or group in self._controller.cancelled
+
+    def _unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Mapping[str, bool]:
+        """Return the kept tasks whose failure no event reports, and whether they are still failed.
+
+        False means that the task may have run again since: a branch is silent, or its history does
+        not reach back to the failure.
+        """
+        earlier = [each for each in tasks if each.failed_at < began_at]
+        known = self._controller.task_reports.sightings([each.id for each in earlier])
+        failed_at = {
+            each.id: each.failed_at
+            for each in earlier
+            if (seen := known.get(each.id)) is None
+            or (seen.state in _UNDER_WAY and seen.at <= each.failed_at)
+        }
+        certain = self._controller.task_reports.without_news(failed_at) if failed_at else set()
+        return {uuid: uuid in certain for uuid in failed_at}
+
+    def _is_wanted(
+        self,
+        wanted: TaskFilter,
+        plans: Sequence[BrokerPlan],
+        task: FailedTask,
+        details: KeptDetails,
+    ) -> bool:
+        if wanted.failure is not None or self._is_cancelled(task.id, details.group):
+            return False
+        if not details.name or wanted.limit < SELECTED_MAX:
+            return False  # it cannot be compared, or only the newest tasks are wanted
+        apps = {
+            app
+            for plan in plans
+            if not details.queue or details.queue in plan.queues
+            for app in plan.apps_of(details.queue, details.name)
+        }
+        if apps.isdisjoint(wanted.apps or apps):
+            return False  # workers of another cluster may keep their tasks there too
+        sighting = TaskSighting(
+            uuid=task.id,
+            name=details.name,
+            queue=details.queue,
+            group=details.group,
+            worker=details.worker,
+            state=TaskState.FAILURE,
+            at=task.failed_at,
+        )
+        return matcher(replace(wanted, apps=None), self._telemetry.place_of)(sighting)
+
+    def _note_resent(self, uuid: str, is_sent: bool) -> None:
+        at = self._clock.wall() if is_sent else None
+        for ledger in self._telemetry.collecting.ledgers().values():
+            ledger.recents.mark_resent(uuid, at)
+
+    def _has_succeeded(self, uuid: str) -> bool:
+        ledgers = self._telemetry.collecting.ledgers().values()
+        seen = (ledger.recents.find(uuid) for ledger in ledgers)
+        return any(task is not None and task.state == TaskState.SUCCESS for task in seen)
+
+    # --- selecting brokers -----------------------------------------------------------------------
+
+    def _brokers_of(self, wanted: TaskFilter) -> list[Broker]:
+        """Return the distinct brokers of the filter's apps, or of all apps."""
+        apps = [
+            app for app in self._records.apps() if wanted.apps is None or app.name in wanted.apps
+        ]
+        names = {app.name for app in apps}
+        instances = [each for each in self._records.instances() if each.app in names]
+        in_use, _ = self._find.brokers_in_use(apps, instances)
+        found: list[Broker] = []
+        for broker in in_use.values():
+            if not any(shares_queues(broker, each, self._records.place_of) for each in found):
+                found.append(broker)
+        return found
+
+    def _of_broker(self, broker: Broker, wanted: TaskFilter) -> TaskFilter:
+        """Narrow a filter to one broker, by restricting it to the apps on that broker."""
+        if len(self._brokers_of(wanted)) == 1:
+            return wanted
+
+        @cache
+        def is_it(other: Broker) -> bool:
+            return shares_queues(broker, other, self._records.place_of)
+
+        names = {app.name for app in self._records.apps() if is_it(self._find.broker_of(app))}
+        for instance in self._records.instances():
+            if is_it(self._find.broker_of(instance)):
+                names.add(instance.app)
+        return replace(wanted, apps=tuple(names.intersection(wanted.apps or names)))

@@ -1,0 +1,1 @@
+"""Adds and removes workers by the waiting time of their queues."""

@@ -1,0 +1,321 @@
+"""Gathers what the scaler's rules need: the groups of an app, their queues and their workers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from math import inf
+from typing import TYPE_CHECKING, Final
+
+from cyme.application.launch import effective_spec, told_spec
+from cyme.brokers.keys import shares_queues
+from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
+from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
+from cyme.features.schedules.rules.timetable import recurrence
+from cyme.features.schedules.runs import queue_of
+from cyme.models.application import Application
+from cyme.models.names import direct_queue
+from cyme.models.pools import pool_named
+from cyme.models.records import App, Instance, WorkerSpec
+from cyme.models.scaling import Bounds, WorkerLoad, concurrency_max
+from cyme.models.status import InstanceState
+from cyme.models.tasks import TaskState
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.store.scaling import mark_of, mark_record
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+    from cyme.brokers.interfaces import LoadProbe
+
+#: The broker and the workers each have this long to answer, in seconds.
+QUEUES_S: Final = 4.0
+WORKERS_S: Final = 1.0
+
+#: The workers list their ETA tasks this often at most, in seconds, because the list can be long.
+SCHEDULED_S: Final = 60.0
+
+#: Unmanaged workers are surveyed this often, in seconds.
+SURVEY_S: Final = 15.0
+
+#: A worker is started this long before a scheduled run, in seconds.
+AHEAD_S: Final = 30.0
+
+#: An instance counts as failing after this long without an answer, or after this many restarts.
+START_S: Final = 120.0
+RESTARTS_MAX: Final = 2
+
+OUTCOMES_MAX: Final = 200
+
+_FAILED: Final = (TaskState.FAILURE, TaskState.RETRY, TaskState.LOST)
+_STARTING: Final = frozenset({InstanceState.PENDING, InstanceState.STARTING})
+
+Queues = tuple[str, ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """What is measured of an app.
+
+    Attributes:
+        is_advice: Whether another program scales the app. All workers then count, also those
+            that Cyme does not manage, and any of them may go.
+        queues: Queues that get a group even if no worker consumes from them.
+    """
+
+    bounds: Bounds
+    is_advice: bool = False
+    queues: frozenset[str] = frozenset()
+
+
+@dataclass(slots=True)
+class ScalingFacts:
+    """Looks at one app again and again."""
+
+    _controller: Controller
+    _loads: Mapping[str, WorkerLoad] = field(default_factory=dict)
+    _scheduled_at: float = -inf
+    _unmanaged: tuple[float, Sequence[UnmanagedWorker]] = (-inf, ())
+
+    def members(self, app: App) -> dict[Queues, list[Instance]]:
+        """Return the instances by their queues on the app's broker, the oldest first."""
+        find, groups = self._controller.find, dict[Queues, list[Instance]]()
+        broker, place_of = find.broker_of(app), self._controller.parts.records.place_of
+        for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
+            is_there = shares_queues(find.broker_of(each), broker, place_of)
+            queues = tuple(sorted(find.queues_consumed(each))) if is_there else ()
+            groups.setdefault(queues, []).append(each)
+        return groups
+
+    def model(self, app: App, queues: Queues) -> Instance | None:
+        """Return the instance that a new worker of a group copies; None for the app's defaults."""
+        records, members = self._controller.parts.records, self.members(app).get(queues, ())
+        return min(members, key=lambda each: mark_of(records, each).is_transient, default=None)
+
+    def usual_queues(self, app: App) -> Queues:
+        """Return the queues of an app's workers if no instance names any."""
+        records = self._controller.parts.records
+        if app.spec.celery_app is None:
+            return tuple(each.name for each in records.queues_of(app.name))
+        return tuple(sorted((records.said(app.spec) or Application()).consumed))
+
+    def groups(
+        self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
+    ) -> list[Group]:
+        """Return the groups of an app. The one without queues has the instances that do not scale.
+
+        Raises:
+            BrokerUnavailable: The broker does not answer.
+        """
+        members = self.members(app)
+        instances = [each for its in members.values() for each in its]
+        unmanaged = self._unmanaged_of(app) if question.is_advice else ()
+        names = self._group_names(app, members, unmanaged, question)
+        records = self._controller.parts.records
+        added = (each for each in instances if mark_of(records, each).is_transient)
+        watched = {name for its in names for name in its} - set(app.paused_queues)
+        depths = probe.depths(
+            sorted(watched | {direct_queue(each.name) for each in added}), timeout_s=QUEUES_S
+        )
+        if missed := watched - depths.keys():
+            raise BrokerUnavailable(f"The broker does not report the queue {min(missed)!r}.")
+        loads = self._ask(probe, instances, unmanaged, question.bounds)
+        # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
+        due = self._due_queues(app, names)
+        try:
+            limited = self._controller.limits.usage(app.name, timeout_s=QUEUES_S)
+        except CymeError:  # the event leader is away or older, so such tasks may wait unseen
+            limited, due = (), due | watched
+        due = due.union(*(each.waiting for each in limited))
+        groups = []
+        for queues in names:
+            # The narrowest group answers for a queue that several share.
+            own = [each for each in watched if each in queues and _narrowest(names, each) == queues]
+            workers = [
+                self._worker(app, each, loads, depths, question) for each in members.get(queues, ())
+            ]
+            workers += [
+                _unmanaged_worker(each, loads.get(each.node))
+                for each in unmanaged
+                if tuple(sorted(each.shared_queues)) == queues
+                if each.node in loads or each.state is Presence.SILENT
+            ]
+            new_slots = self._slots(app, self.model(app, queues), question)[1]
+            groups.append(
+                Group(
+                    queues=queues,
+                    workers=tuple(workers),
+                    depth=sum(depths[each] for each in own)
+                    + sum(it.ready_in(own) for it in limited),
+                    new_slots=workers[-1].slots_max if workers and unmanaged else new_slots,
+                    stays_awake=not due.isdisjoint(own),
+                    outcomes=self._outcomes(app, workers) if queues in with_outcomes else (),
+                )
+            )
+        return groups
+
+    def _group_names(
+        self,
+        app: App,
+        members: Mapping[Queues, Sequence[Instance]],
+        unmanaged: Iterable[UnmanagedWorker],
+        question: Question,
+    ) -> list[Queues]:
+        records = self._controller.parts.records
+        names = [*members, *(tuple(sorted(each.shared_queues)) for each in unmanaged)]
+        has_model = any(
+            not mark_of(records, each).is_transient
+            for queues, its in members.items()
+            for each in its
+            if queues
+        )
+        if not has_model and (usual := self.usual_queues(app)):
+            names.append(usual)
+        names += [
+            (each,) for each in sorted(question.queues) if not any(each in its for its in names)
+        ]
+        return list(dict.fromkeys(names))
+
+    # --- workers --------------------------------------------------------------------------------
+
+    def _ask(
+        self,
+        probe: LoadProbe,
+        instances: Sequence[Instance],
+        unmanaged: Iterable[UnmanagedWorker],
+        bounds: Bounds,
+    ) -> Mapping[str, WorkerLoad]:
+        find, now = self._controller.find, self._controller.parts.clock.monotonic()
+        # Waiting for a worker that cannot answer would delay every look.
+        asked = [each for each in instances if self._phase(each) in (Phase.RUNNING, None)]
+        with_scheduled = now - self._scheduled_at >= min(SCHEDULED_S, bounds.calm_s / 3)
+        if with_scheduled:
+            self._scheduled_at = now
+        nodes = [each.node for each in asked] + [each.node for each in unmanaged]
+        loads = dict(probe.loads(nodes, with_scheduled=with_scheduled, timeout_s=WORKERS_S))
+        # One missed answer of a pool that answers when it is busy says nothing about its load.
+        kept = {
+            each.node: self._loads[each.node]
+            for each in asked
+            if each.node in self._loads and pool_named(find.effective(each).pool).answers_when_busy
+        }
+        for node, load in loads.items():
+            if load.scheduled is None and node in self._loads:
+                loads[node] = replace(load, scheduled=self._loads[node].scheduled)
+        self._loads = loads
+        return kept | loads
+
+    def _phase(self, instance: Instance) -> Phase | None:
+        """Return the phase of an instance; None if its branch cannot tell."""
+        if not self._controller.find.effective(instance).is_enabled:
+            return Phase.STOPPED
+        status = self._controller.statuses.of(instance).status
+        if status.state in (InstanceState.BACKOFF, InstanceState.DISABLED):
+            return Phase.FAILING
+        if status.state in _STARTING:
+            took_s = self._controller.parts.clock.wall() - max(status.since, instance.updated_at)
+            is_failing = took_s > START_S or status.restarts >= RESTARTS_MAX
+            return Phase.FAILING if is_failing else Phase.STARTING
+        if status.state in (InstanceState.STOPPING, InstanceState.STOPPED):
+            return Phase.STARTING
+        return None if status.state is InstanceState.UNKNOWN else Phase.RUNNING
+
+    def _worker(
+        self,
+        app: App,
+        instance: Instance,
+        loads: Mapping[str, WorkerLoad],
+        depths: Mapping[str, int],
+        question: Question,
+    ) -> Worker:
+        records, now = self._controller.parts.records, self._controller.parts.clock.wall()
+        mark, record = mark_of(records, instance), mark_record(records, instance)
+        load, phase = loads.get(instance.node), self._phase(instance)
+        if phase is None:  # another branch takes the instance over, unless it is pinned
+            phase = Phase.RUNNING if load else Phase.FAILING if instance.pinned else Phase.STARTING
+        slots_min, slots_max = self._slots(app, instance, question)
+        return Worker(
+            name=instance.name,
+            phase=phase,
+            slots_min=slots_min,
+            slots_max=slots_max,
+            is_raised=mark.concurrency is not None,
+            is_added=mark.is_added or question.is_advice,
+            has_expired=mark.until is not None and mark.until <= now,
+            is_retiring=mark.is_retiring,
+            retiring_s=now - record.updated_at if record and mark.is_retiring else 0.0,
+            load=load,
+            direct_depth=depths.get(direct_queue(instance.name), 0),
+        )
+
+    def raised(self, app: App, instance: Instance | None, bounds: Bounds) -> int | None:
+        """Return the limit to which the scaler raises a pool; None if it cannot be raised."""
+        own, most = self._slots(app, instance, Question(bounds))
+        return most if most > own else None
+
+    def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
+        """Return the concurrency of an instance, and the limit to which it may be raised."""
+        parts = self._controller.parts
+        spec = effective_spec(instance, app, parts.default_broker, parts.records.said)
+        own, given = spec.max_concurrency or 1, told_spec(instance, app)
+        if question.is_advice:
+            return own, own
+        is_set = _sets_concurrency(given, parts.records.said(given) or Application())
+        return own, concurrency_max(question.bounds, spec, is_set=is_set)
+
+    def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
+        now = self._controller.parts.clock.monotonic()
+        if now - self._unmanaged[0] >= SURVEY_S:
+            found = self._controller.unmanaged_workers.list()
+            its = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
+            # A busy worker can miss a survey, so it stays while it answers the scaler.
+            known = {each.node: each for each in self._unmanaged[1] if each.node in self._loads}
+            self._unmanaged = now, list((known | {each.node: each for each in its}).values())
+        return self._unmanaged[1]
+
+    # --- tasks ----------------------------------------------------------------------------------
+
+    def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
+        """Return the queues that need a worker although they may be empty."""
+        records, now = self._controller.parts.records, self._controller.parts.clock.wall()
+        application = records.said(app.spec) or Application()
+        due = {each.name for each in application.queues if each.is_broadcast}
+        for schedule in records.schedules_of(app.name):
+            with suppress(InvalidRequest):  # a newer Cyme may have written it
+                run = recurrence(schedule).after(now) if schedule.is_enabled else None
+                if run is not None and run - now <= AHEAD_S:
+                    queue = queue_of(schedule)
+                    due |= {queue} if queue else {name for its in names for name in its}
+        return due
+
+    def _outcomes(self, app: App, workers: Sequence[Worker]) -> tuple[Outcome, ...]:
+        clock = self._controller.parts.clock
+        wanted = TaskFilter(
+            apps=(app.name,),
+            instances=tuple(each.name for each in workers),
+            states=(TaskState.SUCCESS, *_FAILED),
+            limit=OUTCOMES_MAX,
+        )
+        try:
+            tasks = self._controller.task_reports.recent(wanted, timeout_s=QUEUES_S)
+        except CymeError:
+            return ()
+        offset_s = clock.monotonic() - clock.wall()
+        return tuple(
+            Outcome((task.started_at or task.at) + offset_s, task.state in _FAILED)
+            for task in tasks
+        )
+
+
+def _narrowest(names: Iterable[Queues], queue: str) -> Queues:
+    return min((each for each in names if queue in each), key=lambda each: (len(each), each))
+
+
+def _sets_concurrency(given: WorkerSpec, application: Application) -> bool:
+    return any((given.max_concurrency, application.concurrency, *application.autoscale))
+
+
+def _unmanaged_worker(worker: UnmanagedWorker, load: WorkerLoad | None) -> Worker:
+    slots = (load.slots if load else None) or worker.slots or 1
+    return Worker(name=worker.node, slots_min=slots, slots_max=slots, is_added=True, load=load)

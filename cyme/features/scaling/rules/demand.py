@@ -1,0 +1,180 @@
+"""How many slots the queues of a group need, by arrival rate and run time.
+
+The figures come from the depth of the queues and from the workers' own counters. They need no task
+events, which may be switched off and are shed under load.
+
+* Arrivals are the tasks that workers began, plus the growth of the backlog. Tasks that other
+  consumers take from the same queues therefore do not count.
+* The run time is the busy time of all slots divided by the tasks that began (Little's law).
+* The arrivals keep ``arrival rate * run time`` slots busy.
+* A new task waits for ``backlog * run time / slots``.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from cyme.features.scaling.rules.inputs import Group, Phase
+
+#: Rates are averaged over this long, in seconds.
+WINDOW_S: Final = 60.0
+
+#: The scaler aims at this part of the bound, because more capacity takes time to start.
+AIM_PART: Final = 0.5
+
+#: The scaler sizes a group so that its slots are busy for this part of the time. It keeps workers
+#: down to the second part; the gap between the two prevents flapping.
+BUSY_PART: Final = 0.8
+KEPT_BUSY_PART: Final = 0.6
+
+#: A worker that begins this many tasks a second is limited by its main process or its connection,
+#: even if some of its tasks have a rate limit.
+QUICK_RATE: Final = 20.0
+
+#: Slots that are busy for less than this part of the time do not cause a backlog.
+IDLE_PART: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True)
+class _Interval:
+    """The time between two observations."""
+
+    ended_at: float
+    span_s: float
+    begun: int
+    arrived: int
+    busy_s: float  # of all slots together
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Demand:
+    """The latest observation of a group, and the intervals before it."""
+
+    at: float | None = None
+    depth: int = 0
+    reserved: int = 0
+    active: int = 0
+    slots: int = 0  # of the workers that run
+    running: int = 0
+    counters: Mapping[str, int] = field(default_factory=dict)
+    intervals: tuple[_Interval, ...] = ()
+    #: Since when no task has begun although tasks run; these take at least that long.
+    stalled_at: float | None = None
+    #: The tasks a second that one worker managed when quick tasks last made a backlog.
+    worker_rate: float | None = None
+
+    @property
+    def waiting(self) -> int:
+        return self.depth + self.reserved
+
+    @property
+    def is_idle(self) -> bool:
+        return not (self.waiting or self.active or any(each.begun for each in self.intervals[-1:]))
+
+    @property
+    def arrival_rate(self) -> float:
+        """Tasks a second. A short history counts as a whole window, so a burst is no trend."""
+        span_s = sum(each.span_s for each in self.intervals)
+        return max(0, sum(each.arrived for each in self.intervals)) / max(span_s, WINDOW_S)
+
+    @property
+    def runtime_s(self) -> float | None:
+        """How long a task occupies a slot; None if no task has run lately."""
+        busy_s = sum(each.busy_s for each in self.intervals)
+        begun = sum(each.begun for each in self.intervals)
+        if self.at is not None and self.stalled_at is not None and not begun:
+            return self.at - self.stalled_at
+        return busy_s / begun if begun else None
+
+    @property
+    def has_idle_slots(self) -> bool:
+        """Whether slots were idle in the last two intervals, so that more would not help."""
+        last = self.intervals[-2:]
+        busy_s, span_s = sum(each.busy_s for each in last), sum(each.span_s for each in last)
+        return max(self.active, busy_s / (span_s or 1.0)) < IDLE_PART * self.slots
+
+    @property
+    def wait_s(self) -> float | None:
+        """How long a task that is sent now will wait; None if that is not known."""
+        if not self.waiting:
+            return 0.0
+        if self.has_idle_slots:
+            begun = sum(each.begun for each in self.intervals)
+            span_s = sum(each.span_s for each in self.intervals)
+            return self.waiting * span_s / begun if begun else None
+        runtime_s = self.runtime_s
+        return (
+            None if runtime_s is None or not self.slots else self.waiting * runtime_s / self.slots
+        )
+
+    def is_behind(self, wait_under_s: float) -> bool:
+        """Return whether the backlog calls for more slots."""
+        return not self.has_idle_slots and (self.wait_s or 0.0) > AIM_PART * wait_under_s
+
+    def slots_needed(self, wait_under_s: float, backlog: int) -> float:
+        """Return the slots that keep up with the arrivals, and serve a backlog in time."""
+        runtime_s, aim_s = self.runtime_s or 0.0, AIM_PART * wait_under_s
+        by_time = runtime_s * max(self.arrival_rate / BUSY_PART, backlog / aim_s)
+        # However long tasks run, each needs only one slot.
+        return min(by_time, self.active + backlog + self.arrival_rate * min(aim_s, WINDOW_S / 4))
+
+    def slots_kept(self, wait_under_s: float) -> float:
+        """Return the slots that serve the arrivals with room to spare."""
+        runtime_s = self.runtime_s or 0.0
+        busy = min(self.arrival_rate * runtime_s, self.active + self.arrival_rate * WINDOW_S)
+        # A long task must find a free slot at once, which takes square-root staffing.
+        spare = 2 * math.sqrt(busy) if runtime_s > AIM_PART * wait_under_s else 0.0
+        return max(busy / KEPT_BUSY_PART, busy + spare)
+
+    def workers_kept(self) -> float:
+        """Return the same in workers, for tasks so quick that they occupy hardly any slot."""
+        return self.arrival_rate / (self.worker_rate * KEPT_BUSY_PART) if self.worker_rate else 0.0
+
+
+def observed(before: Demand, group: Group, now: float) -> Demand:
+    """Return the demand after another observation of a group."""
+    running = [each for each in group.counted if each.phase is Phase.RUNNING]
+    counters = {each.name: each.load.begun for each in group.workers if each.load is not None}
+    names = {each.name for each in group.workers}
+    after = replace(
+        before,
+        at=now,
+        depth=group.depth,
+        reserved=sum(each.reserved for each in running),
+        active=sum(each.active for each in running),
+        slots=sum(each.slots for each in running),
+        running=len(running),
+        # A starting worker has begun nothing, and a silent one keeps its count.
+        counters={each.name: 0 for each in group.workers if each.phase is Phase.STARTING}
+        | {name: count for name, count in before.counters.items() if name in names}
+        | counters,
+    )
+    if before.at is None or now <= before.at:
+        return replace(after, stalled_at=now if after.active else None)
+    begun = sum(_begun(before.counters.get(name), count) for name, count in counters.items())
+    span_s = now - before.at
+    busy_s = span_s * (before.active + after.active) / 2
+    if begun and before.depth and after.depth and after.active < after.slots:
+        # The workers take messages as fast as they can, and still have idle slots.
+        rate = max(begun, before.depth - after.depth) / span_s / max(1, after.running)
+        if rate >= QUICK_RATE:
+            after = replace(after, worker_rate=rate)
+        if rate >= QUICK_RATE or not any(each.load and each.load.is_throttled for each in running):
+            # Messages that others took meanwhile did not cost these slots any time.
+            busy_s = begun * (before.slots + after.slots) / 2 / (rate * max(1, after.running))
+    interval = _Interval(now, span_s, begun, begun + after.waiting - before.waiting, busy_s)
+    kept = (each for each in before.intervals if now - each.ended_at < WINDOW_S)
+    stalled_at = now if begun or before.stalled_at is None else before.stalled_at
+    return replace(
+        after, intervals=(*kept, interval), stalled_at=stalled_at if after.active else None
+    )
+
+
+def _begun(before: int | None, count: int) -> int:
+    """Return the growth of a worker's counter, which restarts with the worker."""
+    if before is None:
+        return 0
+    return count - before if count >= before else count

@@ -1,0 +1,347 @@
+"""The next changes of an app's instances, given its bounds and one look at its groups.
+
+Laws:
+
+* A group grows only while tasks wait and its slots are busy. Pools grow first, then workers.
+* A group at most triples in one step, or gains ``STEP_MIN`` workers. It takes the next step when
+  these run or after ``START_S``, so that rising failures can stop it in time.
+* A group shrinks to the most that it needed in the calm time. It shrinks sooner only for a
+  lower ``max``, for rising failures, or to make room for another group.
+* Only an instance that the scaler added, or that has expired, retires. It first leaves its queues,
+  and is deleted when it has no tasks.
+* The scaler adds no worker while the app has ``max``, including those that retire.
+* No worker retires during a release, which may be watching it.
+* A branch that has no memory of an app waits for the calm time before it shrinks it.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Final
+
+from cyme.features.scaling.rules.demand import Demand, observed
+from cyme.features.scaling.rules.failures import Growth, grown, judged
+from cyme.features.scaling.rules.inputs import Action, Group, GroupReport, Phase, Step, Worker
+from cyme.models.scaling import Bounds
+
+#: A retiring worker has this long to leave its queues, in seconds. A branch of an earlier Cyme does
+#: not make it leave them.
+LEAVE_S: Final = 30.0
+
+#: After a longer gap between two looks, the calm time begins again. In seconds.
+GAP_S: Final = 60.0
+
+#: A step may always add this many workers.
+STEP_MIN: Final = 3
+
+#: The next step waits this long for workers that start, and at least for one look. In seconds.
+START_S: Final = 10.0
+STEP_S: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True)
+class _Peak:
+    """The needs of a group at one moment."""
+
+    at: float
+    workers: int
+    needs_raised_pools: bool
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class GroupMemory:
+    """The scaler's memory of a group. It is not stored; another branch begins without it."""
+
+    demand: Demand = field(default_factory=Demand)
+    peaks: tuple[_Peak, ...] = ()
+    growth: Growth = field(default_factory=Growth)
+    behind_at: float = -math.inf
+
+
+#: The memory of each group, by its queues.
+Memory = Mapping[tuple[str, ...], GroupMemory]
+
+
+@dataclass(frozen=True, slots=True)
+class Plan:
+    """The steps to take now, the figures behind them, and the memory for the next look."""
+
+    steps: tuple[Step, ...]
+    reports: tuple[GroupReport, ...]
+    memory: Memory
+
+
+def plan(
+    bounds: Bounds,
+    groups: Sequence[Group],
+    memory: Memory,
+    now: float,
+    *,
+    is_releasing: bool = False,
+) -> Plan:
+    """Return the plan for an app. ``now`` is in seconds, on a clock that never goes back."""
+    sized = [
+        _Sizing(bounds, each, memory.get(each.queues), now, is_releasing=is_releasing)
+        for each in groups
+    ]
+    counts = [each.floor for each in sized]
+    # Groups that compete for the maximum get equal parts of it.
+    _fill(counts, [each.needed for each in sized], bounds.max)
+    _fill(counts, [each.kept for each in sized], bounds.max)
+    _fill(counts, [each.most(len(each.group.counted)) for each in sized], bounds.min)
+    _fill(counts, [each.most(bounds.min) for each in sized], bounds.min)
+    room = bounds.max - sum(each.phase is not Phase.STOPPED for g in groups for each in g.workers)
+    steps: list[Step] = []
+    for sizing, count in zip(sized, counts, strict=True):
+        its = sizing.steps(count, room)
+        room -= sum(step.action is Action.ADD for step in its)
+        steps += its
+    return Plan(
+        steps=(*steps, *retirements(groups, but={step.instance for step in steps})),
+        reports=tuple(each.report(count) for each, count in zip(sized, counts, strict=True)),
+        memory={each.group.queues: each.memory for each in sized},
+    )
+
+
+def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator[Step]:
+    """Yield the steps for instances that have expired or retire. These need no policy."""
+    left_out = set(but)
+    for group in groups:
+        for worker in group.workers:
+            if worker.name in left_out:
+                continue
+            if worker.has_expired and not worker.is_retiring:
+                yield Step(Action.RETIRE, group.queues, worker.name, "its time has ended")
+            elif worker.is_retiring and _has_finished(worker, group):
+                yield Step(Action.DELETE, group.queues, worker.name, "it has no tasks left")
+
+
+def _has_finished(worker: Worker, group: Group) -> bool:
+    if worker.load is None:
+        return worker.phase in (Phase.FAILING, Phase.STOPPED)
+    has_tasks = worker.load.active or worker.load.reserved or worker.direct_depth
+    has_left = set(group.queues).isdisjoint(worker.load.queues) or worker.retiring_s > LEAVE_S
+    return has_left and not has_tasks
+
+
+def _fill(counts: list[int], wishes: Sequence[int], total: int) -> None:
+    """Raise counts towards their wishes, the smallest first, until their sum is ``total``."""
+    for _ in range(total - sum(counts)):
+        short = [place for place, wish in enumerate(wishes) if counts[place] < wish]
+        if not short:
+            return
+        counts[min(short, key=counts.__getitem__)] += 1
+
+
+class _Sizing:
+    """One look at one group.
+
+    Attributes:
+        floor: The workers that the scaler may not remove.
+        needed: The workers that it needs now.
+        kept: The most workers that it needed in the calm time.
+    """
+
+    def __init__(
+        self,
+        bounds: Bounds,
+        group: Group,
+        memory: GroupMemory | None,
+        now: float,
+        *,
+        is_releasing: bool,
+    ) -> None:
+        self.bounds, self.group, self.now, self.is_releasing = bounds, group, now, is_releasing
+        self.workers = group.counted
+        self.has_raised_pools = any(each.is_raised for each in self.workers)
+        if memory is None or now - (memory.demand.at or 0.0) > GAP_S:
+            memory = GroupMemory(peaks=(_Peak(now, len(self.workers), self.has_raised_pools),))
+        self.demand = observed(memory.demand, group, now)
+        self.is_behind = self.demand.is_behind(bounds.wait_under_s)
+        behind_at = now if self.is_behind else memory.behind_at
+        # Failures during a release are the release's to judge.
+        is_forgotten = is_releasing or now - behind_at >= bounds.calm_s
+        self.growth = Growth() if is_forgotten else judged(memory.growth, group.outcomes, now)
+        self.floor = sum(not each.is_added for each in self.workers)
+        self.unbounded = self._needed()
+        self.needed = self.most(self.unbounded)
+        peaks = _with_peak(memory.peaks, self._peak(), now - bounds.calm_s)
+        self.kept = self.most(min(max(each.workers for each in peaks), len(self.workers)))
+        self.keeps_pools = any(each.needs_raised_pools for each in peaks)
+        self._memory = GroupMemory(demand=self.demand, peaks=peaks, behind_at=behind_at)
+
+    @property
+    def memory(self) -> GroupMemory:
+        return replace(self._memory, growth=self.growth)
+
+    # --- how many workers ------------------------------------------------------------------------
+
+    def _workers_for(self, slots: float) -> int:
+        """Return how many workers have some slots. The instances that stay anyway come first."""
+        ordered = sorted(self.workers, key=lambda each: each.is_added)
+        for count, worker in enumerate(ordered):
+            if slots <= 0:
+                return count
+            slots -= worker.slots_max
+        return len(ordered) + max(0, math.ceil(slots / self.group.new_slots))
+
+    def _needed(self) -> int:
+        demand = self.demand
+        has_timers = any(each.load and each.load.scheduled for each in self.group.workers)
+        # A worker that ends gives its ETA tasks back, and these would start the next one.
+        least = int(self.group.stays_awake or has_timers or not demand.is_idle)
+        # A new worker cannot take the tasks that other workers have reserved.
+        count = self._workers_for(demand.slots_needed(self.bounds.wait_under_s, demand.depth))
+        return max(least, count if self.is_behind else min(count, len(self.workers)))
+
+    def _peak(self) -> _Peak:
+        demand = self.demand
+        needed = demand.slots_needed(self.bounds.wait_under_s, demand.waiting)
+        slots = max(needed, demand.slots_kept(self.bounds.wait_under_s), demand.active)
+        workers = max(self.unbounded, self._workers_for(slots), math.ceil(demand.workers_kept()))
+        own_slots = sum(each.slots_min for each in self.workers[: max(workers, self.floor)])
+        return _Peak(self.now, workers, self.is_behind or slots > own_slots)
+
+    def most(self, count: int) -> int:
+        """Return a number of workers, reduced to what the group may have now."""
+        if self.growth.ceiling is not None:
+            count = min(count, max(1, self.growth.ceiling.workers))
+        return min(count, len(self.workers)) if self._blocker() else count
+
+    def _blocker(self) -> str:
+        """Return why a further worker would be wrong; empty if it would not."""
+        for worker in self.group.workers:
+            if worker.is_added and not worker.is_retiring and worker.phase is Phase.FAILING:
+                return f"{worker.name} does not start, and a copy of it would not either"
+            if worker.is_added and not worker.is_retiring and worker.phase is Phase.STOPPED:
+                return f"{worker.name} was stopped; start or delete it to let the app grow"
+        return ""
+
+    # --- steps -----------------------------------------------------------------------------------
+
+    def steps(self, count: int, room: int) -> list[Step]:
+        """Return the steps towards a number of workers; the app has room for ``room`` more."""
+        steps = list(self._pool_steps())
+        if count < len(self.workers):
+            steps += self._shrinking(count)
+        elif not steps:
+            steps += self._growing(count, room)
+        is_growth = any(each.action in _GROWING for each in steps)
+        if is_growth and self.is_behind and self.growth.ceiling is None:
+            self.growth = grown(
+                self.growth,
+                self.demand.running,
+                self.group.outcomes,
+                self.now,
+                has_raised_pools=self.has_raised_pools,
+            )
+        return steps
+
+    def _step(self, action: Action, worker: str, reason: str) -> Step:
+        return Step(action, self.group.queues, worker, reason)
+
+    def _pool_steps(self) -> Iterator[Step]:
+        ceiling = self.growth.ceiling
+        is_forbidden = ceiling is not None and not ceiling.has_raised_pools
+        for worker in self.workers:
+            if worker.is_raised and (is_forbidden or not self.keeps_pools):
+                reason = self.growth.reason if is_forbidden else "the calm time has passed"
+                yield self._step(Action.LOWER_POOL, worker.name, reason)
+            elif self.is_behind and not is_forbidden and _can_rise(worker):
+                yield self._step(Action.RAISE_POOL, worker.name, self._backlog())
+
+    def _growing(self, count: int, room: int) -> list[Step]:
+        have = len(self.workers)
+        if self.is_behind and count > self.bounds.min:
+            is_starting = any(each.phase is Phase.STARTING for each in self.workers)
+            if self.now - self.growth.changed_at < (START_S if is_starting else STEP_S):
+                return []
+            count = min(count, max(self.bounds.min, have + max(2 * have, STEP_MIN)))
+        reason = self._backlog()
+        if self.needed <= have:
+            reason = f"the minimum is {self.bounds.min}"
+        elif not self.demand.waiting:
+            reason = "its queues need a worker for broadcasts or scheduled tasks"
+        retiring = [
+            each for each in self.group.workers if each.is_retiring and not each.has_expired
+        ]
+        steps = [self._step(Action.RECALL, each.name, reason) for each in retiring]
+        add = Step(Action.ADD, self.group.queues, "", reason, is_raised=self.has_raised_pools)
+        return [*steps, *[add] * room][: count - have]
+
+    def _shrinking(self, count: int) -> list[Step]:
+        if self.is_releasing:
+            return []
+        reason = "the calm time has passed"
+        if self.growth.ceiling is not None and count >= self.growth.ceiling.workers:
+            reason = self.growth.reason
+        elif count < self.kept:
+            reason = f"the maximum is {self.bounds.max}" if self.bounds.max else "scaling has ended"
+        youngest_first = [each for each in reversed(self.workers) if each.is_added]
+        surplus = sorted(youngest_first, key=_worth)[: len(self.workers) - count]
+        return [self._step(Action.RETIRE, each.name, reason) for each in surplus]
+
+    # --- words -----------------------------------------------------------------------------------
+
+    def _backlog(self) -> str:
+        demand = self.demand
+        waiting = "1 task waits" if demand.waiting == 1 else f"{demand.waiting} tasks wait"
+        if demand.wait_s is None:
+            return f"{waiting} in {', '.join(self.group.queues)}"
+        return f"{waiting} in {', '.join(self.group.queues)}, for about {demand.wait_s:.0f} s"
+
+    def _obstacle(self, count: int) -> str:
+        """Return why the waiting time stays over the bound; empty if it does not."""
+        demand, bounds = self.demand, self.bounds
+        if demand.wait_s is not None and demand.wait_s <= bounds.wait_under_s:
+            return ""
+        if why := self.growth.reason or self._blocker():
+            return f"{self._backlog()}; {why}"
+        if count < self.unbounded:
+            why = f"that takes {self.unbounded} workers, and the app may have {bounds.max}"
+        elif demand.has_idle_slots:
+            why = "slots are free, so more workers would not help"
+        elif self.is_behind and not demand.depth and not any(map(_can_rise, self.workers)):
+            why = "busy workers have reserved them; worker_prefetch_multiplier=1 reserves fewer"
+        return why and f"{self._backlog()}; {why}"
+
+    def report(self, count: int) -> GroupReport:
+        return GroupReport(
+            queues=self.group.queues,
+            workers=len(self.workers),
+            wanted=count,
+            needed=self.unbounded,
+            slots=self.demand.slots,
+            waiting=self.demand.waiting,
+            arrival_rate=self.demand.arrival_rate,
+            runtime_s=self.demand.runtime_s,
+            wait_s=self.demand.wait_s,
+            obstacle=self._obstacle(count),
+        )
+
+
+_GROWING: Final = frozenset({Action.RAISE_POOL, Action.ADD, Action.RECALL})
+
+
+def _can_rise(worker: Worker) -> bool:
+    return not worker.is_raised and worker.slots_max > worker.slots_min
+
+
+def _worth(worker: Worker) -> tuple[bool, int, int]:
+    """Order workers by what their retirement costs: failing ones first, then idle ones."""
+    scheduled = worker.load.scheduled if worker.load else 0
+    tasks = worker.active + worker.reserved + worker.direct_depth
+    return worker.phase is Phase.RUNNING, tasks, scheduled or 0
+
+
+def _with_peak(peaks: Iterable[_Peak], new: _Peak, since: float) -> tuple[_Peak, ...]:
+    """Return the peaks after ``since`` that no later peak equals or exceeds."""
+    kept = (
+        each
+        for each in peaks
+        if each.at > since
+        and (each.workers > new.workers or each.needs_raised_pools > new.needs_raised_pools)
+    )
+    return (*kept, new)

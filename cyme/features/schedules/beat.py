@@ -1,0 +1,266 @@
+"""Use cases that take over the periodic tasks of Celery beat, and follow their later changes.
+
+The application defines those tasks in its ``beat_schedule`` or in the tables of django-celery-beat,
+and users keep changing them there. The event leader of each broker checks for changes. A branch
+that has the application reads it and writes the schedules. Like beat, that branch also writes the
+time of each task's last run into the tables.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
+from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
+from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
+from cyme.models.access import Caller, Role, require
+from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
+from cyme.models.records import App, Record
+from cyme.peers.remote import UseCases, remote
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+logger = logging.getLogger(__name__)
+
+#: Timeout for an application to load and report its schedules, in seconds.
+READ_S: Final = 60.0
+
+#: Interval between checks for changes, in seconds.
+FOLLOW_S: Final = 10.0
+
+#: Delay before an application that failed to load is tried again, in seconds. Each attempt takes a
+#: second or more of CPU time.
+RETRY_S: Final = 60.0
+
+#: Interval at which the times of the last runs are written to the tables, in seconds.
+NOTE_S: Final = 60.0
+
+#: Maximum number of schedules that an event names.
+TOLD_MAX: Final = 100
+
+#: The caller for schedule changes that follow a change in the application.
+FOLLOWING: Final = Caller(Role.OPERATOR, "the application")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TakenOver:
+    """The outcome of taking over one beat entry."""
+
+    entry: str  # the entry's name in the application
+    name: str
+    done: str  # ``created``, ``changed``, ``deleted``, ``kept`` or ``refused``
+    why: str = ""  # why it is refused, or why the application sends each run itself
+    #: The due time of the last run that beat missed, which Cyme sends now; None if there is none.
+    missed: float | None = None
+
+
+class BeatSchedules(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._read: dict[str, tuple[object, str]] = {}
+        self._refused: dict[str, Mapping[str, str]] = {}
+        self._noted: dict[str, float] = {}
+        self._retry_at: dict[str, float] = {}
+        self._reload_at: dict[str, float] = {}
+
+    def take_over(
+        self, app: str, *, dry_run: bool, caller: Caller, timeout_s: float
+    ) -> Sequence[TakenOver]:
+        """Take over an application's periodic tasks, continuing from where beat stopped."""
+        require(caller, Role.OPERATOR, "take over schedules")
+        record = self._find.app(app)
+        take = self.take_beat_over_here
+        return self._controller.applications.at(
+            record, take, dry_run=dry_run, caller=caller, timeout_s=timeout_s
+        )
+
+    @remote(writes=True)
+    def take_beat_over_here(
+        self, app: App, dry_run: bool, *, caller: Caller, timeout_s: float
+    ) -> tuple[TakenOver, ...]:
+        require(caller, Role.OPERATOR, "take over schedules")
+        return tuple(
+            self._take(app, is_new=True, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
+        )
+
+    def follow(self) -> None:
+        here, apps = self._records.branch_id, self._records.apps()
+        every = (self._read, self._refused, self._noted, self._retry_at, self._reload_at)
+        for known in every:
+            for gone in known.keys() - {app.name for app in apps}:
+                del known[gone]
+        for app in apps:
+            if not (app.follows_beat or self._records.has_schedules(app.name)):
+                continue
+            if self._controller.applications.source_of(app) is None:
+                continue
+            if self._retry_at.get(app.name, 0.0) > self._clock.monotonic():
+                continue
+            if self._telemetry.collecting.leader(self._find.broker_of(app)) != here:
+                continue
+            self._follow(app)
+
+    def _follow(self, app: App) -> None:
+        """Ask a branch that has the application to check for changes. Record a failure once."""
+        try:
+            self._controller.applications.at(app, self.follow_beat_here, timeout_s=READ_S)
+        except CymeError as exc:
+            logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
+            if isinstance(exc, WorkerStartFailed):
+                self._retry_at[app.name] = self._clock.monotonic() + RETRY_S
+            if app.follows_beat and isinstance(exc, WorkerStartFailed | BrokerUnavailable):
+                self._tell_refused(app, {"": exc.detail})
+        else:
+            if "" in self._refused.get(app.name, ()):
+                del self._refused[app.name]
+
+    @remote(writes=True)
+    def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
+        """Update the schedules of an app if its application changed since the last check."""
+        self._insist_on(app, timeout_s)
+        said = self._records.said(app.spec)
+        code, version = self._read.get(app.name, (None, ""))
+        if code is not said:
+            self._controller.schedules.renew(app, timeout_s=timeout_s)
+        if not app.follows_beat:
+            self._read[app.name] = said, ""
+        elif code is not said or version:  # without a version, only new code changes the entries
+            is_new = code is not said
+            self._take(app, is_new=is_new, dry_run=False, caller=FOLLOWING, timeout_s=timeout_s)
+            self._note_runs(app, timeout_s)
+
+    def _insist_on(self, app: App, timeout_s: float) -> None:
+        """Reload the application if its code changed.
+
+        If the new code is broken, a branch that loaded the old code keeps reading the tables, as
+        beat would.
+        """
+        if self._reload_at.get(app.name, 0.0) > self._clock.monotonic():
+            return
+        try:
+            self._controller.applications.insist_on(app, timeout_s, is_to_be_current=True)
+        except WorkerStartFailed:
+            if app.name not in self._read:
+                raise
+            self._reload_at[app.name] = self._clock.monotonic() + RETRY_S
+
+    def _take(
+        self, app: App, *, is_new: bool, dry_run: bool, caller: Caller, timeout_s: float
+    ) -> Sequence[TakenOver]:
+        """Read beat's entries, unless they and the code are unchanged, and store them."""
+        source = self._controller.applications.sender_of(app, timeout_s)
+        said = self._records.said(app.spec)
+        _, known = self._read.get(app.name, (None, ""))
+        told = self._gateway.beat_schedule(
+            source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s
+        )
+        taken = self._write(app, told, dry_run=dry_run, caller=caller, timeout_s=timeout_s)
+        if not dry_run:  # a dry run wrote nothing, so the entries must be read again
+            self._read[app.name] = said, told.version
+        return taken
+
+    def _write(
+        self, app: App, told: BeatSchedule, *, dry_run: bool, caller: Caller, timeout_s: float
+    ) -> list[TakenOver]:
+        """Make an app's schedules match its application. Schedules that users created stay."""
+        if told.entries is None:
+            return []
+        deadline = self._deadlines.after(timeout_s)
+        with self._writes.holding_app(app.name, deadline, alone=True):
+            known = self._find.app(app.name)
+            # Stamp the app first. Runs from before the schedules were created are not Cyme's.
+            app_records = (
+                [] if known.follows_beat else [self._writes.next_version(known, follows_beat=True)]
+            )
+            taken, records = self._compared(known, told)
+            if dry_run:
+                return taken
+            self._writes.commit([*app_records, *records], deadline)
+        self._tell(app, taken, caller)
+        return taken
+
+    def _compared(self, app: App, told: BeatSchedule) -> tuple[list[TakenOver], list[Record]]:
+        """Return the outcome for each entry, and the records to commit."""
+        now = self._clock.wall()
+        before = {each.name: each for each in self._records.schedules_of(app.name)}
+        taken: list[TakenOver] = []
+        records: list[Record] = []
+        names = names_of([entry.name for entry in told.entries or ()])
+        for entry in told.entries or ():
+            name = names[entry.name]
+            known = before.get(name)
+            try:
+                after = schedule_of(
+                    entry,
+                    known or self._controller.schedules.blank(app, name),
+                    source=told.source,
+                    is_followed=app.follows_beat,
+                    now=now,
+                )
+                missed = missed_run(after, now) if known is None else None
+            except InvalidRequest as exc:
+                why = exc.detail
+                taken.append(TakenOver(entry=entry.name, name=name, done="refused", why=why))
+                continue  # its schedule, if any, stays in ``before`` and is deleted
+            before.pop(name, None)
+            done = "kept" if after is known else "created" if known is None else "changed"
+            hook = plan_of(after.message).hook
+            why = f"the application sends each run: {hook}" if hook else ""
+            taken.append(TakenOver(entry=entry.name, name=name, done=done, why=why, missed=missed))
+            if after is not known:
+                records.append(after if known is None else self._writes.next_version(after))
+        gone = [each for each in before.values() if each.source]
+        refused = {each.name for each in taken if each.done == "refused"}
+        taken += [
+            TakenOver(entry=each.name, name=each.name, done="deleted")
+            for each in gone
+            if each.name not in refused
+        ]
+        return taken, [*records, *map(self._writes.tombstone, gone)]
+
+    def _note_runs(self, app: App, timeout_s: float) -> None:
+        """Write the time of each schedule's last run to the tables of django-celery-beat."""
+        noted_at, now = self._noted.get(app.name, 0.0), self._clock.wall() - LATE_S_MAX
+        if now < noted_at + NOTE_S:
+            return
+        ran: dict[str, float] = {}
+        for each in self._records.schedules_of(app.name):
+            due = last_due(each, now, 1) if each.source == "django" else []
+            if due and due[0] > noted_at:
+                row = row_of(each.message)
+                ran |= {row: due[0]} if row else {}  # entries defined in code have no row
+        if ran:
+            source = self._controller.applications.sender_of(app, timeout_s)
+            self._gateway.note_beat_runs(source, ran, timeout_s=timeout_s)
+        self._noted[app.name] = now
+
+    def _tell(self, app: App, taken: Sequence[TakenOver], caller: Caller) -> None:
+        for done in ("created", "changed", "deleted"):
+            names = [each.name for each in taken if each.done == done]
+            if names:
+                what = f"schedule {names[0]!r}" if len(names) == 1 else f"{len(names)} schedules"
+                self._writes.record(
+                    f"schedule.{done}",
+                    caller,
+                    f"{what} {done}",
+                    app=app.name,
+                    schedules=names[:TOLD_MAX],
+                )
+        self._tell_refused(app, {each.entry: each.why for each in taken if each.done == "refused"})
+
+    def _tell_refused(self, app: App, refused: Mapping[str, str]) -> None:
+        """Record each refusal once. The key ``""`` means that changes cannot be detected."""
+        before, self._refused[app.name] = self._refused.get(app.name, {}), refused
+        new = [entry for entry, why in refused.items() if before.get(entry) != why]
+        if new:
+            why = f"'cyme take-over {app.name} --dry-run' shows why"
+            what = f"{len(new)} entries of beat are not sent: {why}"
+            if new == [""]:
+                what = f"changes to its schedules are not detected: {refused['']}"
+            elif len(new) == 1:
+                what = f"the entry {new[0]!r} of beat is not sent: {refused[new[0]]}"
+            self._journal.record("schedule.refused", what, app=app.name, schedules=new[:TOLD_MAX])

@@ -1,0 +1,306 @@
+"""Asks for the lease of one broker, and sends runs while it holds the lease.
+
+A branch has one *candidate* for each way to reach a broker: a host name and a set of options. One
+greenlet takes the lease, reads the moments, and sends runs until anything fails. Then it starts
+again and trusts only the moments that the broker has. If the broker has lost them, the last holder
+remembers them, and the other candidates give it time to take the lease again.
+
+A candidate that does not get the lease leaves a request that names its apps. The holder reads it:
+
+* If the candidate is in the same branch, both reach the same place. The holder sends the runs of
+  that candidate's apps as well.
+* If the request names an app that the holder does not send, the place is *shared*, usually with
+  another cluster of the same name. The holder then keeps the lease only while it sends.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import deque
+from collections.abc import Callable, Collection, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final
+from uuid import uuid4
+
+import gevent
+from gevent.event import Event as Signalled
+
+from cyme.brokers.schedules.interfaces import Lease, LeaseRequest
+from cyme.errors import BrokerRefused, CymeError
+from cyme.events.log import Journal
+from cyme.features.schedules.rules.timetable import LATE_S_MAX
+from cyme.features.schedules.run_sender import PAUSE_S, RunSender, ScheduledApp, SenderParts
+from cyme.features.schedules.unsent import UnsentSchedule
+from cyme.greenlets.rate_limited_log import RateLimitedLog
+from cyme.models.moments import MOMENTS_MAX
+from cyme.models.records import AppName, Broker, Schedule
+
+logger = logging.getLogger(__name__)
+
+#: Seconds before a candidate asks again after the broker refused it. Brokers log each refusal.
+REFUSED_S: Final = 60.0
+
+#: Seconds between renewals of the lease.
+RENEW_S: Final = 1.0
+
+#: A holder that loses the lease after this many seconds asks again almost at once. Usually only a
+#: connection was closed, and runs are due.
+STEADY_S: Final = 5.0
+AGAIN_S: Final = 0.1
+
+#: Seconds that the last holder has to take the lease again.
+RETURN_S: Final = 8.0
+
+#: Another candidate counts as the holder once it has had the lease for this many seconds. Before
+#: that, it may only be reading the moments.
+DISPLACED_S: Final = 1.0
+
+#: A place is shared once others have asked for an app for this many seconds. Until then, a
+#: candidate of this branch may turn out to have that app.
+WANTED_S: Final = 1.0
+
+#: Seconds that a place stays shared after the last request.
+SHARED_S: Final = 60.0
+
+_HELD_ELSEWHERE: Final = (
+    "a branch outside this cluster holds the lease and does not share it; upgrade that branch, or "
+    "give one of the clusters another name"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class _Obstacle:
+    """Why this candidate does not get the lease, and since when (seconds since 1970 UTC)."""
+
+    reason: str
+    since: float
+    stops_all: bool  # whether it stops the other branches as well
+
+
+class BrokerSchedules:
+    """A candidate for the lease of one broker.
+
+    Args:
+        siblings: Returns all candidates of this branch.
+        pause_s: Returns how long to wait before the lease is asked for again, in seconds.
+        is_up_to_date: Returns whether this branch has synced with the cluster since it was away.
+            Until then it leaves the lease to others.
+
+    Attributes:
+        is_held: Whether this candidate has the lease, or takes its turns at a shared one.
+    """
+
+    def __init__(
+        self,
+        broker: Broker,
+        lease: Lease,
+        parts: SenderParts,
+        *,
+        siblings: Callable[[], Collection[BrokerSchedules]],
+        pause_s: Callable[[], float],
+        is_up_to_date: Callable[[], bool],
+        journal: Journal,
+    ) -> None:
+        self.broker = broker
+        self.id = uuid4().hex
+        self.is_held = False
+        self.apps: Mapping[AppName, ScheduledApp] = {}
+        #: The candidate of this branch that holds the lease and sends the runs of ``apps``.
+        self.host: BrokerSchedules | None = None
+        self._lease = lease
+        self._parts = parts
+        self._clock = parts.clock
+        self._siblings = siblings
+        self._pause_s = pause_s
+        self._is_up_to_date = is_up_to_date
+        self._journal = journal
+        self._log = RateLimitedLog(logger, parts.clock)
+        self._changed: deque[Schedule] = deque()
+        self._woken = Signalled()
+        self._obstacle: _Obstacle | None = None
+        # The following times are readings of the monotonic clock.
+        self._served_until = float("-inf")  # this branch counts as the last holder until then
+        self._others_until = float("-inf")  # another holder may take the lease again until then
+        self._shared_until = float("-inf")
+        self._wanted_since: dict[str, float] = {}  # apps that others ask for, by key
+        self._greenlet: gevent.Greenlet | None = None
+
+    def start(self) -> None:
+        self._greenlet = gevent.spawn(self._run)
+
+    def stop(self, timeout_s: float) -> None:
+        """Release the lease, so that another branch can take it at once."""
+        self.carry({})
+        if self._greenlet is not None:
+            self._greenlet.kill(timeout=timeout_s)
+        self.is_held = False
+        self._lease.close()
+
+    def carry(self, apps: Mapping[AppName, ScheduledApp]) -> None:
+        """Set the apps that reach their broker in this way."""
+        if apps != self.apps:
+            self._parts.unsent.forget_apps(self.apps.keys() - apps.keys())
+            self.apps = apps
+            (self.host or self).wake()
+
+    def note(self, schedule: Schedule) -> None:
+        """Apply a change of a schedule."""
+        if self.host is not None:
+            self.host.note(schedule)
+        elif self.is_held:
+            self._changed.append(schedule)
+            self.wake()
+
+    def wake(self) -> None:
+        """Start the next step at once."""
+        self._woken.set()
+
+    def blocked(self, *, is_alone: bool) -> Iterator[UnsentSchedule]:
+        """Return the apps whose runs no branch can send.
+
+        ``is_alone`` means that no other branch is present.
+        """
+        obstacle = self._obstacle
+        if obstacle is None or self.host is not None:
+            return
+        if obstacle.stops_all or (is_alone and self._clock.wall() > obstacle.since + LATE_S_MAX):
+            for app in self.apps:
+                yield UnsentSchedule(
+                    app=app, schedule="", reason=obstacle.reason, since=obstacle.since
+                )
+
+    # --- asking for the lease ---------------------------------------------------------------------
+
+    def _run(self) -> None:
+        while True:
+            began = self._clock.monotonic()
+            pause_s, turn_s = self._pause_s(), None
+            try:
+                if self._is_up_to_date():
+                    turn_s = self._ask()
+            except BrokerRefused as exc:
+                self._log.warn("this branch cannot send scheduled runs", exc.detail)
+                self._note_obstacle(exc.detail, stops_all=True)
+                pause_s = REFUSED_S
+            except CymeError as exc:
+                self._log.warn("this branch does not send scheduled runs", exc.detail)
+                is_first = self._obstacle is None or self._obstacle.reason == _HELD_ELSEWHERE
+                if is_first and not self.is_held:
+                    pause_s = AGAIN_S  # usually the broker has closed an idle connection
+                self._note_obstacle(exc.detail)
+            except Exception:  # top level of a greenlet; the loop must continue
+                logger.exception("sending scheduled runs failed")
+            if turn_s is None:
+                was_steady = self.is_held and self._clock.monotonic() > began + STEADY_S
+                self.is_held = False
+                turn_s = AGAIN_S if was_steady else pause_s
+            self._wait(min(turn_s, pause_s))
+
+    def _ask(self) -> float | None:
+        """Ask for the lease and use it; return the seconds until the next turn at a shared one."""
+        keys = frozenset(app.key for app in self.apps.values())
+        moments = self._lease.take(LeaseRequest(self.id, keys))
+        now = self._clock.monotonic()
+        if moments is None:
+            self._note_denial(now)
+            return AGAIN_S if self._is_shared() and self.host is None else None
+        self._obstacle = None
+        was_holder = now < self._served_until
+        if not moments.until and not was_holder and now < self._others_until:
+            self._lease.close()
+            return None
+        self.is_held, self.host = True, None
+        self._served_until = float("inf")
+        if not was_holder:
+            self._journal.record(
+                "schedules.taken",
+                f"this branch sends the scheduled runs on {self.broker.masked_url}",
+            )
+        try:
+            return self._hold(RunSender(self._lease, moments, self._parts, was_holder=was_holder))
+        finally:
+            for guest in self._guests():
+                guest.host = None
+
+    def _note_denial(self, now: float) -> None:
+        if self.host is not None:
+            return
+        self._others_until = now + RETURN_S
+        self._served_until = min(self._served_until, now + DISPLACED_S)
+        if now >= self._served_until:
+            self.is_held = False
+            self._parts.unsent.forget_apps(self.apps)
+        self._note_obstacle(_HELD_ELSEWHERE)
+
+    def _note_obstacle(self, reason: str, *, stops_all: bool = False) -> None:
+        reason = reason[:1].lower() + reason[1:].rstrip(".")
+        before = self._obstacle
+        since = self._clock.wall()
+        if before is not None and (reason == _HELD_ELSEWHERE) == (before.reason == _HELD_ELSEWHERE):
+            since = before.since
+        self._obstacle = _Obstacle(reason, since, stops_all)
+
+    # --- holding the lease ------------------------------------------------------------------------
+
+    def _hold(self, sender: RunSender) -> float | None:
+        """Send runs until the lease is lost, or released for the turn of another candidate."""
+        self._changed.clear()
+        if not self._is_shared():
+            for sibling in self._siblings():
+                if not sibling.is_held:
+                    sibling.wake()  # it may reach the same place, and its runs are due
+        served: Mapping[AppName, ScheduledApp] | None = None
+        step_s = AGAIN_S  # short at first, to serve the siblings' requests quickly
+        while True:
+            apps = {
+                name: app for each in (self, *self._guests()) for name, app in each.apps.items()
+            }
+            if apps != served and not sender.serve(served := apps):
+                return None
+            while self._changed:
+                sender.put(self._changed.popleft())
+            if not sender.send_due():
+                return None
+            has_new_guests = self._read_requests()
+            next_at = sender.next_at
+            left_s = SHARED_S if next_at is None else max(next_at - self._clock.wall(), PAUSE_S)
+            if has_new_guests:
+                continue
+            if self._is_shared():
+                self._lease.release()
+                return left_s
+            self._wait(min(left_s, step_s, RENEW_S))
+            step_s = min(2 * step_s, RENEW_S)
+
+    def _read_requests(self) -> bool:
+        """Serve the siblings that ask, and share the place if needed; return whether any is new."""
+        requests = self._lease.requests()
+        if not requests:
+            return False
+        asking = {request.candidate for request in requests} - {self.id}
+        new = [
+            each
+            for each in self._siblings()
+            if each.id in asking and each.host is not self and not each.is_held
+        ]
+        for guest in new:
+            guest.host = self
+            guest._obstacle = None  # noqa: SLF001 - an instance of the same class
+        now = self._clock.monotonic()
+        served = {app.key for each in (self, *self._guests()) for app in each.apps.values()}
+        wanted = {key for request in requests for key in request.apps} - served
+        known = self._wanted_since if len(self._wanted_since) < MOMENTS_MAX else {}
+        self._wanted_since = {key: known.get(key, now) for key in (known.keys() | wanted) - served}
+        if any(now >= self._wanted_since[key] + WANTED_S for key in wanted):
+            self._shared_until = now + SHARED_S
+        return bool(new)
+
+    def _guests(self) -> list[BrokerSchedules]:
+        return [each for each in self._siblings() if each.host is self]
+
+    def _is_shared(self) -> bool:
+        return self._clock.monotonic() < self._shared_until
+
+    def _wait(self, timeout_s: float) -> None:
+        self._woken.wait(timeout_s)
+        self._woken.clear()

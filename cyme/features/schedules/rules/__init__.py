@@ -1,0 +1,1 @@
+"""When periodic tasks run, and how a schedule changes."""

@@ -1,0 +1,251 @@
+"""Sends the runs that are due, from when a lease is taken until it is released or lost."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from itertools import groupby
+from operator import attrgetter
+from typing import Final
+
+import gevent
+
+from cyme.brokers.schedules.interfaces import Lease, Outgoing
+from cyme.features.schedules.application_sender import ApplicationSender, HandedRun
+from cyme.features.schedules.rules.timetable import LATE_S_MAX, Run, Timetable
+from cyme.features.schedules.unsent import UnsentRuns
+from cyme.models.clock import Clock
+from cyme.models.moments import Moments, schedule_key
+from cyme.models.prepared_tasks import PreparedTask, prepared_task_of
+from cyme.models.records import AppName, Broker, Schedule
+
+#: Seconds after which the moments are advanced even if no run was due.
+MOVE_S: Final = 60.0
+
+#: Number of runs that are sent in one batch. Other greenlets run between batches.
+SENT_MAX: Final = 200
+PAUSE_S: Final = 0.001
+
+#: Yield to other greenlets after loading this many schedules or preparing this many runs.
+A_TURN: Final = 100
+
+#: Maximum number of transactions for runs that are due together. It applies if the broker does not
+#: report which run of a transaction a queue rejected.
+TRANSACTIONS_MAX: Final = 16
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ScheduledApp:
+    """An app that has schedules. Moments are seconds since 1970 UTC."""
+
+    key: str  # the key of its moment
+    broker: Broker
+    updated_at: float = field(default=0.0, compare=False)  # its broker may have changed then
+    moved_at: float = 0.0  # its broker is known to have changed at this time
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SenderParts:
+    """The parts that all senders of a branch share.
+
+    Attributes:
+        overlapping: Returns the ids of the runs whose previous run is known to be unfinished.
+        on_sent: Called with the runs that were sent.
+        applications: Takes the committed runs that only their applications can send.
+        sent_until: The moments that this branch has stored last, on any broker, by key.
+    """
+
+    schedules_of: Callable[[AppName], Iterable[Schedule]]
+    overlapping: Callable[[Sequence[Run]], Collection[str]]
+    on_sent: Callable[[Broker, Sequence[Run]], None]
+    clock: Clock
+    unsent: UnsentRuns
+    applications: ApplicationSender
+    sent_until: dict[str, float] = field(default_factory=dict)
+
+
+@dataclass(frozen=True, slots=True)
+class _Ready:
+    """A run and its message."""
+
+    run: Run
+    task: PreparedTask
+
+
+class RunSender:
+    """Sends runs while the branch holds a lease.
+
+    Args:
+        moments: The moments that came with the lease.
+        was_holder: Whether this branch had the lease last, so that its memory is up to date.
+    """
+
+    def __init__(
+        self, lease: Lease, moments: Moments, parts: SenderParts, *, was_holder: bool
+    ) -> None:
+        self._lease = lease
+        self._moments = moments
+        self._parts = parts
+        self._was_holder = was_holder
+        self._timetable = Timetable(0.0)
+        self._apps: Mapping[AppName, ScheduledApp] = {}
+        self._starts: dict[AppName, float] = {}
+        self._moved_at = parts.clock.wall()
+
+    @property
+    def next_at(self) -> float | None:
+        """When the next run is due; None if there is none."""
+        return self._timetable.next_at
+
+    def serve(self, apps: Mapping[AppName, ScheduledApp]) -> bool:
+        """Send the runs of these apps from now on; return whether the lease is still held."""
+        self._parts.applications.recover(self._moments)
+        before, self._apps = self._apps, apps
+        for name in before.keys() - apps.keys():
+            del self._starts[name]
+            for schedule in self._parts.schedules_of(name):
+                self.put(schedule)
+        added = {name: app for name, app in apps.items() if before.get(name) != app}
+        self._starts |= {name: self._start_of(app) for name, app in added.items()}
+        schedules = (each for name in added for each in self._parts.schedules_of(name))
+        for number, schedule in enumerate(schedules, 1):
+            self.put(schedule)
+            if number % A_TURN == 0:
+                gevent.sleep(PAUSE_S)
+        starts = {app.key: self._starts[name] for name, app in added.items()}
+        is_stored = all(self._moments.of(key) >= start for key, start in starts.items())
+        return is_stored or self._commit((), starts)
+
+    def put(self, schedule: Schedule) -> None:
+        """Add or update a schedule."""
+        app = self._apps.get(schedule.app)
+        if app is None:
+            self._timetable.put(replace(schedule, is_enabled=False))
+            return
+        key = schedule_key(app.key, schedule.name)
+        ahead = max(self._moments.of(key), self._parts.sent_until.get(key, 0.0))
+        if why := self._timetable.put(schedule, max(self._starts[schedule.app], ahead)):
+            self._parts.unsent.unusable(schedule, why)
+
+    def send_due(self) -> bool:
+        """Send the runs that are due; return whether the lease is still held."""
+        now = self._parts.clock.wall()
+        runs = [run for run in self._timetable.due(now) if run.schedule.app in self._apps]
+        if not runs and now < self._moved_at + MOVE_S:
+            return self._lease.renew()
+        self._moved_at = now
+        *first, last = _parts(runs)
+        for part in first:
+            if not self._send(part, part[-1].due):
+                return False
+            gevent.sleep(PAUSE_S)
+        return self._send(last, now)
+
+    def _start_of(self, app: ScheduledApp) -> float:
+        """Return the moment until which the runs of an app have been sent."""
+        remembered = self._parts.sent_until.get(app.key, 0.0)
+        known = self._moments.of(app.key) or (remembered if self._was_holder else 0.0)
+        if not known:
+            known = max(self._parts.clock.wall() - LATE_S_MAX, app.updated_at)
+        return max(known, remembered, app.moved_at)
+
+    def _send(self, runs: Sequence[Run], until: float) -> bool:
+        """Send runs, and move the moments of all apps to ``until``."""
+        ready: list[_Ready] = []
+        handed: list[HandedRun] = []
+        for number, run in enumerate(self._without_overlaps(runs), 1):
+            if run.needs_application:
+                app = self._apps[run.schedule.app]
+                handed.append(HandedRun(run, app.broker, app.key))
+            elif (task := self._message(run)) is not None:
+                ready.append(_Ready(run, task))
+            if number % A_TURN == 0 and not self._lease.renew():  # renewing also yields
+                return False
+        *first, last = [ready] if self._lease.names_rejected_runs else _transactions(ready)
+        for some in first:
+            ahead = {self._schedule_key(each.run.schedule): each.run.due for each in some}
+            if not self._commit(some, ahead):
+                return False
+        self._parts.applications.expect(handed, until)
+        return self._commit(last, {app.key: until for app in self._apps.values()}, handed)
+
+    def _commit(
+        self, ready: Sequence[_Ready], moved: Mapping[str, float], handed: Sequence[HandedRun] = ()
+    ) -> bool:
+        """Commit runs and moments to the broker; return whether the lease is still held."""
+        moments = self._moments.advanced(moved)
+        outgoing = [Outgoing(each.task, self._broker_of(each.run).options) for each in ready]
+        refused = self._lease.send(outgoing, moments)
+        if refused is None:
+            return False
+        self._parts.applications.hand_over(handed)
+        self._moments = moments
+        self._parts.sent_until.update({key: moments.of(key) for key in moved})
+        sent: defaultdict[Broker, list[Run]] = defaultdict(list)
+        for run, task in ((each.run, each.task) for each in ready):
+            if task.id in refused:
+                self._parts.unsent.refused(run, refused[task.id])
+            else:
+                self._parts.unsent.forget(run.schedule)
+                sent[self._broker_of(run)].append(run)
+        for broker, runs in sent.items():
+            for begin in range(0, len(runs), A_TURN):
+                self._parts.on_sent(broker, runs[begin : begin + A_TURN])
+                if len(runs) > A_TURN and not self._lease.renew():
+                    return False
+        return True
+
+    def _broker_of(self, run: Run) -> Broker:
+        return self._apps[run.schedule.app].broker
+
+    def _schedule_key(self, schedule: Schedule) -> str:
+        return schedule_key(self._apps[schedule.app].key, schedule.name)
+
+    def _message(self, run: Run) -> PreparedTask | None:
+        schedule, why = run.schedule, "its application could not be asked how to send it"
+        if schedule.message is not None:
+            try:
+                return prepared_task_of(schedule.message).as_run(
+                    run.id,
+                    schedule=f"{schedule.app}/{schedule.name}",
+                    due=run.due,
+                    expires_s=schedule.expires_s,
+                    now=self._parts.clock.wall(),
+                )
+            except (TypeError, ValueError) as exc:  # a later version may use another format
+                why = f"its message cannot be read: {exc}"
+        self._parts.unsent.refused(run, why)
+        return None
+
+    def _without_overlaps(self, runs: Sequence[Run]) -> Sequence[Run]:
+        """Leave out the runs that must not begin before their previous run has ended."""
+        asked = [run for run in runs if run.schedule.overlap == "skip"]
+        overlapping = self._parts.overlapping(asked) if asked else ()
+        for run in asked:
+            if run.id in overlapping:
+                self._parts.unsent.skipped(run, "the previous run has not ended")
+        return [run for run in runs if run.id not in overlapping] if overlapping else runs
+
+
+def _parts(runs: Sequence[Run]) -> Iterable[list[Run]]:
+    """Split runs into batches. Runs that are due at the same moment stay together."""
+    part: list[Run] = []
+    for _, together in groupby(runs, attrgetter("due")):
+        if len(part) >= SENT_MAX:
+            yield part
+            part = []
+        part += together
+    yield part
+
+
+def _transactions(ready: Sequence[_Ready]) -> list[list[_Ready]]:
+    """Split runs so that a rejection can be traced: by run if they are few, else by destination."""
+    if len(ready) <= TRANSACTIONS_MAX:
+        return [[each] for each in ready] or [[]]
+    numbers: dict[tuple[str, str], int] = {}
+    groups: defaultdict[int, list[_Ready]] = defaultdict(list)
+    for each in ready:
+        number = numbers.setdefault((each.task.exchange, each.task.routing_key), len(numbers))
+        groups[number % TRANSACTIONS_MAX].append(each)
+    return list(groups.values())

@@ -1,0 +1,264 @@
+"""Detects late runs of schedules, and schedules whose runs fail.
+
+The event leader of a broker knows the broker's tasks, so it watches the runs on that broker. It
+checks each run a while after the run was due. This costs nothing while no run is due.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from typing import Final
+
+import gevent
+
+from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
+from cyme.features.schedules.rules.timetable import (
+    Key,
+    Run,
+    Timetable,
+    key_of,
+    last_due,
+    recurrence,
+)
+from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.clock import Clock
+from cyme.models.prepared_tasks import countdown_of
+from cyme.models.records import App, Record, Schedule
+from cyme.models.tasks import TaskState
+from cyme.monitoring.measures import ScheduleMeasures
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.vitals import QueueVitals
+from cyme.store.records import RecordStore
+
+#: A run is late if no worker has received it this many seconds after it was due.
+LATE_S: Final = 60.0
+#: Margin for clock differences, in seconds. A message that has waited this much less than a run was
+#: sent after the run.
+MARGIN_S: Final = 5.0
+#: Report a schedule after this many consecutive failed runs.
+FAILURES_MIN: Final = 3
+#: Maximum number of runs that wait for their check. Beyond it, the oldest are not checked.
+DUE_MAX: Final = 10_000
+
+#: For this many seconds after it starts watching, a branch allows for things that began earlier: a
+#: run that blocks later runs, and a problem that was reported before a restart.
+UNSEEN_S: Final = 3600.0
+
+PERIOD_S: Final = 5.0
+#: Maximum number of schedules that have their own metrics.
+MEASURED_MAX: Final = 1_000
+#: Yield to other greenlets after loading this many schedules.
+TAKEN_IN_MAX: Final = 100
+PAUSE_S: Final = 0.001
+
+
+@dataclass(slots=True)
+class WatchedRun:
+    """A run and its observed state."""
+
+    run: Run
+    uuid: str
+    #: The earliest time at which a worker may start it, in seconds since 1970 UTC. Until then,
+    #: RabbitMQ holds back a message for a quorum queue.
+    begins_at: float
+    #: Its task, or None if no event was seen. On a busy broker, tasks are forgotten within a
+    #: minute, so the run keeps this reference from the start.
+    task: SeenTask | None = None
+    #: Seconds from the due time until a worker received the run, or None if no worker did.
+    delay_s: float | None = None
+    is_declined: bool = False  # whether a hook of the application decided to send nothing
+    is_waited_for: bool = False  # whether a later run was skipped because this one had not ended
+
+    @property
+    def queue(self) -> str:
+        """The queue that it was sent to. Empty if that is unknown or the run was not sent."""
+        return "" if self.task is None else self.task.queue or self.run.schedule.queue or ""
+
+    def look(self, find: Callable[[str], SeenTask | None]) -> None:
+        """Update the run from the latest task events."""
+        self.task = task = find(self.uuid) or self.task
+        taken_at = None if task is None else task.received_at or task.started_at
+        if self.delay_s is None and taken_at is not None:
+            self.delay_s = taken_at - self.run.due
+
+
+class RunWatch(PeriodicTask):
+    """Watches the runs on the brokers for which this branch is the event leader.
+
+    Args:
+        leads: Returns whether this branch is the event leader of an app's broker.
+        find: Returns a task by its id, if it was seen.
+        task_of: Returns the id of a run's task, which its application may choose; empty if the
+            application declined to send it.
+        queues: Returns the vitals of the queues on these brokers.
+    """
+
+    def __init__(
+        self,
+        *,
+        records: RecordStore,
+        clock: Clock,
+        leads: Callable[[App], bool],
+        find: Callable[[str], SeenTask | None],
+        queues: Callable[[], Iterable[QueueVitals]],
+        task_of: Callable[[str], str] = str,
+    ) -> None:
+        super().__init__(self.look, period_s=PERIOD_S, what="looking at schedules")
+        self._records = records
+        self._clock = clock
+        self._leads = leads
+        self._find: Callable[[str], SeenTask | None] = lambda run: find(task_of(run))
+        self._task_of = task_of
+        self._queues = queues
+        self._apps: frozenset[str] = frozenset()
+        self._began_at = 0.0
+        self._timetable = Timetable(0.0)
+        self._due: deque[WatchedRun] = deque(maxlen=DUE_MAX)  # runs that are not judged yet
+        self._judged: dict[Key, deque[WatchedRun]] = {}  # the latest judged runs of each schedule
+
+    def start(self) -> None:
+        self._records.listen(self._on_records)
+        super().start()
+
+    def _on_records(self, records: Sequence[Record], _here: bool) -> None:
+        for record in records:
+            if isinstance(record, Schedule) and record.app in self._apps:
+                self._timetable.put(record)
+                if record.deleted or not record.is_enabled:
+                    self._judged.pop(key_of(record), None)
+
+    def look(self) -> None:
+        """Update the runs that were due recently, and judge those that are old enough."""
+        now = self._clock.wall()
+        apps = frozenset(
+            app.name
+            for app in self._records.apps()
+            if self._records.has_schedules(app.name) and self._leads(app)
+        )
+        if apps != self._apps:
+            self._begin(apps, now)
+        for run in self._timetable.due(now):
+            begins_at = run.due + countdown_of(run.schedule.message)
+            self._due.append(WatchedRun(run, run.id, begins_at))
+        due, self._due = self._due, deque(maxlen=DUE_MAX)
+        for each in due:
+            if each.delay_s is None:
+                each.look(self._find)
+            if each.begins_at > now - LATE_S:
+                self._due.append(each)
+            else:
+                self._judge(each)
+
+    def _begin(self, apps: frozenset[str], now: float) -> None:
+        """Start watching the schedules of a new set of apps."""
+        self._apps = apps
+        self._began_at = now
+        self._timetable = Timetable(now)
+        self._judged = {key: runs for key, runs in self._judged.items() if key[0] in apps}
+        schedules = (each for app in apps for each in self._records.schedules_of(app))
+        for number, schedule in enumerate(schedules, 1):
+            latest = self._records.schedule_or_tombstone(schedule.app, schedule.name)
+            self._timetable.put(latest or schedule)  # it may have changed while this greenlet slept
+            if number % TAKEN_IN_MAX == 0:
+                gevent.sleep(PAUSE_S)
+
+    def _judge(self, watched: WatchedRun) -> None:
+        schedule, due = watched.run.schedule, watched.run.due
+        latest = self._records.schedule(schedule.app, schedule.name)
+        if latest is None or latest.since != schedule.since or schedule.app not in self._apps:
+            return  # it was deleted, paused or retimed, or another branch watches it
+        runs = self._judged.get(key_of(schedule), ())
+        watched.is_declined = not self._task_of(watched.uuid)
+        if watched.is_declined:
+            if runs and _was_running(runs[-1].task, due):
+                return  # the task's lock works as intended
+        elif watched.task is None and schedule.overlap == "skip":
+            if runs and _was_running(runs[-1].task, due):
+                runs[-1].is_waited_for = True
+                return
+            is_soon = due < self._began_at + UNSEEN_S
+            if not runs and is_soon and last_due(schedule, due - 0.001, 1):
+                return  # a run from before this branch watched may still be running
+        self._judged.setdefault(key_of(schedule), deque(maxlen=FAILURES_MIN)).append(watched)
+
+    # --- results --------------------------------------------------------------------------------
+
+    def measures(self) -> Sequence[ScheduleMeasures]:
+        """Return the last and the next run of each schedule that this branch watches."""
+        now = self._clock.wall()
+        return [
+            ScheduleMeasures(
+                app=app,
+                name=name,
+                due=last.run.due,
+                delay_s=last.delay_s,
+                next_at=recurrence(schedule).after(now),
+            )
+            for (app, name), (*_, last) in islice(self._judged.items(), MEASURED_MAX)
+            if (schedule := self._records.schedule(app, name)) is not None
+        ]
+
+    def is_known(self, kind: AlertKind, schedule: Schedule) -> bool:
+        """Return whether a schedule's absence from ``troubles`` means that it has no such problem.
+
+        After a restart, that takes one or a few runs. Schedules that run rarely are not waited for.
+        """
+        judged = self._judged.get(key_of(schedule), ())
+        states = [each.task.state for each in judged if each.task is not None]
+        needed = 1 if kind is AlertKind.SCHEDULE_LATE else FAILURES_MIN
+        if len(states) >= needed or set(states) - {TaskState.FAILURE}:
+            return True
+        next_at = recurrence(schedule).after(self._began_at) if schedule.is_enabled else None
+        return next_at is None or next_at > self._began_at + UNSEEN_S
+
+    def troubles(self) -> Iterator[Condition]:
+        now = self._clock.wall()
+        queues = {(row.app, row.name): row for row in self._queues()} if self._judged else {}
+        for (app, name), runs in self._judged.items():
+            for each in runs:
+                each.look(self._find)
+            last = runs[-1]
+            if why := _why_declined(runs) or _why_late(last, queues.get((app, last.queue)), now):
+                yield Condition(AlertKey(AlertKind.SCHEDULE_LATE, name, app), why, last.run.due)
+            states = [each.task.state for each in runs if each.task is not None]
+            if len(states) >= FAILURES_MIN and set(states) == {TaskState.FAILURE}:
+                why = f"its last {len(states)} runs failed"
+                yield Condition(AlertKey(AlertKind.SCHEDULE_FAILING, name, app), why, last.run.due)
+
+
+def _was_running(task: SeenTask | None, moment: float) -> bool:
+    return task is not None and (task.ended_at is None or task.ended_at > moment)
+
+
+def _why_declined(runs: Sequence[WatchedRun]) -> str:
+    """Return a reason if the application declines all runs though none is running, else ""."""
+    if len(runs) < FAILURES_MIN or not all(each.is_declined for each in runs):
+        return ""
+    return f"its application sent none of the last {len(runs)} runs; a stale lock may be the cause"
+
+
+def _why_late(watched: WatchedRun, queue: QueueVitals | None, now: float) -> str:
+    """Return why a run is late or blocks later runs, or an empty string."""
+    if watched.delay_s is not None or watched.is_declined:
+        return ""
+    if watched.task is None:
+        return "its last run was not sent"
+    if not _is_gone(queue, now - watched.begins_at):
+        subject = watched.queue or watched.run.schedule.app
+        return f"no worker has received its last run; 'cyme why {subject}' shows why"
+    if watched.is_waited_for and not watched.task.is_over:
+        return "its runs are skipped, because no worker reports whether the previous run has ended"
+    return ""
+
+
+def _is_gone(queue: QueueVitals | None, after_s: float) -> bool:
+    """Return whether the message of a run is known to have left its queue.
+
+    Some workers receive tasks without sending events (``worker_send_task_events``).
+    """
+    if queue is None or queue.depth is None:
+        return False
+    return queue.depth == 0 or (queue.oldest_s is not None and queue.oldest_s < after_s - MARGIN_S)

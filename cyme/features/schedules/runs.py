@@ -1,0 +1,168 @@
+"""Use cases of scheduled runs: the next ones, the past ones and those that are under way.
+
+Only the task of a run is stored. Its due time is computed, and its id is derived from that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+import gevent
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import CymeError
+from cyme.features.schedules.rules.timetable import Key, Run, key_of, last_due, recurrence, run_id
+from cyme.models.inspection import TASKS_MAX
+from cyme.models.prepared_tasks import fields_of
+from cyme.models.records import Broker, Schedule
+from cyme.models.task_events import SentTask
+from cyme.models.tasks import TaskState
+from cyme.monitoring.vitals import TaskSighting
+from cyme.peers.remote import UseCases
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Number of next and of last runs that are reported.
+RUNS_TOLD: Final = 5
+
+#: Thousands of schedules take seconds, so yield to other greenlets after this many, for this many
+#: seconds.
+A_TURN: Final = 20
+PAUSE_S: Final = 0.0005
+
+#: Timeout for finding out which runs have ended, in seconds. All runs of the broker wait meanwhile.
+OVERLAP_ASK_S: Final = 1.0
+
+#: After this many seconds without an event of a run, its worker is asked whether it still runs.
+UNHEARD_S: Final = 60.0
+
+#: Maximum number of schedules whose last run the sending branch remembers.
+SENT_MAX: Final = 10_000
+
+#: Number of earlier runs that are checked for an overlap if this branch did not send the last one.
+OVERLAP_RUNS: Final = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class NextRun:
+    """A future run."""
+
+    at: float
+    note: str = ""  # anything unusual, such as a daylight saving time change; usually empty
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PastRun:
+    """A run that was due."""
+
+    due: float
+    uuid: str
+    task: TaskSighting | None  # None if no branch knows the task, or not any more
+
+
+class ScheduleRuns(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
+
+    def next(self, schedule: Schedule, count: int = RUNS_TOLD) -> list[NextRun]:
+        """Return the next runs of a schedule; none while it is paused."""
+        runs: list[NextRun] = []
+        times = recurrence(schedule)
+        at = times.after(max(self._clock.wall(), schedule.since)) if schedule.is_enabled else None
+        while at is not None and len(runs) < count:
+            runs.append(NextRun(at=at, note=times.note(at)))
+            at = times.after(at)
+        return runs
+
+    def last(
+        self, schedules: Sequence[Schedule], count: int = RUNS_TOLD
+    ) -> Mapping[tuple[str, str], Sequence[PastRun]]:
+        """Return the last runs of schedules, the latest first, by app and name.
+
+        Their ids are computed from the timetable, and then looked up on all branches.
+        """
+        now = self._clock.wall()
+        due: dict[tuple[str, str], list[tuple[float, str]]] = {}
+        for number, each in enumerate(schedules, start=1):
+            runs = last_due(each, now, count)
+            due[each.app, each.name] = [(at, run_id(each, at)) for at in runs]
+            if number % A_TURN == 0:
+                gevent.sleep(PAUSE_S)
+        known = self._controller.task_reports.sightings(
+            [uuid for runs in due.values() for _, uuid in runs]
+        )
+        return {
+            key: [PastRun(due=at, uuid=uuid, task=known.get(uuid)) for at, uuid in runs]
+            for key, runs in due.items()
+        }
+
+    def note_sent(self, broker: Broker, runs: Sequence[Run]) -> None:
+        """Report to the event leader that this branch has sent runs."""
+        for run in runs:
+            if run.schedule.overlap == "skip":
+                self._sent[key_of(run.schedule)] = run.id
+        while len(self._sent) > SENT_MAX:
+            del self._sent[next(iter(self._sent))]
+        key, now = broker_key(broker), self._clock.wall()
+        self._telemetry.note_all_sent(
+            broker,
+            [
+                SentTask(
+                    broker=key,
+                    uuid=run.id,
+                    name=run.schedule.task,
+                    app=run.schedule.app,
+                    queue=queue_of(run.schedule),
+                    url="",
+                    at=now,
+                )
+                for run in runs
+            ],
+        )
+
+    def overlapping(self, runs: Sequence[Run]) -> frozenset[str]:
+        """Return the ids of the runs whose previous run is known not to have ended.
+
+        The previous run is the last one that was sent. Runs that were skipped since have no task.
+        """
+        before = {
+            run.id: [sent] if (sent := self._sent.get(key_of(run.schedule))) else self._before(run)
+            for run in runs
+        }
+        ids = [uuid for earlier in before.values() for uuid in earlier]
+        known = self._controller.task_reports.sightings(ids, timeout_s=OVERLAP_ASK_S)
+        going = {uuid for uuid, task in known.items() if self._goes_on(task)}
+        return frozenset(run for run, earlier in before.items() if going.intersection(earlier))
+
+    def _goes_on(self, task: TaskSighting) -> bool:
+        """Return whether a run is unfinished. The event of its end may have been missed."""
+        if TaskState(task.state).is_final:
+            return False
+        is_quiet = self._clock.wall() - task.at > UNHEARD_S
+        if task.state != TaskState.STARTED or task.instance is None or not is_quiet:
+            return True
+        try:
+            (worker,) = self._controller.running_tasks.running(
+                instance=task.instance, timeout_s=OVERLAP_ASK_S
+            )
+        except CymeError:
+            return True
+        is_known = worker.answers and len(worker.tasks) < TASKS_MAX
+        return not is_known or task.uuid in {each.uuid for each in worker.tasks}
+
+    def _before(self, run: Run) -> list[str]:
+        """Return the ids of earlier runs, for when another branch may have sent the last one."""
+        due = last_due(run.schedule, run.due - 0.001, OVERLAP_RUNS)
+        return [run_id(run.schedule, at) for at in due]
+
+
+def queue_of(schedule: Schedule) -> str:
+    """Return the queue of a schedule, which the application may choose; empty if unknown."""
+    if schedule.queue is not None:
+        return schedule.queue
+    message = fields_of(schedule.message) or {}
+    return "" if message.get("exchange") else str(message.get("routing_key", ""))

@@ -1,0 +1,1 @@
+"""Sends tasks and queued URLs, and reads their outcomes."""

@@ -1,0 +1,158 @@
+"""Use cases that send tasks by name, in the way that their application would."""
+
+from __future__ import annotations
+
+import difflib
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+from uuid import uuid4
+
+from cyme.errors import Conflict, InvalidRequest, NotSupported
+from cyme.greenlets.rate_limit import RateLimit
+from cyme.models.access import Caller, Role, require
+from cyme.models.prepared_tasks import Sending
+from cyme.models.records import App
+from cyme.models.tasks import TaskRequest
+from cyme.peers.remote import UseCases, remote
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Maximum number of suggestions for an unknown task name.
+PROPOSED_MAX = 3
+
+#: Rate limit for the events of sent tasks: the burst size, and events per second.
+RECORDED_AT_ONCE = 50
+RECORDED_PER_S = 0.1
+
+
+def id_of(sending: Sending, task: str) -> str:
+    """Return the id of the task that the application sent; raise ``Conflict`` if none."""
+    if not sending.id:
+        raise Conflict(f"The application did not send {task}: {sending.why.rstrip('.')}.")
+    return sending.id
+
+
+class TaskSending(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._recorded = RateLimit(RECORDED_AT_ONCE, RECORDED_PER_S)
+        self._unrecorded = 0
+
+    def send(
+        self,
+        app: str,
+        name: str,
+        args: Sequence[Any] = (),
+        kwargs: Mapping[str, Any] | None = None,
+        *,
+        queue: str | None = None,
+        countdown_s: float | None = None,
+        eta: float | None = None,
+        expires_s: float | None = None,
+        expires: float | None = None,
+        priority: int | None = None,
+        caller: Caller,
+        timeout_s: float,
+    ) -> str:
+        """Send a task and return its id.
+
+        The application's settings for the task apply: its route, serializer, priority and limits.
+        ``queue`` is required for an app without an application of its own. ``eta`` and ``expires``
+        are Unix times.
+
+        Raises:
+            Conflict: The application sent nothing, for example because the task waits already.
+        """
+        require(caller, Role.OPERATOR, "send tasks")
+        if countdown_s is not None and eta is not None:
+            raise InvalidRequest.of(
+                "eta", "cannot be combined with countdown; send only one of them"
+            )
+        record = self._find.app(app)
+        self._controller.applications.insist_on(record, timeout_s)
+        now = self._clock.wall()
+        source = self._controller.applications.source_of(record)
+        request = TaskRequest(
+            # An id that a branch generates marks the result as one that Cyme keeps.
+            id=self._gateway.new_id() if source is None else str(uuid4()),
+            name=name,
+            arguments=json.dumps([list(args), dict(kwargs or {})]),
+            queue=queue,
+            eta=eta if countdown_s is None else now + countdown_s,
+            expires=expires if expires_s is None else now + expires_s,
+            priority=priority,
+        )
+        if source is None:
+            self._send_plainly(record, request, timeout_s)
+        else:
+            self._check_name(record, name, timeout_s)
+            if queue is not None:
+                self._find.destination(app, queue)  # or a typo would create a queue
+            request = replace(request, id=self._send_by_application(record, request, timeout_s))
+        self._record(app, request, caller)
+        return request.id
+
+    def _send_by_application(self, app: App, request: TaskRequest, timeout_s: float) -> str:
+        """Return the id of the task that the application has sent."""
+        at = self._controller.applications.at
+        try:
+            return at(app, self.apply_task_here, request=request, timeout_s=timeout_s)
+        except NotSupported:  # a branch of an earlier version, which has sent nothing yet
+            at(app, self.send_task_here, request=request, timeout_s=timeout_s)
+            return request.id
+
+    @remote(writes=True)
+    def apply_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> str:
+        source = self._controller.applications.sender_of(app, timeout_s)
+        sending = self._gateway.send_by_application(source, request, timeout_s=timeout_s)
+        return id_of(sending, request.name)
+
+    @remote(writes=True)
+    def send_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> None:
+        """Serve branches of earlier versions, which expect no id."""
+        self.apply_task_here(app, request, timeout_s=timeout_s)
+
+    def _record(self, app: str, request: TaskRequest, caller: Caller) -> None:
+        """Record who sent a task, with a rate limit so that bulk senders cannot fill the log."""
+        if not self._recorded.take(self._clock.monotonic()):
+            self._unrecorded += 1
+            return
+        others, self._unrecorded = self._unrecorded, 0
+        action = f"task {request.name}{f' and {others} others' if others else ''} sent"
+        self._writes.record("tasks.sent", caller, action, app=app, uuid=request.id)
+
+    def _send_plainly(self, app: App, request: TaskRequest, timeout_s: float) -> None:
+        queue = self._find.destination(app.name, request.queue)
+        broker = self._find.broker_of(app)
+        self._gateway.send_task(
+            request,
+            broker=broker,
+            result_backend=self._controller.applications.results_of(app),
+            queue=queue,
+            timeout_s=timeout_s,
+        )
+        self._telemetry.note_sent(
+            broker, uuid=request.id, name=request.name, app=app.name, queue=queue.name, url=""
+        )
+
+    def _check_name(self, app: App, name: str, timeout_s: float) -> None:
+        """Check that an application has a task. Reload changed code before refusing a name."""
+        known = self._names(app)
+        if known and name not in known:
+            self._controller.applications.insist_on(app, timeout_s, is_to_be_current=True)
+            known = self._names(app)
+        if known and name not in known:
+            near = difflib.get_close_matches(name, known, PROPOSED_MAX, 0.5)
+            last = name.rpartition(".")[2]
+            near += [each for each in known if each.endswith(f".{last}") and each not in near]
+            proposed = f"; did you mean {' or '.join(near[:PROPOSED_MAX])}?" if near else ""
+            raise InvalidRequest.of(
+                "name", f"the application of {app.name!r} has no task {name!r}{proposed}"
+            )
+
+    def _names(self, app: App) -> Sequence[str]:
+        application = self._records.said(app.spec)
+        return () if application is None else application.tasks

@@ -1,0 +1,1 @@
+"""Asks other branches, and chooses the branch in charge."""

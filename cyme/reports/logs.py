@@ -1,0 +1,328 @@
+"""Use cases of worker logs: any branch can read or follow the log of any worker.
+
+The owner of an instance reads its log in chunks, from a position that the reader sends. So the
+owner keeps no state for a reader. Reading continues at the same place after the branch restarts,
+and after the instance moves away and comes back.
+"""
+
+from __future__ import annotations
+
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING
+
+import gevent
+
+from cyme.errors import (
+    CymeError,
+    DeadlineExceeded,
+    NotFound,
+    NotOwner,
+    NotSupported,
+    Overloaded,
+    Unavailable,
+)
+from cyme.models.records import BranchId
+from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
+from cyme.peers.remote import UseCases, remote
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Maximum number of clients that follow logs through this branch.
+FOLLOWERS_MAX = 100
+#: Maximum number of calls that wait here for more of a log. Further calls are answered at once, so
+#: that the branch can still serve other calls from the cluster.
+WAITING_MAX = 128
+
+#: How long the owner of an instance waits for more of its log, in seconds. Between two waits, the
+#: branch checks whether the client is still connected.
+WAIT_S = 2.0
+
+#: Interval between checks for more of a log, in seconds.
+POLL_PERIOD_S = 0.2
+
+#: Timeout of a call for a piece, in addition to the wait, in seconds.
+PIECE_TIMEOUT_S = 5.0
+
+#: Delay before an unreachable branch is asked again, in seconds.
+RETRY_S = 1.0
+
+#: A chunk ends after the piece with which it reaches this size.
+CHUNK_BYTES = 256 * 1024
+
+#: A worker starts on its new branch up to this many seconds before the move is complete.
+_MOVE_OVERLAP_S = 60.0
+
+#: The ``Retry-After`` for a client when there are too many followers, in seconds.
+_RETRY_AFTER_S = 10.0
+
+
+class Logs(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._followers = 0  # readers that follow a log
+        self._log_waits = 0  # calls that wait for more of a log
+
+    @remote(writes=False)
+    def log_here(
+        self,
+        name: str,
+        *,
+        position: LogPosition | None = None,
+        lines: int | None = None,
+        since: float | None = None,
+        whole: bool = False,
+        wait_s: float = 0.0,
+        left: bool = False,
+        timeout_s: float,
+    ) -> LogPiece:
+        """Return a piece of the log of an instance's worker on this branch.
+
+        Args:
+            position: Where the piece begins. Without it, ``lines`` (the last N) and ``since``
+                select the start, which defaults to the beginning of the log.
+            whole: Whether to include a last line that has no line ending yet.
+            wait_s: How long to wait if there is nothing to read.
+            left: Whether to read the log even if the instance has moved to another branch.
+        """
+        if left:
+            self._find.instance(name)
+        else:
+            self._find.owned(name)
+        logs = self._parts.logs
+        if logs is None:
+            raise NotSupported(f"Branch {self._records.branch_id!r} cannot read logs.")
+        if position is None:
+            piece = logs.begin(name, lines=lines, since=since, whole=whole)
+        else:
+            piece = logs.read(name, position, whole=whole)
+        if piece.text or piece.lost:
+            return piece
+        has_more = partial(logs.has_more, name, piece.position)
+        if not self._wait_for(has_more, min(wait_s, timeout_s)):
+            return piece
+        if piece.position is None:
+            return logs.begin(name, lines=None, since=None, whole=whole)
+        return logs.read(name, piece.position, whole=whole)
+
+    def _wait_for(self, has_more: Callable[[], bool], left_s: float) -> bool:
+        """Wait up to ``left_s`` for more of a log; return whether there is more."""
+        if self._log_waits >= WAITING_MAX:
+            return False
+        self._log_waits += 1
+        try:
+            while left_s > 0:
+                gevent.sleep(POLL_PERIOD_S)
+                left_s -= POLL_PERIOD_S
+                if has_more():
+                    return True
+        finally:
+            self._log_waits -= 1
+        return False
+
+    def open(
+        self, name: str, app: str | None, *, lines: int | None, since: float | None, follow: bool
+    ) -> LogReading:
+        """Open the log of an instance's worker. The caller must close the reading.
+
+        Of the existing log, only the last ``lines`` lines that were written after ``since`` are
+        read. With ``follow``, the reading continues with new lines.
+
+        Raises:
+            Overloaded: Too many clients follow logs already.
+        """
+        self._find.instance(name, app)
+        if follow and self._followers >= FOLLOWERS_MAX:
+            raise Overloaded(
+                f"{FOLLOWERS_MAX} clients already follow logs through this branch. Use another "
+                "branch, or try again.",
+                retry_after_s=_RETRY_AFTER_S,
+            )
+        reading = LogReading(self._controller, name, lines=lines, since=since, follow=follow)
+        self._followers += follow
+        try:
+            reading.begin()
+        except BaseException:
+            reading.close()
+            raise
+        return reading
+
+    def chunk(
+        self, name: str, *, lines: int | None, since: float | None, cursor: LogCursor | None
+    ) -> LogChunk:
+        """Return the lines after a cursor, or the first lines as for ``open``. Never waits."""
+        self._find.instance(name)
+        reading = LogReading(self._controller, name, lines=lines, since=since, follow=True)
+        return reading.chunk(cursor)
+
+    def leave(self) -> None:
+        self._followers -= 1
+
+
+class LogReading:
+    """Reads a log piece by piece, from the branch on which the worker runs.
+
+    Iterating yields text. It yields empty text when there is nothing new, so that the caller can
+    decide whether to continue. Cyme's own notes are separate lines.
+    """
+
+    def __init__(
+        self,
+        controller: Controller,
+        name: str,
+        *,
+        lines: int | None,
+        since: float | None,
+        follow: bool,
+    ) -> None:
+        self._records = controller.parts.records
+        self._owners, self._logs = controller.owners, controller.logs
+        self._name = name
+        self._opened_at = controller.parts.clock.wall()
+        self._lines, self._since = lines, since
+        self._follow = follow
+        self._branch = BranchId("")
+        self._first: LogPiece | None = None
+        self._positions: dict[BranchId, LogPosition | None] = {}
+        self._silent = False
+        self._is_open = True
+
+    def begin(self) -> None:
+        """Read the first piece, so that an unreadable log raises before the iteration starts."""
+        owner = self._owner()
+        if owner is None:
+            raise NotFound.of("instance", self._name, "It was just deleted.")
+        try:
+            self._first = self._read(owner, wait_s=0.0)
+        except NotOwner as exc:
+            owner = BranchId(exc.owner)
+            self._first = self._read(owner, wait_s=0.0)
+        self._branch = owner
+
+    def chunk(self, cursor: LogCursor | None) -> LogChunk:
+        """Read one chunk, in place of ``begin`` and iterating."""
+        read_at, text = self._opened_at, b""
+        if cursor is not None:
+            self._branch = BranchId(cursor.branch)
+            self._positions[self._branch] = cursor.position
+            self._opened_at = cursor.read_at - _MOVE_OVERLAP_S
+        owner = self._owner() or self._branch
+        if cursor is not None and owner != self._branch:
+            text = b"".join(self._move_to(owner, rest_bytes_max=CHUNK_BYTES))
+        while True:
+            try:
+                piece = self._read(owner, wait_s=0.0)
+            except NotOwner as exc:
+                raise Unavailable(f"Instance {self._name!r} is moving. Try again.") from exc
+            text += b"".join(self._told(piece))
+            has_more = bool(piece.read_bytes and piece.left_bytes)
+            if not has_more or len(text) >= CHUNK_BYTES:
+                after = LogCursor(branch=owner, position=piece.position, read_at=read_at)
+                return LogChunk(text=text, cursor=after, has_more=has_more)
+
+    def close(self) -> None:
+        if self._is_open and self._follow:
+            self._logs.leave()
+        self._is_open = False
+
+    def __iter__(self) -> Iterator[bytes]:
+        first = self._first
+        assert first is not None, "it was begun"
+        yield first.text
+        yield from self._followed() if self._follow else self._rest(first.left_bytes)
+
+    def _owner(self) -> BranchId | None:
+        instance = self._records.instance(self._name)
+        return None if instance is None else instance.owner
+
+    def _read(self, branch: BranchId, *, wait_s: float, left: bool = False) -> LogPiece:
+        is_known = branch in self._positions
+        piece = self._owners.at(
+            branch,
+            self._logs.log_here,
+            name=self._name,
+            timeout_s=PIECE_TIMEOUT_S + WAIT_S,
+            whole=not self._follow,
+            position=self._positions.get(branch),
+            lines=None if is_known else self._lines,
+            since=None if is_known else self._since,
+            wait_s=wait_s,
+            left=left,
+        )
+        self._positions[branch] = piece.position
+        return piece
+
+    def _rest(self, left_bytes: int) -> Iterator[bytes]:
+        """Yield the rest of the log as it was when the first piece was read."""
+        while left_bytes > 0:
+            try:
+                piece = self._read(self._branch, wait_s=0.0, left=True)
+            except CymeError as exc:
+                yield _note(f"the rest cannot be read: {exc.detail}")
+                return
+            if not piece.read_bytes:
+                return
+            left_bytes -= piece.read_bytes
+            yield from self._told(piece)
+
+    def _followed(self) -> Iterator[bytes]:
+        while True:
+            owner = self._owner()
+            if owner is None:
+                yield _note(f"{self._name} was deleted")
+                return
+            if owner != self._branch:
+                yield from self._move_to(owner)
+            asked_at = time.monotonic()
+            try:
+                piece = self._read(owner, wait_s=WAIT_S)
+            except (NotOwner, NotFound):  # the instance is moving, or being deleted
+                yield b""
+                gevent.sleep(RETRY_S)
+            except (Unavailable, DeadlineExceeded):
+                yield from self._told_silent()
+                gevent.sleep(RETRY_S)
+            except CymeError as exc:
+                yield _note(f"the log cannot be read: {exc.detail}")
+                return
+            else:
+                if self._silent:
+                    self._silent = False
+                    yield _note(f"branch {owner} answers again")
+                yield from self._told(piece)
+                waited_s = time.monotonic() - asked_at
+                if not piece.text and waited_s < min(WAIT_S, POLL_PERIOD_S):
+                    gevent.sleep(RETRY_S)  # the owner had too many waiting calls
+
+    def _move_to(self, owner: BranchId, rest_bytes_max: int = sys.maxsize) -> Iterator[bytes]:
+        """Read the rest of the log on the old branch, and switch to the new owner."""
+        # The worker often moved because the old branch is unreachable.
+        with suppress(CymeError):
+            piece = self._read(self._branch, wait_s=0.0, left=True)
+            yield from self._told(piece)
+            yield from self._rest(min(piece.left_bytes, rest_bytes_max))
+            if piece.left_bytes > rest_bytes_max:
+                yield _note(f"the last lines on branch {self._branch} are left out")
+        yield _note(f"{self._name} runs on branch {owner} now")
+        self._branch, self._silent = owner, False
+        self._lines, self._since = None, self._opened_at
+
+    def _told_silent(self) -> Iterator[bytes]:
+        if self._silent:
+            yield b""
+            return
+        self._silent = True
+        yield _note(f"branch {self._branch} cannot be reached; waiting for it")
+
+    def _told(self, piece: LogPiece) -> Iterator[bytes]:
+        if piece.lost:
+            yield _note(f"lines of {self._name} were rotated away before they could be read")
+        yield piece.text
+
+
+def _note(text: str) -> bytes:
+    return f"-- cyme: {text} --\n".encode()

@@ -1,0 +1,187 @@
+"""Use cases of running tasks: list those of each instance, and read their stacks."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from cyme.controller.workers import ASKABLE
+from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Remedy
+from cyme.features.diagnosis.rules.running import WorkerTasks, worker_tasks
+from cyme.features.diagnosis.rules.seen import WorkerSeen, workers_seen
+from cyme.greenlets.gather import for_all
+from cyme.models.access import Caller, Role, require
+from cyme.models.inspection import HeldTask
+from cyme.models.pools import pool_named
+from cyme.models.records import Broker, Instance
+from cyme.models.stacks import Thread
+from cyme.peers.remote import UseCases, remote
+
+#: Timeout for the workers' answers, its largest share of the total, and the total, in seconds.
+INSPECT_S: Final = 1.2
+INSPECT_PART: Final = 0.7
+TIMEOUT_S: Final = 2.5
+
+#: Limits: concurrent calls, workers in each call, and recent tasks whose events are examined.
+AT_A_TIME: Final = 16
+WORKERS_MAX: Final = 200
+TASKS_MAX: Final = 10_000
+
+#: Timeouts for reading a stack, and for the worker to name the task's process, in seconds.
+STACK_S: Final = 5.0
+ANSWER_S: Final = 0.5
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class TaskStack:
+    """The stack of a running task."""
+
+    uuid: str
+    name: str  # the task's name; empty if unknown
+    instance: str
+    pid: int
+    threads: tuple[Thread, ...]  # the threads of that process; those that run tasks come first
+
+
+class RunningTasks(UseCases):
+    def running(
+        self, *, app: str | None = None, instance: str | None = None, timeout_s: float = TIMEOUT_S
+    ) -> list[WorkerTasks]:
+        """Return the running and reserved tasks of all or some workers, sorted by instance."""
+        if instance is not None:
+            instances = [self._find.instance(instance, app)]
+        else:
+            instances = self._records.instances() if app is None else self._find.instances_of(app)
+        by_broker: dict[Broker, list[str]] = {}
+        for each in instances:
+            by_broker.setdefault(self._find.broker_of(each), []).append(each.name)
+        told: dict[str, WorkerTasks] = {}
+
+        def ask(some: tuple[Broker, tuple[str, ...]]) -> None:
+            broker, names = some
+            try:
+                found = self._owners.at_leader(
+                    broker, self.running_here, instances=names, timeout_s=timeout_s
+                )
+            except CymeError:
+                return  # its workers are reported as silent
+            told.update({each.instance: each for each in found})
+
+        asked = [
+            (broker, tuple(names[start : start + WORKERS_MAX]))
+            for broker, names in by_broker.items()
+            for start in range(0, len(names), WORKERS_MAX)
+        ]
+        for_all(asked, ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
+        return [
+            told.get(each.name, WorkerTasks(instance=each.name, app=each.app, answers=False))
+            for each in instances
+        ]
+
+    @remote(writes=False)
+    def running_here(
+        self, instances: tuple[str, ...], *, timeout_s: float
+    ) -> tuple[WorkerTasks, ...]:
+        """Return the tasks of workers on one broker whose event leader is this branch."""
+        records = [each for name in instances if (each := self._records.instance(name))]
+        asked = {
+            each.node: each
+            for each in records
+            if self._controller.statuses.of(each).status.state in ASKABLE
+        }
+        if not asked or self._parts.inspections is None:
+            return ()
+        broker = self._find.broker_of(next(iter(asked.values())))
+        answer_s = min(INSPECT_S, INSPECT_PART * timeout_s)
+        answers = self._parts.inspections.inspect(broker, list(asked), timeout_s=answer_s).workers
+        now = self._clock.wall()
+        tasks = [
+            task
+            for ledger in self._telemetry.collecting.ledgers().values()
+            for task in ledger.recents.newest(lambda _: True, TASKS_MAX)
+        ]
+        seen = workers_seen(tasks, now)
+        names = {task.name for answer in answers.values() for task in answer.active}
+        usual = self._controller.task_reports.usual_s(tasks, names)
+        return tuple(
+            worker_tasks(
+                each.name,
+                each.app,
+                answers.get(node),
+                tuple(seen.get(node, WorkerSeen()).tasks),
+                usual,
+                now,
+            )
+            for node, each in asked.items()
+        )
+
+    def stack(self, uuid: str, *, caller: Caller, timeout_s: float = STACK_S) -> TaskStack:
+        """Return the stack of a running task.
+
+        ``uuid`` may be the name of an instance instead, which selects any task that it runs.
+        """
+        require(caller, Role.OPERATOR, "read stacks")
+        record = self._records.instance(uuid) or self._records.instance(self._instance_of(uuid))
+        if record is None:
+            raise NotFound.of("running task", uuid, Remedy("list-running"))
+        return self._owners.at_owner(
+            record,
+            self.stack_here,
+            uuid=uuid,
+            instance=record.name,
+            caller=caller,
+            timeout_s=timeout_s,
+        )
+
+    @remote(writes=False)
+    def stack_here(
+        self, uuid: str, instance: str, *, caller: Caller, timeout_s: float
+    ) -> TaskStack:
+        require(caller, Role.OPERATOR, "read stacks")
+        if self._parts.read_stacks is None or self._parts.inspections is None:
+            raise NotSupported("Only a running branch reads the stacks of its workers.")
+        record = self._find.owned(instance)
+        node = record.node
+        broker = self._find.broker_of(record)
+        answer = self._parts.inspections.inspect(broker, [node], timeout_s=ANSWER_S).workers.get(
+            node
+        )
+        pids = self._supervisor.status(instance).pids
+        active = answer.active if answer is not None else ()
+        task = next((each for each in active if uuid in {each.uuid, instance}), None)
+        if not pids or (answer is not None and task is None):
+            what = "a task at this moment" if uuid == instance else f"the task {uuid} any more"
+            raise Conflict(f"{instance} does not run {what}.")
+        # A solo worker runs tasks in the thread that answers, so it is silent during a task. Only
+        # the worker's own processes are read, whichever pid it reports.
+        pid = task.pid if task is not None and task.pid in pids else pids[0]
+        threads = self._greenlets(record, broker, node, task)
+        threads = threads or self._parts.read_stacks(pid, timeout_s)
+        return TaskStack(
+            uuid=task.uuid if task is not None else "" if uuid == instance else uuid,
+            name="" if task is None else task.name,
+            instance=instance,
+            pid=pid,
+            threads=tuple(sorted(threads, key=lambda each: not each.runs_a_task)),
+        )
+
+    def _greenlets(
+        self, instance: Instance, broker: Broker, node: str, task: HeldTask | None
+    ) -> tuple[Thread, ...]:
+        """Return the stack of a task in a greenlet pool, as the worker itself reports it."""
+        runs_greenlets = pool_named(self._find.effective(instance).pool).runs_greenlets
+        if task is None or not runs_greenlets or self._parts.inspections is None:
+            return ()
+        frames = self._parts.inspections.stack(broker, node, task.uuid, timeout_s=ANSWER_S)
+        return (Thread(name="greenlet", frames=tuple(frames)),) if frames else ()
+
+    def _instance_of(self, uuid: str) -> str:
+        """Return the instance that has a task, from its events or else from the workers."""
+        try:
+            sighting = self._controller.task_reports.find(uuid)
+        except NotFound:
+            sighting = None
+        if sighting is not None and sighting.instance:
+            return sighting.instance
+        running = (each for each in self.running() if uuid in {task.uuid for task in each.tasks})
+        return next((each.instance for each in running), "")

@@ -1,0 +1,330 @@
+"""Use cases that report on tasks: statistics, lists, and single tasks.
+
+Cyme knows tasks from worker events, which the event leader of each broker collects. Other branches
+ask the leader. For older tasks they ask all branches, because any may have been the leader then. A
+branch that does not answer in time is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
+from functools import reduce
+from itertools import chain, islice
+from statistics import median
+from typing import Final, TypeVar
+
+import gevent
+
+from cyme.errors import NotFound
+from cyme.events.event import Event, EventFilter
+from cyme.features.diagnosis.rules.seen import usual_runtimes
+from cyme.models.records import App, BranchId, Instance
+from cyme.models.task_events import SentTask
+from cyme.models.tasks import TaskState
+from cyme.monitoring.failure_groups import failure_id
+from cyme.monitoring.periods import Minutes, PeriodFigures, together
+from cyme.monitoring.positions import position_of
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
+from cyme.monitoring.task_feed import TaskPage
+from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
+from cyme.monitoring.task_lists import (
+    PAGE_MAX,
+    FoundTasks,
+    TaskList,
+    completed,
+    found_tasks,
+    task_list,
+)
+from cyme.monitoring.throughput import merged_totals
+from cyme.monitoring.vitals import TaskSighting, TaskTotals
+from cyme.monitoring.workflows import Relatives, relatives_of
+from cyme.peers.remote import UseCases, remote
+
+#: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
+ASK_S: Final = 2.0
+PERIOD_S: Final = 10.0
+
+#: The most tasks that one bulk action selects, the size of each page, the timeout for a page, and
+#: the pause for other greenlets after it. Times are in seconds.
+SELECTED_MAX: Final = 50_000
+FOUND_AT_A_TIME: Final = 250
+FIND_S: Final = 10.0
+PAUSE_S: Final = 0.002
+
+#: Limits for looking up runtimes in the history: task names, tasks for each name, and the timeout
+#: for each name in seconds.
+LOOKED_UP_NAMES_MAX: Final = 5
+LOOKED_UP_TASKS_MAX: Final = 50
+LOOK_UP_S: Final = 0.2
+
+#: The kinds of event that report a worker's restart.
+RESTARTS: Final = ("instance.restarting",)
+RESTARTS_MAX: Final = 500
+HOUR_S: Final = 3600.0
+
+T = TypeVar("T")
+
+
+def _age(task: TaskSighting) -> float:
+    return task.at
+
+
+class TaskReports(UseCases):
+    @remote(writes=False)
+    def task_totals_here(self) -> TaskTotals:
+        """Return the recent task totals that this branch collected; empty if it collected none."""
+        now = self._clock.wall()
+        ledgers = self._telemetry.collecting.ledgers().values()
+        return merged_totals(each.totals(now) for each in ledgers)
+
+    # --- tasks ----------------------------------------------------------------------------------
+
+    def recent(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> list[TaskSighting]:
+        """Return the matching tasks from all branches, the newest first."""
+        return list(self.page(wanted, timeout_s=timeout_s).tasks)
+
+    def page(self, wanted: TaskFilter, *, timeout_s: float = ASK_S) -> TaskList:
+        """Return a page of matching tasks, and the cursor of the next page."""
+        if wanted.failure is not None:
+            matches = list(self.matching(replace(wanted, limit=wanted.limit + 1)))
+            tasks = tuple(matches[: wanted.limit])
+            cursor = position_of(tasks[-1].at, tasks[-1].uuid) if matches[wanted.limit :] else None
+            return TaskList(tasks=tasks, cursor=cursor)
+        parts = self._owners.gather(
+            self._members.ids(),
+            self.find_tasks_here,
+            self._find_at_old_branch,
+            timeout_s=timeout_s,
+            wanted=wanted,
+            limit=wanted.limit,
+        )
+        found = task_list(parts.values(), wanted)
+        if len(parts) == 1 or wanted == TaskFilter(limit=wanted.limit):
+            return found
+        return replace(found, tasks=self._up_to_date(found.tasks, wanted, timeout_s=timeout_s))
+
+    def _up_to_date(
+        self, tasks: Sequence[TaskSighting], wanted: TaskFilter, *, timeout_s: float
+    ) -> tuple[TaskSighting, ...]:
+        """Refresh tasks from all branches, and drop those that no longer match.
+
+        A branch that stopped collecting after a task started lists it as running for ever. The
+        branch that saw the task end does not list it, because there it does not match the filter.
+        """
+        unsure = [task.uuid for task in tasks if task.state != TaskState.SUCCESS]
+        known = self.sightings(unsure, timeout_s=timeout_s) if unsure else {}
+        latest = (known.get(task.uuid, task) for task in tasks)
+        # A sighting may lack the arguments that its task was found by.
+        recheck = replace(wanted, text=None) if wanted.in_arguments else wanted
+        matches = matcher(recheck, self._telemetry.place_of)
+        return tuple(task for task in latest if matches(task))
+
+    def count(self, wanted: TaskFilter) -> TaskCount:
+        """Count the matching tasks. A task that two branches collected counts twice."""
+        parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
+        is_exact = len(parts) > len(self._owners.others()) and all(each.is_exact for each in parts)
+        return TaskCount(sum(each.count for each in parts), is_exact)
+
+    @remote(writes=False)
+    def count_tasks_here(self, wanted: TaskFilter, *, timeout_s: float) -> TaskCount:
+        return self._telemetry.count(wanted, timeout_s=timeout_s)
+
+    def keeps_arguments(self) -> bool:
+        """Return whether any task's arguments are recorded. Searching them is slow."""
+        records: Iterable[App | Instance] = chain(self._records.apps(), self._records.instances())
+        return any(each.spec.show_arguments for each in records)
+
+    def matching(self, wanted: TaskFilter) -> Iterator[TaskSighting]:
+        """Yield the matching tasks, the newest first, up to the filter's limit."""
+        if wanted.failure is not None:
+            states = wanted.states or (str(TaskState.FAILURE),)
+            failed = self.matching(replace(wanted, failure=None, states=states, limit=SELECTED_MAX))
+            members = (each for each in failed if failure_id(each) == wanted.failure)
+            yield from islice(members, wanted.limit)
+            return
+        left = min(wanted.limit, SELECTED_MAX)
+        while left > 0:
+            some = replace(wanted, limit=min(left, FOUND_AT_A_TIME))
+            page = self.page(some, timeout_s=FIND_S)
+            yield from page.tasks
+            if page.cursor is None:
+                return
+            left -= len(page.tasks)
+            wanted = replace(wanted, cursor=page.cursor)
+            gevent.sleep(PAUSE_S)
+
+    @remote(writes=False)
+    def find_tasks_here(self, wanted: TaskFilter, limit: int, *, timeout_s: float) -> FoundTasks:
+        """Return the matching tasks that this branch knows, the newest first.
+
+        Finished tasks are known for as long as the history keeps them.
+        """
+        limit = min(max(0, limit), PAGE_MAX)
+        found = self._telemetry.search(wanted, limit, timeout_s=timeout_s)
+        return found_tasks(found, is_whole=len(found) < limit)
+
+    def _find_at_old_branch(
+        self, branch: BranchId, *, wanted: TaskFilter, limit: int, timeout_s: float
+    ) -> FoundTasks:
+        """Ask an earlier Cyme, and filter again here, as it ignores filters that it lacks."""
+        most = replace(wanted, limit=LIMIT_MAX)
+        seen = self._owners.at(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
+        matches = matcher(wanted, self._telemetry.place_of)
+        return found_tasks([task for task in seen if matches(task)][:limit], is_whole=True)
+
+    @remote(writes=False)
+    def recent_tasks_here(self, wanted: TaskFilter) -> tuple[TaskSighting, ...]:
+        """Return the recent tasks that this branch collected.
+
+        Branches of earlier versions use this call.
+        """
+        limit = min(max(0, wanted.limit), LIMIT_MAX)
+        matches = matcher(wanted, self._telemetry.place_of)
+        return tuple(
+            self._telemetry.told(task)
+            for ledger in self._telemetry.collecting.ledgers().values()
+            for task in ledger.recents.newest(matches, limit)
+        )
+
+    def find(self, uuid: str, *, timeout_s: float = ASK_S) -> TaskSighting:
+        sources = self._telemetry.collecting.sources()
+        others = [branch for branch in self._members.ids() if branch not in sources]
+        for branches in (sorted(sources), others):  # most requests are for a task of the last hour
+            told = self._owners.gather(
+                branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
+            )
+            if seen := [each for each in told.values() if each is not None]:
+                return reduce(lambda known, each: completed(each, known), sorted(seen, key=_age))
+        raise NotFound.of(
+            "task",
+            uuid,
+            "A branch knows a task only from worker events, and only for a limited time. The "
+            "result of a queued URL is at /<app>/query/<uuid>/result/.",
+        )
+
+    def sightings(
+        self, uuids: Sequence[str], *, timeout_s: float = ASK_S
+    ) -> Mapping[str, TaskSighting]:
+        """Return the latest sighting of each task, by id. Unknown tasks are left out."""
+        parts = self._ask_all(self.task_sightings_here, timeout_s=timeout_s, uuids=tuple(uuids))
+        found: dict[str, TaskSighting] = {}
+        for seen in sorted(chain.from_iterable(parts), key=_age):
+            found[seen.uuid] = completed(seen, found.get(seen.uuid, seen))
+        return found
+
+    @remote(writes=False)
+    def task_sightings_here(
+        self, uuids: tuple[str, ...], *, timeout_s: float
+    ) -> tuple[TaskSighting, ...]:
+        return tuple(self._telemetry.find(uuids, timeout_s=timeout_s))
+
+    @remote(writes=False)
+    def task_sighting_here(self, uuid: str, *, timeout_s: float) -> TaskSighting | None:
+        return next(iter(self._telemetry.find((uuid,), timeout_s=timeout_s)), None)
+
+    def without_news(self, since: Mapping[str, float]) -> set[str]:
+        """Return the tasks of which every branch confirms that it saw nothing after given times."""
+        parts = list(self._ask_all(self.tasks_without_news_here, since=since))
+        is_complete = len(parts) == len(self._members.ids())
+        return set(since).intersection(*parts) if is_complete else set()
+
+    @remote(writes=False)
+    def tasks_without_news_here(
+        self, since: Mapping[str, float], *, timeout_s: float
+    ) -> tuple[str, ...]:
+        return tuple(self._telemetry.history.without_news(since, timeout_s=timeout_s))
+
+    def relatives(self, task: TaskSighting) -> Relatives:
+        """Return the tasks that belong to the same workflow or group as a task."""
+        workflow = self.recent(TaskFilter(root=task.root or task.uuid, limit=LIMIT_MAX))
+        if task.group is None:
+            return relatives_of(task, workflow)
+        group = self.recent(TaskFilter(group=task.group, limit=LIMIT_MAX))
+        return relatives_of(task, workflow, group)
+
+    def usual_s(self, tasks: Sequence[SeenTask], names: Collection[str]) -> Mapping[str, float]:
+        """Return the usual runtime of tasks with some names, in seconds.
+
+        The runtimes come from the recent ``tasks``, or else from the history.
+        """
+        known = dict(usual_runtimes(tasks))
+        for name in sorted(set(names) - known.keys())[:LOOKED_UP_NAMES_MAX]:
+            wanted = TaskFilter(names=(name,), states=("SUCCESS",))
+            found = self._telemetry.search(wanted, LOOKED_UP_TASKS_MAX, timeout_s=LOOK_UP_S)
+            runtimes = [each.runtime_s for each in found if each.runtime_s is not None]
+            if runtimes:
+                known[name] = median(runtimes)
+        return known
+
+    # --- charts ---------------------------------------------------------------------------------
+
+    def series(self, wanted: ChartFilter) -> tuple[ChartPoint, ...]:
+        """Return the cluster's task and queue statistics for the last hours, as a series."""
+        parts = self._ask_all(self.task_series_here, wanted=wanted)
+        return added_up(point for part in parts for point in part)
+
+    @remote(writes=False)
+    def task_series_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[ChartPoint, ...]:
+        return self._telemetry.history.chart(wanted, timeout_s=timeout_s)
+
+    def names(self, wanted: ChartFilter) -> tuple[NameFigures, ...]:
+        """Return the cluster's task statistics for the last hours, by task name."""
+        parts = self._ask_all(self.task_names_here, wanted=wanted)
+        return by_name(row for part in parts for row in part)
+
+    @remote(writes=False)
+    def task_names_here(self, wanted: ChartFilter, *, timeout_s: float) -> tuple[NameFigures, ...]:
+        return self._telemetry.history.names(wanted, timeout_s=timeout_s)
+
+    def period(self, minutes: Minutes) -> tuple[PeriodFigures, list[BranchId]]:
+        """Return the figures of a period, and the branches whose part is missing."""
+        everyone = self._members.ids()
+        parts = self._owners.gather(everyone, self.period_here, timeout_s=PERIOD_S, minutes=minutes)
+        return together(parts.values()), [each for each in everyone if each not in parts]
+
+    @remote(writes=False)
+    def period_here(self, minutes: Minutes, *, timeout_s: float) -> PeriodFigures:
+        return self._telemetry.history.period(minutes, timeout_s=timeout_s)
+
+    def restarts(self, hours: int, apps: tuple[str, ...] | None) -> tuple[Event, ...]:
+        """Return the worker restarts of the last hours that are still in the journals."""
+        wanted = EventFilter(
+            apps=apps or (), kinds=RESTARTS, since=self._clock.wall() - hours * HOUR_S
+        )
+        return self._controller.feed.history(wanted, RESTARTS_MAX, timeout_s=ASK_S).events
+
+    # --- calls between branches -----------------------------------------------------------------
+
+    @remote(writes=False)
+    def task_events_here(
+        self, after: tuple[int, int] | None, *, wait_s: float, timeout_s: float
+    ) -> TaskPage:
+        """Return the task events that this branch collected after a position.
+
+        The branch buffers events only while another branch polls, and drops some if there are many.
+        ``after`` is None to start now. ``wait_s`` is how long to wait for an event.
+        """
+        return self._telemetry.task_feed.page(after, wait_s=min(wait_s, timeout_s))
+
+    @remote(writes=False)
+    def uptimes_here(self, instances: tuple[str, ...]) -> Mapping[str, float]:
+        """Return the uptime of the workers of instances on this branch, in seconds.
+
+        Instances without a worker are left out. The event leader uses this to find lost tasks,
+        because a task ends with the process that had it.
+        """
+        return self._supervisor.uptimes(instances)
+
+    @remote(writes=False)
+    def note_sent_here(self, sent: tuple[SentTask, ...], *, by: str) -> None:
+        for each in sent:
+            self._telemetry.enter_sent(each, by)
+
+    def _ask_all(
+        self, perform: Callable[..., T], /, *, timeout_s: float = ASK_S, **arguments: object
+    ) -> Iterable[T]:
+        """Return the answers of all branches, as any of them may once have collected events."""
+        everyone = self._members.ids()
+        return self._owners.gather(everyone, perform, timeout_s=timeout_s, **arguments).values()

@@ -1,0 +1,193 @@
+"""Use cases that find the workers which no branch has started.
+
+The event leader of a broker surveys it. A worker is found by its events or by its answer to a
+ping, because either can be missing: a busy solo worker does not answer, and a worker can be started
+without events.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from itertools import chain
+from typing import TYPE_CHECKING, Final
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import CymeError
+from cyme.greenlets.gather import for_all
+from cyme.models.records import Broker
+from cyme.models.task_events import TaskEventKind
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
+from cyme.monitoring.task_stats import HeardWorker, TaskLedger
+from cyme.peers.remote import UseCases, remote
+from cyme.reports.broker_plans import BrokerPlan, broker_plans
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+logger = logging.getLogger(__name__)
+
+#: Timeouts for workers to answer the ping and to describe themselves, in seconds.
+PING_S: Final = 0.6
+PROFILE_S: Final = 1.0
+TIMEOUT_S: Final = 6.0
+
+#: A broker is surveyed in the background this often, and sooner when events name a new worker.
+SURVEY_S: Final = 60.0
+
+AT_A_TIME: Final = 16
+WORKERS_MAX: Final = 200
+MISSING_TASKS_MAX: Final = 20
+
+#: Every application has these tasks, or Cyme adds them.
+_BUILT_IN: Final = ("celery.", "cyme.")
+
+
+@dataclass(frozen=True, slots=True)
+class _Survey:
+    at: float
+    asked: frozenset[str]
+    profiles: Mapping[str, WorkerProfile]
+
+
+class UnmanagedWorkers(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._surveys: dict[Broker, _Survey] = {}
+
+    def list(self, *, timeout_s: float = TIMEOUT_S) -> Sequence[UnmanagedWorker]:
+        """Survey all brokers now, and return their unmanaged workers by name."""
+        leaders = sorted({self._owners.leader_of(plan.broker) for plan in self._plans()})
+        found = self._owners.gather(leaders, self.unmanaged_workers_here, timeout_s=timeout_s)
+        return sorted(chain(*found.values()), key=lambda each: (each.node, each.broker))
+
+    @remote(writes=False)
+    def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[UnmanagedWorker, ...]:
+        """Survey the brokers that this branch leads, and return their unmanaged workers."""
+        for_all(self._led(), self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
+        return self.known_here()
+
+    def known_here(self, broker: Broker | None = None) -> tuple[UnmanagedWorker, ...]:
+        """Return the unmanaged workers from the latest surveys and events, without waiting."""
+        plans = [plan for plan in self._led() if broker is None or plan.is_of(broker)]
+        found = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
+        return tuple(found.values())[:WORKERS_MAX]
+
+    def refresh(self) -> None:
+        """Survey the brokers whose survey is old, or on which a worker has come or gone."""
+        plans = self._led()
+        brokers = {plan.broker for plan in plans}
+        self._surveys = {each: its for each, its in self._surveys.items() if each in brokers}
+        due = [plan for plan in plans if self._is_due(plan)]
+        for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
+
+    def is_managed(self, node: str) -> bool:
+        """Return whether a branch has started the worker of a node name."""
+        name, _, branch = node.partition("@")
+        record = self._records.instance_or_tombstone(name)
+        return record is not None and (branch == record.owner or branch in self._members.ids())
+
+    # --- surveys ---------------------------------------------------------------------------------
+
+    def _is_due(self, plan: BrokerPlan) -> bool:
+        survey = self._surveys.get(plan.broker)
+        if survey is None or not 0 <= self._clock.wall() - survey.at < SURVEY_S:
+            return True
+        return any(
+            node not in survey.asked if each.is_up else node in survey.profiles
+            for node, each in self._heard(plan).items()
+            if each.seen_at > survey.at
+        )
+
+    def survey(self, plan: BrokerPlan) -> None:
+        """Survey the workers on a broker now. An unreachable broker yields no answers."""
+        surveys = self._parts.surveys
+        if surveys is None:
+            return
+        began_at = self._clock.wall()
+        nodes = {node for node, each in self._heard(plan).items() if each.is_up}
+        profiles: Mapping[str, WorkerProfile] = {}
+        try:
+            answered = surveys.nodes(plan.broker, wait_s=PING_S)
+            nodes |= {node for node in answered if not self.is_managed(node)}
+            if nodes:
+                asked = sorted(nodes)[:WORKERS_MAX]
+                profiles = surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
+        except CymeError as exc:
+            logger.debug("cannot list the workers on a broker: %s", exc.detail)
+        self._surveys[plan.broker] = _Survey(began_at, frozenset(nodes), profiles)
+
+    # --- descriptions ----------------------------------------------------------------------------
+
+    def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
+        survey = self._surveys.get(plan.broker, _Survey(0.0, frozenset(), {}))
+        heard = self._heard(plan)
+        nodes = sorted(heard.keys() | survey.profiles.keys())
+        if not nodes:
+            return ()
+        failures: dict[str, Counter[str]] = {}
+        for row in self._ledger(plan).counts():
+            if row.kind is not TaskEventKind.SENT:
+                its = failures.setdefault(row.worker, Counter())
+                if row.kind is TaskEventKind.FAILED:
+                    its[row.exception] += row.count
+        found = (
+            self._described(plan, node, survey, heard.get(node), failures.get(node))
+            for node in nodes
+        )
+        # A worker that has ended stays in the list only as the explanation of failures.
+        return [each for each in found if each.state is not Presence.GONE or each.failures]
+
+    def _described(
+        self,
+        plan: BrokerPlan,
+        node: str,
+        survey: _Survey,
+        heard: HeardWorker | None,
+        failures: Mapping[str, int] | None,
+    ) -> UnmanagedWorker:
+        """Describe a worker; ``failures`` is None if it has sent no task event."""
+        answer = survey.profiles.get(node)
+        if heard is not None and not heard.is_up and heard.seen_at > survey.at:
+            answer = None  # it has ended since it answered
+        profile = answer or WorkerProfile()
+        state = Presence.SILENT if heard is not None and heard.is_up else Presence.GONE
+        shared = tuple(queue for queue in profile.queues if queue in plan.queues)
+        apps = sorted({app for queue in shared for app in plan.queues[queue]})
+        missing = {name for app in apps for name in plan.tasks[app]} - set(profile.registered)
+        missing_tasks = sorted(name for name in missing if not name.startswith(_BUILT_IN))
+        listened_s = survey.at - self._ledger(plan).missed_at
+        ran_unreported = bool(profile.taken) and (profile.uptime_s or 0.0) < listened_s
+        is_quiet = ran_unreported or (heard is not None and heard.is_up and not heard.is_heard)
+        return UnmanagedWorker(
+            node=node,
+            broker=plan.broker.masked_url,
+            state=state if answer is None else Presence.RUNNING,
+            seen_at=max(0.0 if answer is None else survey.at, heard.seen_at if heard else 0.0),
+            queues=profile.queues,
+            apps=tuple(apps),
+            shared_queues=shared,
+            missing_tasks=tuple(missing_tasks[:MISSING_TASKS_MAX]),
+            failures=dict(failures or {}),
+            sends_events=True if failures is not None else False if is_quiet else None,
+            slots=profile.slots,
+            pid=profile.pid,
+            uptime_s=profile.uptime_s,
+            taken=profile.taken,
+        )
+
+    def _heard(self, plan: BrokerPlan) -> Mapping[str, HeardWorker]:
+        workers = self._ledger(plan).workers(self._clock.wall())
+        return {each.node: each for each in workers if not self.is_managed(each.node)}
+
+    def _ledger(self, plan: BrokerPlan) -> TaskLedger:
+        return self._telemetry.collecting.ledgers().get(broker_key(plan.broker)) or TaskLedger()
+
+    def _plans(self) -> Sequence[BrokerPlan]:
+        return broker_plans(self._records, self._default_broker)
+
+    def _led(self) -> Sequence[BrokerPlan]:
+        here = self._records.branch_id
+        return [plan for plan in self._plans() if self._owners.leader_of(plan.broker) == here]

@@ -1,0 +1,281 @@
+"""Use cases that report the current health of branches, workers and queues."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, TypeVar
+
+from gevent.lock import BoundedSemaphore
+
+from cyme.brokers.keys import broker_key
+from cyme.errors import NotFound
+from cyme.features.alerts.rules.firing import NEWER_KINDS, Alert, gravest_first
+from cyme.models.access import Caller, Role, require
+from cyme.models.names import node_name
+from cyme.models.records import BranchId, Broker
+from cyme.models.status import InstanceState
+from cyme.models.tasks import WaitingTask
+from cyme.monitoring.throughput import merged_totals
+from cyme.monitoring.vitals import (
+    BranchFigures,
+    BranchShare,
+    ClusterVitals,
+    InstanceVitals,
+    QueueVitals,
+    with_earlier_workers,
+)
+from cyme.peers.remote import UseCases, remote
+from cyme.text.words import counted
+
+if TYPE_CHECKING:
+    from cyme.branch.use_cases import Controller
+
+#: Timeout for the answers of all branches, in seconds.
+GATHER_S = 1.0
+#: The cluster's vitals are cached for this many seconds.
+KEPT_S = 2.0
+
+#: A purge is refused if the queue has more than ``PURGED_FACTOR * expected + PURGED_MORE``
+#: messages, because the queue has then grown since the caller saw it.
+PURGED_FACTOR = 2
+
+PURGED_MORE = 100
+
+T = TypeVar("T")
+
+
+class Vitals(UseCases):
+    def __init__(self, controller: Controller) -> None:
+        super().__init__(controller)
+        self._gathering = BoundedSemaphore(1)
+        self._gathered: tuple[float, ClusterVitals] | None = None
+
+    def cluster(self) -> ClusterVitals:
+        """Return the vitals of the cluster, from the branches that answer within a second.
+
+        Callers that ask at about the same time share one result.
+        """
+        with self._gathering:
+            known = self._gathered
+            now = self._clock.monotonic()
+            if known is None or now - known[0] >= KEPT_S:
+                known = self._gathered = (now, self._gather())
+            return known[1]
+
+    def _gather(self) -> ClusterVitals:
+        asked = [each.id for each in self._members.view().branches if not each.is_absent]
+        found = self._owners.gather(asked, self.vitals_share_here, timeout_s=GATHER_S)
+        shares = {branch: found[branch] for branch in asked if branch in found}
+        told = shares.values()
+        busy = {node: count for share in told for node, count in share.busy.items()}
+        queues = {(row.app, row.name, row.broker): row for share in told for row in share.queues}
+        instances = (
+            replace(each, busy=busy.get(node_name(each.name, branch)))
+            for branch, share in shares.items()
+            for each in share.instances
+        )
+        return ClusterVitals(
+            as_of=self._clock.wall(),
+            branches={branch: share.branch for branch, share in shares.items()},
+            instances=with_earlier_workers(
+                instances, (worker for share in told for worker in share.earlier_workers)
+            ),
+            queues=tuple(queues[key] for key in sorted(queues)),
+            tasks=merged_totals(share.tasks for share in told),
+            alerts=_each_once(
+                alert for share in told for alert in share.alerts + share.newer_alerts
+            ),
+            missing=tuple(branch for branch in asked if branch not in shares),
+        )
+
+    @remote(writes=False)
+    def vitals_share_here(self) -> BranchShare:
+        """Return the vitals of this branch, its workers, and the queues that it watches."""
+        now = self._clock.wall()
+        collecting = self._telemetry.collecting
+        ledgers, listening = collecting.ledgers(), collecting.listening()
+        alerts = self._parts.alerts()
+        return BranchShare(
+            branch=self._controller.branches.vitals_here(),
+            instances=tuple(map(self._with_slots, self._supervisor.vitals())),
+            queues=self._parts.watching.rows(),
+            tasks=merged_totals(each.totals(now) for each in ledgers.values()),
+            busy={
+                worker.node: worker.active
+                for key, ledger in ledgers.items()
+                if key in listening  # otherwise the new event leader has newer figures
+                for worker in ledger.workers(now)
+                if worker.is_up
+            },
+            alerts=tuple(each for each in alerts if each.kind not in NEWER_KINDS),
+            newer_alerts=tuple(each for each in alerts if each.kind in NEWER_KINDS),
+            earlier_workers=tuple(
+                replace(each, tasks=()) for each in self._supervisor.earlier_workers()
+            ),
+        )
+
+    @remote(writes=False)
+    def keep_alerts_here(self, branch: BranchId, alerts: tuple[Alert, ...]) -> tuple[str, ...]:
+        return self._parts.keep_alerts(branch, alerts)
+
+    def _with_slots(self, vitals: InstanceVitals) -> InstanceVitals:
+        """Fill in the configured slots if the worker has not reported its own."""
+        instance = self._records.instance(vitals.name)
+        if vitals.slots is not None or vitals.processes == 0 or instance is None:
+            return vitals
+        return replace(vitals, slots=self._find.effective(instance).max_concurrency)
+
+    # --- one queue ------------------------------------------------------------------------------
+
+    def queue(self, app: str, queue: str, *, timeout_s: float) -> QueueVitals:
+        """Return the current vitals of a queue, from its broker."""
+        return self._at_leader(self.queue_vitals_here, app, queue, timeout_s=timeout_s)
+
+    @remote(writes=False)
+    def queue_vitals_here(
+        self, broker: Broker, app: str, queue: str, *, timeout_s: float
+    ) -> QueueVitals:
+        broker = self._reached(broker, app, queue, timeout_s)
+        return self._parts.watching.ask(broker, app, queue, timeout_s=timeout_s)
+
+    def purge_queue(
+        self, app: str, queue: str, *, expect: int, caller: Caller, timeout_s: float
+    ) -> int:
+        """Remove the waiting messages of a queue, and return their number.
+
+        Nothing is removed if there are many more than the caller expects.
+        """
+        require(caller, Role.OPERATOR, "purge queues")
+        most = PURGED_FACTOR * expect + PURGED_MORE
+        return self._at_leader(
+            self.purge_queue_here, app, queue, count_max=most, caller=caller, timeout_s=timeout_s
+        )
+
+    @remote(writes=True)
+    def purge_queue_here(
+        self,
+        broker: Broker,
+        app: str,
+        queue: str,
+        count_max: int,
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> int:
+        require(caller, Role.OPERATOR, "purge queues")
+        broker = self._reached(broker, app, queue, timeout_s)
+        count = self._parts.watching.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
+        action = f"{counted(count, 'message')} of queue {queue!r} removed"
+        self._writes.record("queue.purged", caller, action, app=app, queue=queue, count=count)
+        return count
+
+    def waiting_tasks(
+        self, app: str, queue: str, *, count: int, caller: Caller, timeout_s: float
+    ) -> tuple[WaitingTask, ...]:
+        """Return the first waiting tasks of a queue, without changing them.
+
+        Operators see their arguments if the app has ``show_arguments``.
+        """
+        found = self._at_leader(
+            self.waiting_tasks_here, app, queue, count=count, timeout_s=timeout_s
+        )
+        if caller.role >= Role.OPERATOR and self._find.app(app).spec.show_arguments:
+            return found
+        return tuple(replace(each, args=None, kwargs=None) for each in found)
+
+    @remote(writes=False)
+    def waiting_tasks_here(
+        self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
+    ) -> tuple[WaitingTask, ...]:
+        broker = self._reached(broker, app, queue, timeout_s)
+        return tuple(self._parts.watching.waiting(broker, queue, count=count, timeout_s=timeout_s))
+
+    def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
+        """Return the broker that another branch named, with the application's options for it."""
+        try:
+            own = self._known_broker(app, queue, timeout_s)
+        except NotFound:
+            return broker  # gossip has not delivered the app or queue yet
+        return own if own.url == broker.url else broker
+
+    def _known_broker(self, app: str, queue: str, timeout_s: float) -> Broker:
+        """Return the broker of a queue that an app declares, or of an instance's direct queue."""
+        record = self._find.app(app)
+        self._controller.applications.insist_on(record, timeout_s)
+        _, instance = self._find.direct_or_declared(app, queue)
+        return self._find.broker_of(record if instance is None else instance)
+
+    def _at_leader(
+        self,
+        perform: Callable[..., T],
+        app: str,
+        queue: str,
+        *,
+        timeout_s: float,
+        **arguments: object,
+    ) -> T:
+        """Perform a call on the event leader of a queue's broker, which watches its queues."""
+        broker = self._known_broker(app, queue, timeout_s)
+        return self._owners.at(
+            self._owners.leader_of(broker),
+            perform,
+            broker=broker,
+            app=app,
+            queue=queue,
+            timeout_s=timeout_s,
+            **arguments,
+        )
+
+    # --- local figures --------------------------------------------------------------------------
+
+    def figures(self) -> BranchFigures:
+        """Return figures for metrics; no branch is asked."""
+        owned = {str(each.name): each for each in self._records.instances_owned()}
+        states = Counter(str(self._supervisor.status(name).state) for name in owned)
+        infos = (self._members.info(branch) for branch in self._members.ids())
+        workers = with_earlier_workers(
+            self._supervisor.vitals(), self._supervisor.earlier_workers()
+        )
+        return BranchFigures(
+            branch=self._controller.branches.vitals_here(),
+            states=states,
+            workers=tuple((owned[name].app, workers[name]) for name in workers if name in owned),
+            queues=self._parts.watching.known(),
+            members=Counter(str(info.state) for info in infos if info is not None),
+            fenced=self._controller.branches.is_fenced(),
+            alerts=Counter(str(alert.kind) for alert in self._parts.alerts()),
+        )
+
+    def nodes_running(self, brokers: Collection[str]) -> Iterator[str]:
+        """Yield the node names of the running workers on some brokers, given by their keys."""
+        keys: dict[Broker, str] = {}
+        for instance in self._records.instances() if brokers else ():
+            broker = self._find.broker_of(instance)
+            key = keys.get(broker) or keys.setdefault(broker, broker_key(broker))
+            is_running = (
+                self._controller.statuses.of(instance).status.state is InstanceState.RUNNING
+            )
+            if self._records.place_of(key) in brokers and is_running:
+                yield instance.node
+
+    def is_to_run(self, node: str) -> bool:
+        """Return whether a worker should be running; always true for an unmanaged worker."""
+        name, _, branch = node.rpartition("@")
+        if self._members.info(branch) is None:
+            return True
+        instance = self._records.instance(name)
+        return (
+            instance is not None
+            and instance.owner == branch
+            and self._find.effective(instance).is_enabled is not False
+        )
+
+
+def _each_once(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
+    """Return alerts, the gravest first. If two branches report one alert, keep the older."""
+    found: dict[tuple[str, str, str | None], Alert] = {}
+    for alert in sorted(alerts, key=lambda alert: (alert.since, alert.id)):
+        found.setdefault((alert.kind, alert.subject, alert.app), alert)
+    return gravest_first(found.values())

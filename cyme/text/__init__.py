@@ -1,0 +1,1 @@
+"""Reads and writes the text that people type and read. It needs only the standard library."""

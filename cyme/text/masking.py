@@ -1,0 +1,74 @@
+"""Masks secrets in free text, such as a worker's log or the error of an application.
+
+A program may print its configuration anywhere. Cyme recognizes a secret there in two ways: by its
+place in a URL, and by its value where Cyme gave that value to the program.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Mapping
+
+from cyme.text.urls import MASK, masked_in, secrets_in
+
+#: Shorter values are masked in URLs only. As bare words they would match ordinary text, and the
+#: gaps would reveal them.
+SECRET_CHARS_MIN = 8
+
+_SECRET_WORDS = (
+    "pass", "pw", "secret", "token", "key", "credential", "dsn", "auth", "private", "sig"
+)  # fmt: skip
+
+#: Transport options whose text values are not secret. Numbers are never secret.
+_HARMLESS = frozenset(
+    {"confirm_publish", "fanout_prefix", "global_keyprefix", "master_name", "queue_name_prefix",
+     "queue_order_strategy", "region", "sep"}
+)  # fmt: skip
+
+
+def is_secret_name(name: str) -> bool:
+    """Return whether a variable of this name is likely to contain a secret."""
+    return any(word in name.lower() for word in _SECRET_WORDS)
+
+
+def secrets_of(env: Mapping[str, str], urls: Iterable[str | None] = ()) -> frozenset[str]:
+    """Return the secret values in an environment and in some URLs.
+
+    Each line of a secret counts by itself too, because logs are read line by line.
+    """
+    found = {value for name, value in env.items() if is_secret_name(name)}
+    found |= {line.strip() for value in found for line in value.splitlines()}
+    for text in (*env.values(), *urls):
+        if text and "://" in text:
+            found |= secrets_in(text)
+    return frozenset(value for value in found if len(value) >= SECRET_CHARS_MIN)
+
+
+def masked_text(text: str, secrets: Collection[str]) -> str:
+    """Return a text with the given secrets, and the passwords in its URLs, masked."""
+    # One secret may contain another one.
+    for secret in sorted(secrets, key=len, reverse=True):
+        text = text.replace(secret, MASK)
+    return masked_in(text)
+
+
+def masked_value(value: object, secrets: Collection[str]) -> object:
+    """Return a value of JSON with ``masked_text`` applied to all texts in it."""
+    match value:
+        case str():
+            return masked_text(value, secrets)
+        case Mapping():
+            return {name: masked_value(each, secrets) for name, each in value.items()}
+        case list() | tuple():
+            return [masked_value(each, secrets) for each in value]
+    return value
+
+
+def harmless_options(options: Mapping[str, object]) -> dict[str, object]:
+    """Return the options of a transport with every value masked that could be a secret."""
+    return {name: value if _is_harmless(name, value) else MASK for name, value in options.items()}
+
+
+def _is_harmless(name: str, value: object) -> bool:
+    if isinstance(value, list | tuple):
+        return all(_is_harmless(name, each) for each in value)
+    return name in _HARMLESS or value is None or isinstance(value, bool | int | float)

@@ -1,0 +1,107 @@
+"""A branch that watches for alerts, with doubles for its sources."""
+
+import json
+from types import SimpleNamespace
+
+from cyme.brokers.monitor import BrokerView
+from cyme.features.alerts.duty import AlertMonitor
+from cyme.features.alerts.facts import AlertSources, Thresholds
+from cyme.features.alerts.targets import AlertTargets
+from cyme.models.branches import BranchInfo
+from cyme.models.records import BranchId
+from cyme.models.status import InstanceStatus
+from tests.controller.house import BROKER, House
+
+
+class Target:
+    """Takes everything."""
+
+    name = "http://target"
+
+    def __init__(self):
+        self.told = []
+
+    def send(self, body, *, delivery):
+        told = json.loads(body)
+        assert delivery == f"{told['id']}-{told['state']}"
+        self.told.append(told)
+
+
+class Lookout:
+    """A branch of several, with an app, and what looks for its trouble; ``b1`` has a worker."""
+
+    def __init__(self, branches=2, here="b1"):
+        infos = [BranchInfo(id=BranchId(f"b{n}"), instances_max=9) for n in range(1, branches + 1)]
+        self.house = House(*sorted(infos, key=lambda info: info.id != here))
+        self.house.members.answer = lambda *_: ()
+        self.house.declare("tasks")
+        if here == "b1":
+            self.put("w1")
+        self.views = []
+        self.rows = []
+        self.schedules = []
+        self.load_failures = []
+        self.diagnosed = []
+        self.is_schedule_known = True
+        self.clock_fault = ""
+        self.growth = ""
+        self.target = Target()
+        self.watch = self.of(Thresholds(100, {"big": 1_000, "any": 0}))
+
+    def of(self, thresholds):
+        house = self.house
+        sources = AlertSources(
+            records=house.records,
+            members=house.members,
+            status_of=house.supervisor.status,
+            trouble_of=house.supervisor.trouble,
+            brokers=SimpleNamespace(views=lambda: self.views),
+            queues=self.read_rows,
+            leads=lambda broker: (
+                house.service.telemetry.collecting.leader(broker) == house.records.branch_id
+            ),
+            clock=house.clock,
+            default_broker=BROKER,
+            thresholds=thresholds,
+            schedules=lambda: self.schedules,
+            load_failures=lambda: self.load_failures,
+            diagnosed=lambda: self.diagnosed,
+            is_schedule_known=lambda _kind, _schedule: self.is_schedule_known,
+            clock_fault=lambda: self.clock_fault,
+            memory_growth_of=lambda _instance: self.growth,
+        )
+        self.targets = AlertTargets(
+            None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
+            members=house.members, here=house.records.branch_id, clock=house.clock,
+        )  # fmt: skip
+        return AlertMonitor(sources, cluster="test", journal=house.journal, targets=self.targets)
+
+    def status(self, state, reason=""):
+        self.house.supervisor.statuses["w1"] = InstanceStatus(
+            state=state, reason=reason, since=1_000.0
+        )
+
+    def read_rows(self):
+        return self.rows
+
+    def holds(self, *rows):
+        self.rows = rows
+
+    def lose_broker(self, **view):
+        """Have the broker be away, or what else is known of it."""
+        told = {"up": False, "since": self.house.clock.monotonic(), "reason": "refused", **view}
+        self.views = [(BROKER, BrokerView(**told))]
+
+    def put(self, name, **changes):
+        self.house.admin.instances.put("shop", name, changes, branch="b1")
+
+    def put_schedule(self):
+        changes = {"task": "report", "queue": "tasks", "every_s": 60.0}
+        self.house.admin.schedules.put("shop", "nightly", changes)
+
+    def wait(self, seconds=100.0):
+        """Let time pass in steps; return the kinds of trouble that there is then."""
+        for _ in range(int(seconds / 5)):
+            self.house.clock.advance(5.0)
+            self.watch.poll()
+        return [alert.kind for alert in self.watch.firing()]

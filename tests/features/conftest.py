@@ -1,0 +1,1 @@
+from tests.controller.conftest import made_house, three, town  # noqa: F401 - fixtures

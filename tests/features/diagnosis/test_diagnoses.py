@@ -1,0 +1,332 @@
+"""Why something is stuck: any branch is asked, and who listens to the broker finds out."""
+
+from uuid import uuid4
+
+import pytest
+
+from cyme.errors import NotFound
+from cyme.features.alerts.rules.firing import AlertKind
+from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisWatch
+from cyme.features.diagnosis.facts import queues
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.models.application import Application, Declaration
+from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.records import Broker
+from cyme.models.status import InstanceState, InstanceStatus
+from cyme.models.task_events import TaskEvent, TaskEventKind
+from tests.controller.house import BROKER, RESULTS
+from tests.controller.town import put
+from tests.features.schedules.test_broker_schedules import schedule
+
+TASK = str(uuid4())
+
+
+@pytest.fixture
+def town(three, monkeypatch):
+    """Three branches; the worker w1 of the second consumes from the queue orders."""
+    monkeypatch.setattr(queues, "BETWEEN_S", 0.01)
+    three["b1"].declare("orders", "lonely")
+    three.gossip()
+    put(three, "w1", queues=("orders",))
+    three.gossip()
+    for house in three:
+        status = InstanceStatus(state=InstanceState.RUNNING, reason="it answers", pids=(7, 8))
+        house.supervisor.statuses["w1"] = status
+        house.members.statuses["w1"] = (status, 0.5)
+        house.watching.depths = {"lonely": 3}
+    return three
+
+
+def runs(town, *tasks):
+    """Have w1 say what it holds."""
+    answer = WorkerAnswer(queues=("orders", "dq.w1"), tasks=tasks, slots=1)
+    for house in town:
+        house.inspections.answers["w1@b2"] = answer
+
+
+def stop(town):
+    for house in town:
+        status = InstanceStatus(state=InstanceState.STOPPED, reason="it is not enabled")
+        house.supervisor.statuses["w1"] = status
+        house.members.statuses["w1"] = (status, 0.5)
+
+
+def cause(found):
+    return found.findings[0].cause if found.findings else None
+
+
+def test_any_branch_has_one_call_made_for_each_broker(town):
+    runs(town)
+    causes = {cause(house.service.diagnoses.why("lonely")) for house in town}
+    assert causes == {Cause.NO_CONSUMER}
+    asked = {branch for branch, call in town.asked if call == "diagnosis_here"}
+    assert len(asked) == 1
+
+
+def test_all_is_looked_at_where_nothing_is_named(town):
+    runs(town)
+    for house in town:
+        house.watching.told = tuple(
+            house.watching.ask(house.service.find.broker_of(house.records.app("shop")),
+                               "shop", queue, timeout_s=1.0)
+            for queue in ("orders", "lonely")
+        )  # fmt: skip
+    found = town["b1"].service.diagnoses.why()
+    assert [each.queue for each in found.findings] == ["lonely"]
+
+
+@pytest.mark.parametrize("state", [InstanceState.BACKOFF, InstanceState.PENDING])
+def test_where_nothing_is_named_an_instance_that_is_down_is_told_though_nothing_waits_for_it(
+    town, state
+):
+    for house in town:
+        status = InstanceStatus(state=state, reason="KeyError: 'KEY'", since=1.0)
+        house.supervisor.statuses["w1"] = status
+        house.members.statuses["w1"] = (status, 0.5)
+        house.watching.depths = {}
+    (found,) = town["b1"].service.diagnoses.why().findings
+    assert (found.cause, found.instances) == (Cause.INSTANCE_NOT_RUNNING, ("w1",))
+
+
+def test_only_the_workers_of_the_queue_are_asked(town):
+    runs(town)
+    town["b1"].service.diagnoses.why("orders")
+    town["b1"].service.diagnoses.why("lonely")
+    asked = [each for house in town for each in house.inspections.asked]
+    assert asked == [("w1@b2",), ()]
+
+
+def test_an_instance_and_an_app_are_as_stuck_as_their_queues(town):
+    runs(town)
+    diagnoses = town["b3"].service.diagnoses
+    assert cause(diagnoses.why("w1")) is None
+    assert cause(diagnoses.why("shop")) is Cause.NO_CONSUMER
+    stop(town)
+    assert cause(diagnoses.why("w1")) is Cause.INSTANCE_NOT_RUNNING
+    town["b2"].operator.instances.put("shop", "w1", {"is_enabled": False})
+    town.gossip()
+    assert diagnoses.why("w1").summary.startswith("w1 is stopped.")
+    assert not diagnoses.why("w1").stuck
+
+
+def test_a_task_is_found_at_its_worker_though_no_event_told_of_it(town):
+    runs(town, HeldTask(uuid=TASK, name="mail", holding=Holding.ACTIVE, began_at=0.0))
+    diagnoses = town["b1"].service.diagnoses
+    assert "w1 has been running mail" in diagnoses.why(TASK).state
+    assert "w1 has been running mail" not in diagnoses.why("mail").state
+
+
+def test_a_task_that_nobody_has_may_wait_in_any_stuck_queue(town):
+    runs(town)
+    found = town["b1"].service.diagnoses.why(str(uuid4()))
+    assert "No worker has received it" in found.state
+
+
+def test_what_nobody_knows_is_told_to_be_unknown(town):
+    runs(town)
+    with pytest.raises(NotFound, match="ordres"):
+        town["b1"].service.diagnoses.why("ordres")
+
+
+def test_a_schedule_is_as_stuck_as_its_queue(town):
+    runs(town)
+    house = town["b1"]
+    late = {"task": "mail", "queue": "lonely", "every_s": 5.0}
+    house.operator.schedules.put("shop", "often", late)
+    diagnoses = house.service.diagnoses
+    assert cause(diagnoses.why("often")) is Cause.NO_CONSUMER
+    house.operator.schedules.put("shop", "calm", {**late, "queue": "orders"})
+    assert diagnoses.why("calm").summary.startswith("The schedule 'calm' has not run yet.")
+    house.clock.advance(7.0)
+    assert diagnoses.why("shop/calm").summary.startswith("Its last run was due 2 s ago.")
+    house.operator.schedules.put("shop", "calm", {"is_enabled": False})
+    assert diagnoses.why("calm").summary == "The schedule 'calm' is paused."
+
+
+def test_a_queue_that_only_the_broker_knows_is_found(town):
+    runs(town)
+    for house in town:
+        house.watching.depths["undeclared"] = 2
+    assert cause(town["b1"].service.diagnoses.why("undeclared")) is Cause.NO_CONSUMER
+
+
+@pytest.mark.parametrize("failing", ["cut", "slow"])
+def test_where_the_leader_is_away_the_branch_that_is_asked_finds_out_itself(town, failing):
+    runs(town)
+    asker = next(name for name in town.houses if not _leads(town, name))
+    getattr(town, failing).update({"b1", "b2", "b3"} - {asker})
+    for subject in ("lonely", ""):
+        found = town[asker].service.diagnoses.why(subject)
+        assert cause(found) is Cause.NO_CONSUMER
+        assert "which reads the task events, cannot be reached)" in found.unknown[0]
+
+
+def test_a_broker_that_is_away_is_the_cause(town):
+    for house in town:
+        house.inspections.failure = "Connection refused"
+    found = town["b1"].service.diagnoses.why("orders")
+    assert cause(found) is Cause.BROKER_AWAY
+    assert "hush" not in repr(found)
+
+
+def test_tasks_that_went_elsewhere_are_looked_for_only_where_a_queue_is_empty(town):
+    runs(town)
+    for house in town:
+        house.inspections.stray_queues = [
+            StrayQueue(name=name, place="database 3", depth=5) for name in ("orders", "lonely")
+        ]
+    diagnoses = town["b1"].service.diagnoses
+    assert cause(diagnoses.why("orders")) is Cause.SENT_ELSEWHERE
+    assert cause(diagnoses.why("lonely")) is Cause.NO_CONSUMER
+
+
+def test_a_queue_that_one_question_found_is_checked_by_the_question_about_everything(town):
+    runs(town)
+    for house in town:
+        house.watching.depths = {"undeclared": 2}
+        house.inspections.stray_queues = [StrayQueue(name="undeclared", depth=2)]
+    diagnoses = town["b1"].service.diagnoses
+    assert not diagnoses.why().stuck, "it may be another program's"
+    assert diagnoses.why("undeclared").stuck
+    assert [each.queue for each in diagnoses.why().findings] == ["undeclared"]
+
+
+def test_the_branch_of_a_worker_checks_its_result_backend(town):
+    runs(town)
+    town["b2"].inspections.backend_faults[RESULTS] = "Connection refused"
+    for house in town:
+        found = house.service.diagnoses.why("orders")
+        assert cause(found) is Cause.RESULT_BACKEND_DOWN
+        assert "hush" not in repr(found)
+
+
+@pytest.mark.parametrize(
+    ("settings", "found"), [((), Cause.RESULT_BACKEND_DOWN), (("redis_password",), None)]
+)
+def test_a_result_backend_may_have_its_password_in_the_settings(town, settings, found):
+    runs(town)
+    town["b2"].inspections.backend_faults[RESULTS] = NEEDS_PASSWORD
+    for house in town:
+        house.records.said = lambda _spec: Application(said=settings)
+    assert cause(town["b1"].service.diagnoses.why("orders")) is found
+
+
+def test_a_queue_is_full_at_the_limit_that_it_is_declared_with(town):
+    runs(town, HeldTask(uuid=TASK, name="mail", began_at=town["b1"].clock.wall()))
+    limited = Declaration(
+        name="orders",
+        exchange="orders",
+        exchange_type="direct",
+        routing_key="orders",
+        options='{"queue_arguments": {"x-max-length": 20, "x-overflow": "reject-publish"}}',
+    )
+    town["b1"].admin.apps.put("shop", {"broker": Broker("amqp://mq//")})
+    town.gossip()
+    for house in town:
+        house.records.said = lambda _spec: Application(queues=(limited,))
+        house.watching.depths = {"orders": 20}
+    assert "orders is full: RabbitMQ rejects" in town["b1"].service.diagnoses.why("orders").summary
+
+
+def test_failures_are_a_finding_at_every_branch_and_show_no_password(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    about = {"name": "mail", "exception": "OSError('postgres://shop:hush@db')"}
+    now = leader.clock.wall()
+    failures = [TaskEvent(TaskEventKind.FAILED, f"t{n}", "w1@b2", now, **about) for n in range(4)]
+    leader.listeners.tell(BROKER, *failures)
+    for house in town:
+        found = house.service.diagnoses.why("mail")
+        assert found.summary == "mail fails every time: 4 of 4 tasks lately."
+        assert "hush" not in repr(found)
+
+
+@pytest.mark.parametrize("is_own", [True, False])
+def test_runs_under_ids_that_a_hook_chose_are_not_taken_for_those_of_a_beat(town, is_own):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    leader.service.telemetry.collecting.judge()
+    leader.records.apply([schedule(every_s=60.0)])
+    for number in range(4):
+        uuid, now = str(uuid4()), leader.clock.wall()
+        if is_own:
+            leader.service.application_runs.note_run_here(f"run-{number}", uuid)
+        for kind in (TaskEventKind.RECEIVED, TaskEventKind.SUCCEEDED):
+            leader.listeners.tell(BROKER, TaskEvent(kind, uuid, "w1@b2", now, name="tick"))
+        leader.clock.advance(60.0)
+    causes = {each.cause for each in leader.service.diagnoses.why().findings}
+    assert (Cause.BEAT_DOUBLED in causes) is not is_own
+
+
+def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    watch = DiagnosisWatch(leader.service)
+    assert watch.conditions() is None
+    watch.look()
+    assert [(each.key.kind, each.key.subject) for each in watch.conditions()] == [
+        (AlertKind.QUEUE_UNCONSUMED, "lonely")
+    ]
+    leader.watching.depths = {}
+    for _ in range(3):
+        watch.look()
+    assert (watch.conditions(), len(leader.inspections.asked)) == ([], 2)
+    leader.clock.advance(IDLE_PERIOD_S)
+    watch.look()
+    assert len(leader.inspections.asked) == 3
+
+
+def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
+    runs(town)
+    (leader,) = (house for house in town if _leads(town, house.records.branch_id))
+    watch = DiagnosisWatch(leader.service)
+    watch.look()
+    (before,) = watch.conditions()
+    leader.watching.depths = {}
+    leader.inspections.failure = "Connection refused"
+    watch.look()
+    assert watch.conditions() == [before]
+    assert not leader.service.diagnoses.why("orders").is_whole
+    leader.inspections.failure = ""
+    watch.look()
+    assert watch.conditions() == []
+
+
+def test_a_broker_that_is_away_keeps_no_alert_of_another_one_open(town, monkeypatch):
+    service = town["b1"].service
+    stuck = Diagnosis(findings=(Finding(cause=Cause.NO_CONSUMER, queue="lonely", reason="r"),))
+    found = {"away": Diagnosis(is_whole=False), "well": stuck}
+    monkeypatch.setattr(service.diagnoses, "of_brokers_led", lambda **_: found)
+    watch = DiagnosisWatch(service)
+    watch.look()
+    assert len(watch.conditions()) == 1
+    found["well"] = Diagnosis()
+    watch.look()
+    assert watch.conditions() == []
+
+
+def test_an_app_chooses_among_queues_of_one_name(town):
+    runs(town)
+    house = town["b1"]
+    house.admin.apps.put("bank", {"broker": Broker("redis://127.0.0.1:7000/5")})
+    house.declare("lonely", app="bank")
+    town.gossip()
+    why = house.service.diagnoses.why
+    assert sorted(each.app for each in why("lonely").findings) == ["bank", "shop"]
+    assert [each.app for each in why("lonely", "bank").findings] == ["bank"]
+
+
+def _leads(town, name):
+    """Tell whether a branch listens to the broker of the app."""
+    service = town[name].service
+    broker = service.find.broker_of(town[name].records.app("shop"))
+    return service.telemetry.collecting.leader(broker) == name
+
+
+def test_an_instance_that_has_just_moved_is_not_called_unreachable(town):
+    del town["b1"].members.statuses["w1"]
+    for house in town:
+        house.watching.depths = {}
+    (found,) = town["b1"].service.diagnoses.why().findings
+    assert found.reason == "w1 has not been reported by its branch yet."

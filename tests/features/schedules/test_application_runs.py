@@ -1,0 +1,117 @@
+"""A branch that has the application sends the runs that need it, and reports what came of them."""
+
+import json
+
+import pytest
+
+from cyme.errors import Conflict, DeadlineExceeded, NotSupported, Unavailable
+from cyme.features.schedules.rules.timetable import Run
+from cyme.models.application import Application
+from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, Plan, Sending, with_plan
+from tests.features.schedules.test_broker_schedules import MESSAGE
+from tests.waiting import eventually
+
+LOCKED = Sending(why="apply_async published no message", is_declined=True)
+
+
+@pytest.fixture
+def run(three):
+    """Return a run of a schedule with a hook, whose application every branch has."""
+    for house in three:
+        house.code.there["shop"] = Application(tasks=("shop.report",))
+    house = three["b1"]
+    house.admin.apps.put("shop", {"celery_app": "shop", "workdir": "/shop"})
+    message = with_plan(MESSAGE, Plan(hook="Once overrides apply_async", entry="every night"))
+    entry = BeatEntry(name="every night", task="shop.report", every_s=60.0, message=message)
+    house.tasks.beat = BeatSchedule(source="application", version="", entries=(entry,))
+    [taken] = house.operator.beat_schedules.take_over("shop", dry_run=False)
+    assert taken.why == "the application sends each run: Once overrides apply_async"
+    three.gossip()
+    return Run(house.records.schedule("shop", "every-night"), 120.0)
+
+
+def senders(three):
+    return [house.records.branch_id for house in three for _ in house.tasks.runs]
+
+
+def test_the_holder_has_its_own_application_send_a_run(three, run):
+    assert three["b1"].service.application_runs.send(run) == Sending(id=run.id)
+    [request] = three["b1"].tasks.runs
+    assert (request.task.id, request.entry) == (run.id, "every night")
+    assert json.loads(request.headers)["cyme_schedule"] == "shop/every-night"
+
+
+def test_a_holder_without_the_application_finds_a_branch_that_answers(three, run):
+    three["b1"].machine.missing.add("/shop")
+    runs = three["b1"].service.application_runs
+    runs.send(run)
+    three.cut.add("b2")
+    runs.send(run)
+    assert senders(three) == ["b2", "b3"]
+    three["b3"].machine.missing.add("/shop")
+    with pytest.raises(Unavailable):
+        runs.send(run)
+
+
+@pytest.mark.parametrize(
+    ("call", "error", "stored"),
+    [("send_run_here", DeadlineExceeded, 0), ("find_application_here", NotSupported, 1)],
+)
+def test_sending_is_never_repeated_and_older_branches_get_the_stored_message(
+    three, run, call, error, stored
+):
+    def carry(branch, called, arguments):
+        if called == call:
+            calls.append(branch)
+            raise error("no")
+        return three.carry(branch, called, arguments)
+
+    calls, house = [], three["b1"]
+    house.machine.missing.add("/shop")
+    house.members.answer = carry
+    if stored:
+        assert house.service.application_runs.send(run).id == run.id
+    else:
+        with pytest.raises(error):
+            house.service.application_runs.send(run)
+        assert calls == ["b2"]
+    assert (len(house.tasks.prepared), senders(three)) == (stored, [])
+
+
+def test_the_event_leader_learns_of_a_declined_run(three, run):
+    three["b1"].tasks.sending = LOCKED
+    assert three["b1"].service.application_runs.send(run) == LOCKED
+    assert [house.service.application_runs.task_of(run.id) for house in three].count("") == 1
+
+
+def test_an_application_is_kept_loaded_only_while_a_schedule_needs_it(three, run):
+    house = three["b1"]
+    house.service.application_runs.keep_loaded(["shop"])
+    eventually(lambda: house.tasks.loaded == ["shop"])
+    house.operator.schedules.put("shop", "every-night", {"is_enabled": False})
+    house.clock.advance(60.0)
+    house.service.application_runs.keep_loaded(["shop"])
+    house.service.application_runs._greenlets.join()
+    assert house.tasks.loaded == ["shop"]
+
+
+@pytest.mark.parametrize("is_here", [True, False])
+def test_send_and_run_report_what_the_application_did(three, run, is_here):
+    house = three["b1"]
+    if not is_here:
+        house.give_away(house.put("w1").name)
+        three.gossip()
+        house.machine.missing.add("/shop")
+    tasks = three["b1" if is_here else "b2"].tasks
+    acts = (
+        lambda: house.operator.task_sending.send("shop", "shop.report"),
+        lambda: house.operator.schedules.run_now("shop", "every-night"),
+    )
+    tasks.sending = Sending(id="its-own")
+    assert [act() for act in acts] == ["its-own", "its-own"]
+    tasks.sending, sent = LOCKED, house.kinds().count("tasks.sent")
+    for act in acts:
+        with pytest.raises(Conflict, match=r"did not send shop.report: apply_async published no"):
+            act()
+    assert (len(tasks.requests), len(tasks.runs)) == (2, 2)
+    assert house.kinds().count("tasks.sent") == sent

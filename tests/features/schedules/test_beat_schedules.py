@@ -1,0 +1,219 @@
+"""What Celery's beat sent is taken over from where it stopped, and followed."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.errors import BrokerUnavailable, NotSupported, WorkerStartFailed
+from cyme.features.schedules.beat import FOLLOW_S, RETRY_S
+from cyme.features.schedules.rules.beat_entries import missed_run
+from cyme.models.application import Application
+from cyme.models.prepared_tasks import BeatEntry, BeatSchedule
+from tests.controller.house import House
+
+MESSAGE = '{"headers": {}, "properties": {}}'
+
+
+def told(*entries, source="application", version=""):
+    return BeatSchedule(source=source, version=version, entries=entries)
+
+
+def entry(name="nightly", **fields):
+    fields = {"every_s": 60.0, **fields}
+    return BeatEntry(name=name, task="shop.report", message=MESSAGE, **fields)
+
+
+@pytest.fixture
+def house():
+    house = House()
+    house.code.there["shop"] = Application(tasks=("shop.report",))
+    house.admin.apps.put("shop", {"celery_app": "shop"})
+    house.now = house.clock.wall()
+    yield house
+    house.stop()
+
+
+def take_over(house, dry_run=False):
+    return house.operator.beat_schedules.take_over("shop", dry_run=dry_run)
+
+
+def schedule(house, name="nightly"):
+    return house.records.schedule("shop", name)
+
+
+def test_runs_go_on_from_where_beat_has_stopped(house):
+    house.tasks.beat = told(
+        entry(since=house.now - 90), entry("new", cron="0 3 * * *", every_s=None)
+    )
+    [nightly, new] = take_over(house)
+    assert (nightly.done, nightly.missed) == ("created", house.now - 30)
+    assert (schedule(house).since, schedule(house).source) == (house.now - 90, "application")
+    assert (new.done, new.missed, schedule(house, "new").since) == ("created", None, house.now)
+
+
+def test_what_cyme_cannot_send_is_named_and_what_users_made_stays(house):
+    house.operator.schedules.put("shop", "mine", {"task": "shop.report", "every_s": 5.0})
+    house.tasks.beat = told(BeatEntry(name="odd", why="it runs once"), entry("mine"))
+    assert [(each.done, each.why) for each in take_over(house)] == [
+        ("refused", "it runs once"),
+        ("refused", "the app already has a schedule 'mine'"),
+    ]
+    assert schedule(house, "mine").every_s == 5.0
+
+
+def test_schedules_follow_their_application_and_no_others(house):
+    house.operator.schedules.put("shop", "mine", {"task": "shop.report", "every_s": 5.0})
+    house.tasks.beat = told(entry("kept"), entry("changed"), entry("gone"))
+    take_over(house)
+    kept = schedule(house, "kept")
+    house.operator.schedules.put("shop", "kept", {"is_enabled": False})
+    house.tasks.beat = told(entry("kept"), entry("changed", every_s=30.0), entry("new"))
+    house.clock.advance(5.0)
+    house.service.beat_schedules.follow()
+    assert schedule(house, "changed").every_s == 60.0  # it stands in the code, which is the same
+    house.code.there["shop"] = replace(house.code.there["shop"], celery="5.9")
+    house.service.beat_schedules.follow()
+    names = [each.name for each in house.records.schedules_of("shop")]
+    assert names == ["changed", "kept", "mine", "new"]
+    assert (schedule(house, "changed").every_s, schedule(house, "changed").since) == (
+        30.0,
+        house.now + 5,
+    )
+    assert not schedule(house, "kept").is_enabled, "who paused it here is heeded"
+    assert schedule(house, "kept").message == kept.message
+
+
+def test_tables_are_read_again_where_their_version_has_changed(house):
+    house.tasks.beat = told(entry(), source="django", version="1")
+    take_over(house)
+    house.tasks.beat = told(entry(is_enabled=False), source="django", version="1")
+    house.service.beat_schedules.follow()
+    assert schedule(house).is_enabled
+    house.tasks.beat = replace(house.tasks.beat, version="2")
+    house.service.beat_schedules.follow()
+    assert not schedule(house).is_enabled
+
+
+def follow(house, *entries, version):
+    house.tasks.beat = told(*entries, source="django", version=version)
+    house.service.beat_schedules.follow()
+
+
+def test_a_change_is_not_lost_that_a_dry_run_has_seen_or_that_could_not_be_written(house):
+    house.tasks.beat = told(entry(), source="django", version="1")
+    take_over(house)
+    house.tasks.beat = told(entry(every_s=30.0), source="django", version="2")
+    assert [each.done for each in take_over(house, dry_run=True)] == ["changed"]
+    assert schedule(house).every_s == 60.0
+    house.service.beat_schedules.follow()
+    assert schedule(house).every_s == 30.0
+
+
+def test_what_beat_would_not_send_any_more_is_not_sent_either(house):
+    house.tasks.beat = told(entry(), entry("other"), source="django", version="1")
+    take_over(house)
+    follow(house, BeatEntry(name="nightly", why="it runs once"), entry("other"), version="2")
+    assert schedule(house) is None
+    event = house.last_event()
+    assert (event.kind, event.reason) == (
+        "schedule.refused",
+        "the entry 'nightly' of beat is not sent: it runs once",
+    )
+    cursor = event.seq
+    follow(house, BeatEntry(name="nightly", why="it runs once"), entry("other"), version="3")
+    assert house.last_event().seq == cursor, "it is told once"
+
+
+def test_a_row_that_gets_another_name_is_not_sent_for_the_time_since_beat_ended(house):
+    entries = [entry(cron="0 3 * * *", every_s=None, since=house.now - 5)]
+    house.tasks.beat = told(*entries, source="django", version="1")
+    take_over(house)
+    house.clock.advance(7 * 86_400)
+    follow(house, replace(entries[0], name="renamed"), version="2")
+    assert missed_run(schedule(house, "renamed"), house.clock.wall()) is None
+
+
+def test_an_application_is_followed_until_somebody_deletes_the_last_of_its_schedules(house):
+    house.tasks.beat = told(entry(), source="django", version="1")
+    take_over(house)
+    follow(house, version="2")
+    assert house.records.schedules_of("shop") == []
+    follow(house, entry("new"), version="3")
+    assert schedule(house, "new")
+    house.operator.schedules.delete("shop", "new")
+    follow(house, entry("new"), version="4")
+    assert schedule(house, "new") is None
+
+
+def test_tables_are_told_when_schedules_ran_last(house):
+    row = '{"headers": {"periodic_task_name": "Each minute"}, "properties": {}}'
+    rows = [replace(entry("Each minute"), message=row), entry("later", since=house.now + 999)]
+    house.tasks.beat = told(*rows, source="django", version="1")
+    take_over(house)
+    house.clock.advance(190.0)
+    house.service.beat_schedules.follow()
+    assert house.tasks.ran == {"Each minute": house.now + 120}, "later ones may be under way"
+    house.tasks.ran.clear()
+    house.clock.advance(30.0)
+    house.service.beat_schedules.follow()
+    assert house.tasks.ran == {}
+    house.clock.advance(30.0)
+    house.service.beat_schedules.follow()
+    assert house.tasks.ran == {"Each minute": house.now + 180}
+
+
+def test_an_application_that_cannot_be_loaded_is_seldom_tried_again(house, monkeypatch):
+    def load(source):
+        tried.append(source)
+        raise WorkerStartFailed("No module named 'nonsense'")
+
+    tried = []
+    house.tasks.beat = told(entry(), source="django", version="1")
+    take_over(house)
+    monkeypatch.setattr(house.code, "load", load)
+    for _ in range(2 * int(RETRY_S / FOLLOW_S)):
+        house.clock.advance(FOLLOW_S)
+        follow(house, entry(every_s=30.0), version="2")
+    assert len(tried) == 2
+    assert schedule(house).every_s == 30.0, "who loaded it before goes on reading the tables"
+
+    house.service.beat_schedules._read.clear()  # as after a restart
+    house.clock.advance(RETRY_S)
+    for _ in range(2 * int(RETRY_S / FOLLOW_S)):
+        follow(house, entry(), version="3")
+        house.clock.advance(FOLLOW_S)
+    assert len(tried) == 4
+    assert house.kinds().count("schedule.refused") == 1
+    assert (
+        house.last_event().reason
+        == "changes to its schedules are not detected: No module named 'nonsense'"
+    )
+
+
+def test_tables_that_cannot_be_read_are_told_of_once_each_time(house):
+    house.tasks.beat = told(entry(), source="django", version="1")
+    take_over(house)
+    for _ in range(2):
+        house.tasks.failure = BrokerUnavailable("the database is away")
+        for _ in range(3):
+            house.service.beat_schedules.follow()
+        house.tasks.failure = None
+        house.service.beat_schedules.follow()
+    assert house.kinds().count("schedule.refused") == 2
+
+
+def test_nothing_is_remembered_of_apps_that_are_gone(house):
+    house.tasks.beat = told(entry(), BeatEntry(name="odd", why="it runs once"))
+    take_over(house)
+    house.service.beat_schedules.follow()
+    kept = [each for each in vars(house.service.beat_schedules).values() if isinstance(each, dict)]
+    assert any("shop" in each for each in kept)
+    house.admin.apps.delete("shop")
+    house.service.beat_schedules.follow()
+    assert kept == [{}] * len(kept)
+
+
+def test_it_takes_an_application(house):
+    house.admin.apps.put("plain", {})
+    with pytest.raises(NotSupported, match="no application"):
+        house.operator.beat_schedules.take_over("plain", dry_run=True)

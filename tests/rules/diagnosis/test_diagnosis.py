@@ -1,0 +1,492 @@
+"""Why a queue is stuck: what is known, and the cause that is named first."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, together
+from cyme.features.diagnosis.rules.inputs import (
+    Facts,
+    QueueFacts,
+    TroubledTask,
+    UnrunTask,
+    WorkerFacts,
+)
+from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
+from cyme.models.status import InstanceState
+
+NOW = 1_000_000.0
+HOUR_S = 3600.0
+
+
+def active(for_s, name="mail", uuid="t1", **facts):
+    return HeldTask(uuid=uuid, name=name, began_at=NOW - for_s, **facts)
+
+
+def reserved(uuid="t2", name="mail", **facts):
+    return HeldTask(uuid=uuid, name=name, holding=Holding.RESERVED, **facts)
+
+
+def scheduled(in_s, uuid="t3", name="mail", **facts):
+    return HeldTask(uuid=uuid, name=name, holding=Holding.SCHEDULED, eta=NOW + in_s, **facts)
+
+
+def worker(name="w1", *tasks, queues=("orders",), answers=True, said=None, **facts):
+    """A worker that runs and answers, with the tasks that it holds."""
+    answer = WorkerAnswer(
+        queues=queues,
+        tasks=tasks,
+        reserved=sum(each.holding is Holding.RESERVED for each in tasks),
+        scheduled=sum(each.holding is Holding.SCHEDULED for each in tasks),
+        slots=1,
+        prefetch=4,
+        registered=("mail", "report"),
+    )
+    return WorkerFacts(
+        instance=name,
+        app="shop",
+        queues=frozenset(queues),
+        state_s=HOUR_S,
+        **{
+            "slots": 1,
+            "answer": replace(answer, **(said or {})) if answers else None,
+            "seen": () if answers else tasks,
+        }
+        | facts,
+    )
+
+
+def down(state, name="w1", **facts):
+    return worker(name, answers=False, state=state, reason="so it is", **facts)
+
+
+def facts(*workers, depth=5, driver="amqp", tasks=(), usual_s=None, queue=None, **more):
+    consumers = sum("orders" in each.queues and each.runs for each in workers)
+    known = {"consumers": consumers if driver == "amqp" else None, **(queue or {})}
+    return Facts(
+        now=NOW,
+        broker="amqp://mq//",
+        driver=driver,
+        queues=(QueueFacts(name="orders", app="shop", depth=depth, **known),),
+        workers=workers,
+        tasks=tasks,
+        usual_s=usual_s or {},
+        sizes={"shop": 3},
+        **more,
+    )
+
+
+def troubled(**facts):
+    return TroubledTask(**{"uuid": "t9", "name": "mail", "instance": "w1", **facts})
+
+
+def unrun(exception, name="mail", **facts):
+    known = {"uuid": "t9", "instance": "w1", "queue": "orders"} | facts
+    return UnrunTask(name=name, exception=exception, **known)
+
+
+STUCK = {
+    "the broker cannot be reached": (
+        facts(failure="Connection refused", failure_s=60.0),
+        Cause.BROKER_AWAY, "amqp://mq// cannot be used: Connection refused.", "",
+    ),
+    "Redis is out of memory": (
+        facts(failure="command not allowed when used memory > 'maxmemory'"),
+        Cause.BROKER_FULL, "out of memory", "redis-cli info memory",
+    ),
+    "Redis cannot write to its disk": (
+        facts(failure="MISCONF Redis is configured to save RDB snapshots"),
+        Cause.BROKER_FULL, "disk", "redis-cli info persistence",
+    ),
+    "Redis has too many clients": (
+        facts(failure="max number of clients reached"),
+        Cause.BROKER_FULL, "refuses new connections", "",
+    ),
+    "RabbitMQ blocks who publishes": (
+        facts(failure="it refuses messages because it is short of memory or disk"),
+        Cause.BROKER_FULL, "RabbitMQ is short of memory", "rabbitmq-diagnostics alarms",
+    ),
+    "nobody consumes": (
+        facts(worker(queues=("mails",))),
+        Cause.NO_CONSUMER, "No worker consumes from orders.", "cyme create consumer w1 orders",
+    ),
+    "nobody consumes from a queue that no app declares, where there is one app": (
+        replace(
+            facts(worker("w1", active(9.0), queues=("mails",)), worker("w2", queues=("mails",))),
+            queues=(QueueFacts(name="letters", depth=5, consumers=0),),
+        ),
+        Cause.NO_CONSUMER, "No worker consumes from letters.",
+        "cyme create queue letters -a shop && cyme create consumer w2 letters",
+    ),
+    "somebody paused the queue": (
+        facts(worker(said={"queues": ("dq.w1",)}), queue={"is_paused": True, "consumers": 0}),
+        Cause.QUEUE_PAUSED, "orders is paused.", "cyme resume orders -a shop",
+    ),
+    "somebody consumes from a name with a slip": (
+        facts(worker(queues=("order",))),
+        Cause.NO_CONSUMER, "w1 consumes from order.", "cyme create consumer w1 orders",
+    ),
+    "a worker runs without the consumer that it is to have": (
+        facts(worker(said={"queues": ("mails",)}), queue={"consumers": 0}),
+        Cause.NO_CONSUMER, "w1 is running, but does not consume from orders", "cyme restart w1",
+    ),
+    "the only slot is busy": (
+        facts(worker("w1", active(720.0), reserved()), usual_s={"mail": 500.0}),
+        Cause.SLOTS_BUSY, "The only slot is busy with mail for 12 min, and 6 more wait.",
+        "cyme scale shop 4 --like w1",
+    ),
+    "all slots are busy, of workers that are silent while they work too": (
+        facts(worker("w1", active(70.0)), worker("w2", active(90.0, "report"), answers=False)),
+        Cause.SLOTS_BUSY, "Both slots are busy with report and mail for 70 s, and 5 more",
+        "cyme scale shop 4 --like w1",
+    ),
+    "it would be done in a minute, and its oldest message waits for longer": (
+        facts(
+            worker("w1", active(40.0)),
+            queue={"per_minute": 9.0, "oldest_s": 600.0, "in_rate": 0.1, "out_rate": 0.1},
+            usual_s={"mail": 35.0},
+        ),
+        Cause.SLOTS_BUSY, "busy with mail", "cyme scale shop 4 --like w1",
+    ),
+    "a task hangs": (
+        facts(worker("w1", active(720.0)), usual_s={"mail": 2.0}),
+        Cause.SLOTS_BUSY, "busy with mail", "cyme stack t1",
+    ),
+    "more tasks come than go": (
+        facts(
+            worker("w1", active(0.1)), depth=9000,
+            queue={"in_rate": 50.0, "out_rate": 20.0, "per_minute": 1200.0, "is_growing": True},
+        ),
+        Cause.SLOTS_BUSY, "Tasks arrive faster than they finish", "cyme scale shop 4 --like w1",
+    ),
+    "a solo worker is silent while it works": (
+        facts(worker(answers=False, is_silent=True, reason="it runs a task")),
+        Cause.SLOTS_BUSY, "w1 is busy, and does not answer meanwhile.", "cyme stack w1",
+    ),
+    "a task of a worker stops its other greenlets, and others do the rest": (
+        facts(
+            worker("w1", active(61.0), answers=False, is_silent=True, slots=20), worker("w2"),
+            depth=0,
+        ),
+        Cause.TASK_HANGS, "w1 hangs: one of its tasks blocks all the others.",
+        "cyme restart w1 --stop-timeout 0",
+    ),
+    "messages wait for a worker whose greenlets are held up, by what no event told of": (
+        facts(worker(answers=False, is_silent=True, slots=20)),
+        Cause.TASK_HANGS, "w1 hangs", "cyme restart w1 --stop-timeout 0",
+    ),
+    "greenlets have been held up for long, by a task that no event told of": (
+        facts(worker(answers=False, is_silent=True, slots=20, state=InstanceState.UNRESPONSIVE)),
+        Cause.TASK_HANGS, "w1 hangs", "cyme restart w1 --stop-timeout 0",
+    ),
+    "one worker holds what others could do": (
+        facts(worker("w1", active(60.0), reserved("a"), reserved("b")), worker("w2"), depth=0),
+        Cause.TASKS_HELD, "w1 has reserved 2 tasks that w2 could run.", "cyme restart w1",
+    ),
+    "a worker takes nothing": (
+        facts(worker("w1", took_s=60.0), queue={"consumers": 0}),
+        Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
+    ),
+    "a worker takes nothing, though its tasks have rate limits": (
+        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}), driver="redis"),
+        Cause.CONSUMER_STALLED, "w1 takes nothing from orders", "cyme restart w1",
+    ),
+    "no worker knows the task": (
+        facts(worker(), depth=0, not_run=(unrun("NotRegistered('mial')", "mial"),)),
+        Cause.TASK_NOT_REGISTERED, "not know the task mial, and does not run it; it knows mail.",
+        "cyme restart -a shop --all",
+    ),
+    "RabbitMQ ended a delivery, as the log tells": (
+        facts(worker("w1", active(60.0), timeouts=2)),
+        Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
+    ),
+    "a task outlasts RabbitMQ's consumer_timeout": (
+        facts(worker("w1", active(HOUR_S)), depth=0),
+        Cause.CONSUMER_TIMEOUT, "redelivers tasks that w1", "rabbitmqctl",
+    ),
+    "a task outlasts the visibility_timeout of Redis": (
+        facts(worker("w1", active(2 * HOUR_S)), depth=0, driver="redis"),
+        Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 60 min", "cyme describe app shop",
+    ),
+    "a countdown outlasts it": (
+        facts(
+            worker("w1", scheduled(60.0), said={"visibility_timeout_s": 5.0}),
+            depth=0, driver="redis",
+        ),
+        Cause.VISIBILITY_TIMEOUT, "visibility_timeout is 5 s", "cyme describe app shop",
+    ),
+    "two workers have the same task": (
+        facts(worker("w1", active(60.0)), worker("w2", active(5.0)), depth=0, driver="redis"),
+        Cause.VISIBILITY_TIMEOUT, "delivers mail again while w1 still has it",
+        "cyme describe app shop",
+    ),
+    "ETA tasks fill a worker": (
+        facts(worker("w1", *(scheduled(HOUR_S, str(number)) for number in range(4)))),
+        Cause.PREFETCH_FULL, "w1 is full of tasks that wait for their ETA",
+        "cyme scale shop 4 --like w1",
+    ),
+    "a rate limit fills a worker": (
+        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, seen=(reserved(),), took_s=60.0)),
+        Cause.PREFETCH_FULL, "The rate limit of mail (1/m) slows down w1.",
+        "cyme scale shop 4 --like w1",
+    ),
+    "a rate limit may fill a worker whose events do not come": (
+        facts(worker("w1", said={"rate_limits": {"mail": "1/m"}}, is_heard=False)),
+        Cause.PREFETCH_FULL, "The rate limit of mail", "cyme scale shop 4 --like w1",
+    ),
+    "a task crashes each worker that runs it": (
+        facts(down(InstanceState.BACKOFF, failures=2), tasks=(troubled(deliveries=3),)),
+        Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
+    ),
+    "a worker was killed, and Redis keeps its tasks": (
+        facts(
+            worker(), depth=0, driver="redis", stranded=(troubled(queue="orders", at_s=720.0),)
+        ),
+        Cause.TASKS_STRANDED, (
+            "w1 ended with 1 task of orders unacknowledged; Redis delivers them again"
+        ),
+        "cyme logs w1",
+    ),
+    "a task ends the processes of a pool": (
+        facts(worker(losses=3), depth=0, tasks=(troubled(deliveries=4),)),
+        Cause.TASK_ENDS_WORKERS, "The task mail crashes each worker", "cyme cancel t9",
+    ),
+    "tasks went to the broker of the app, and its workers have another": (
+        facts(queue={"consumed_at": ("w1 on redis://other",)}),
+        Cause.SENT_ELSEWHERE, "w1 on redis://other", "cyme describe app shop",
+    ),
+    "tasks wait in another database": (
+        facts(worker(), depth=0, strays=(StrayQueue(name="orders", place="database 3", depth=2),)),
+        Cause.SENT_ELSEWHERE, "Tasks wait in database 3", "cyme describe app shop",
+    ),
+    **{
+        f"its only instance is {state}": (
+            facts(down(state)), Cause.INSTANCE_NOT_RUNNING, "No worker of orders runs: w1", command,
+        )
+        for state, command in {
+            InstanceState.STOPPED: "cyme start w1",
+            InstanceState.DISABLED: "cyme start w1",
+            InstanceState.BACKOFF: "cyme logs w1",
+            InstanceState.STARTING: "cyme logs w1",
+            InstanceState.PENDING: "cyme describe instance w1",
+            InstanceState.STOPPING: "cyme start w1",
+            InstanceState.UNRESPONSIVE: "cyme restart w1",
+        }.items()
+    },
+    "its only instance cannot be asked": (
+        facts(down(InstanceState.UNKNOWN)), Cause.INSTANCE_NOT_RUNNING,
+        "No worker of orders is known to run: w1 cannot be reached.", "cyme describe instance w1",
+    ),
+    "its only instance has just moved": (
+        facts(down(InstanceState.UNKNOWN, is_reported=False)), Cause.INSTANCE_NOT_RUNNING,
+        "w1 has not been reported by its branch yet.", "cyme describe instance w1",
+    ),
+    "the branch of its only instance has failed": (
+        facts(down(InstanceState.UNKNOWN, lost_branch="b1")),
+        Cause.INSTANCE_NOT_RUNNING,
+        "No worker of orders is known to run: w1 is on the branch b1, which has failed.",
+        "cyme describe branch b1",
+    ),
+    "one of its workers was given up, and others do the rest": (
+        facts(down(InstanceState.DISABLED), worker("w2"), depth=0),
+        Cause.INSTANCE_NOT_RUNNING, "w1 is disabled after repeated failures.", "cyme start w1",
+    ),
+    "the gravest state of several is told": (
+        facts(down(InstanceState.STOPPED), down(InstanceState.DISABLED, "w2")),
+        Cause.INSTANCE_NOT_RUNNING, "w2 is disabled after repeated failures", "cyme start w2",
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", STUCK)
+def test_the_cause_is_named_first(name):
+    known, cause, reason, command = STUCK[name]
+    found = diagnose(known).findings
+    assert found, "nothing was found"
+    assert found[0].cause is cause, found
+    assert reason in found[0].reason
+    assert found[0].command.startswith(command)
+    assert found[0].evidence
+
+
+WELL = {
+    "it is empty": facts(worker(), depth=0),
+    "somebody stopped one of its workers": facts(
+        down(InstanceState.STOPPED), worker("w2"), depth=0
+    ),
+    "a worker of greenlets is silent for a moment": facts(
+        worker("w1", active(61.0), answers=False, slots=20), worker("w2"), depth=0
+    ),
+    "it is paused, and nothing waits": facts(worker(), depth=0, queue={"is_paused": True}),
+    "it is shorter than its workers do in a minute": facts(
+        worker("w1", active(12.0), reserved()), queue={"done_lately": 2, "per_minute": 8.0},
+        usual_s={"mail": 12.0},
+    ),
+    "it drains": facts(
+        worker("w1", active(12.0)), depth=900,
+        queue={"done_lately": 60, "in_rate": 0.5, "out_rate": 1.0},
+        usual_s={"mail": 1.0}, longest_s={"mail": 11.0},
+    ),
+    "it was longer a moment ago": facts(
+        worker("w1", took_s=60.0), queue={"depth_before": 9}
+    ),
+    "somebody asked for its worker, which does other things": facts(
+        worker(), depth=None, queue={"error": "it does not exist on the broker yet"}
+    ),
+    "a burst has just come": facts(
+        worker("w1", active(0.1)), depth=900, queue={"done_lately": 3, "in_rate": 90.0}
+    ),
+    "a slot came free a moment ago": facts(worker("w1", active(2.0))),
+    "a message has just come to an idle worker": facts(worker("w1", took_s=0.1)),
+    "it was empty a moment ago": facts(worker("w1"), queue={"depth_before": 0}),
+    "its worker is just told to consume from it": facts(
+        worker(said={"queues": ("mails",)}, changed_s=2.0), queue={"consumers": 0}
+    ),
+    "workers that Cyme does not manage consume from it": facts(queue={"consumers": 2}),
+    "others do, while ours is stopped": facts(
+        down(InstanceState.STOPPED), queue={"consumers": 1}
+    ),
+    "no events come, and it is done within a minute": facts(
+        worker("w1", active(2.0), is_heard=False), queue={"out_rate": 0.5, "in_rate": 0.5}
+    ),
+    "a worker holds tasks for a moment": facts(
+        worker("w1", active(1.0), reserved()), worker("w2"), depth=0
+    ),
+    "a task that was acknowledged runs for hours": facts(
+        worker("w1", active(2 * HOUR_S, is_acknowledged=True)), depth=0, driver="redis"
+    ),
+    "tasks of another queue came back": facts(
+        worker(), depth=0, tasks=(troubled(deliveries=9, queue="mails"),)
+    ),
+    "a task came back whenever its worker was restarted": facts(
+        worker(), tasks=(troubled(deliveries=4),), depth=0
+    ),
+    "a task that waited at a killed worker runs at another one": facts(
+        worker("w1", active(60.0), answers=False), worker("w2", active(9.0)),
+        depth=0, driver="redis", tasks=(troubled(uuid="t1", deliveries=2),),
+    ),
+    "a task came back once": facts(worker(failures=1), tasks=(troubled(deliveries=2),), depth=0),
+    "a task was not known an hour ago": facts(
+        worker(), not_run=(unrun("NotRegistered('x')", "x", at_s=HOUR_S),), depth=0
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WELL)
+def test_a_queue_that_is_not_stuck_has_no_cause(name):
+    assert diagnose(WELL[name]).findings == ()
+
+
+def test_what_is_concluded_is_no_fact_and_comes_after_what_was_seen():
+    found = diagnose(facts(driver="redis"))
+    assert not found.findings[0].is_certain
+    assert "No managed worker consumes" in found.findings[0].reason
+    assert "unmanaged workers consume from orders" in found.unknown[0]
+    seen = diagnose(facts(down(InstanceState.STOPPED)))
+    assert [each.is_certain for each in together([found, seen]).findings] == [True, False]
+
+
+@pytest.mark.parametrize(
+    ("depth", "state"),
+    [
+        (
+            806,
+            (
+                "806 messages in orders, 195 tasks done in the last minute: the backlog will take "
+                "4 min."
+            ),
+        ),
+        (0, "orders is empty, 195 tasks done in the last minute."),
+    ],
+)
+def test_a_queue_that_drains_is_told_with_how_long_that_takes(depth, state):
+    queue = QueueFacts(name="orders", depth=depth, done_lately=195, out_rate=3.0, in_rate=1.0)
+    assert diagnose(replace(facts(worker("w1")), queues=(queue,))).state == state
+
+
+def test_it_is_told_what_was_ruled_out_how_things_are_and_what_is_not_known():
+    told = diagnose(
+        replace(
+            facts(worker("w1"), worker("w2"), depth=0),
+            queues=(
+                QueueFacts(name="orders", depth=3, done_lately=12, consumers=2),
+                QueueFacts(name="mails", error="it does not exist on the broker yet"),
+                *(QueueFacts(name=f"q{number}", error="there are too many") for number in range(9)),
+            ),
+            gaps=("the state of w3",),
+        )
+    )
+    assert "w1 and w2 run" in told.ruled_out
+    assert "the broker answers and accepts messages" in told.ruled_out
+    assert told.state == "3 messages in orders, 12 tasks done in the last minute."
+    assert "the state of w3" in told.unknown
+    assert told.unknown[-2:] == (
+        "how many messages wait in mails: it does not exist on the broker yet",
+        "how many messages wait in q0, q1, q2, q3, q4 and 4 more: there are too many",
+    )
+
+
+def test_the_evidence_of_an_instance_is_as_old_as_what_was_heard_of_it():
+    found = diagnose(facts(down(InstanceState.DISABLED, heard_s=7.0))).findings[0]
+    assert found.evidence[0].age_s == 7.0
+    assert "so it is" in found.evidence[0].text
+
+
+ONE_TASK = {
+    "runs": (worker("w1", active(5.0)), "w1 has been running mail for 5 s, usually 3 s.", None),
+    "hangs": (worker("w1", active(500.0)), "", Cause.TASK_HANGS),
+    "waits for one of its slots": (
+        worker("w1", active(500.0, uuid="other"), reserved("t1")),
+        "w1 has reserved it, and runs other tasks first.",
+        Cause.SLOTS_BUSY,
+    ),
+    "waits for its ETA": (
+        worker("w1", scheduled(600.0, "t1")),
+        "w1 has reserved it, and its ETA is in 10 min.",
+        None,
+    ),
+    "waits in its queue": (
+        down(InstanceState.STOPPED),
+        "No worker has received it: it waits in its queue, or was sent elsewhere.",
+        Cause.INSTANCE_NOT_RUNNING,
+    ),
+}
+
+
+@pytest.mark.parametrize("name", ONE_TASK)
+def test_a_task_is_stuck_by_its_queue_only_as_long_as_it_waits(name):
+    holder, state, cause = ONE_TASK[name]
+    found = diagnose(replace(facts(holder, usual_s={"mail": 3.0}), task="t1"))
+    assert state in found.state
+    assert (found.findings[0].cause if found.findings else None) is cause
+
+
+def test_the_answer_is_one_sentence():
+    stuck = diagnose(facts(down(InstanceState.STOPPED)))
+    assert (stuck.stuck, stuck.summary) == (True, stuck.findings[0].reason)
+    well = diagnose(facts(worker(), depth=0))
+    assert (well.stuck, well.summary) == (False, "orders is empty.")
+    assert Diagnosis().summary == "Nothing is stuck."
+    assert Diagnosis(depth=2, reserved=6).summary.endswith("2 in queues, 6 reserved by workers.")
+    assert "could not find out" in together([well, Diagnosis(is_whole=False)]).summary
+
+
+def test_nothing_is_told_twice():
+    part = diagnose(facts(down(InstanceState.STOPPED)))
+    assert together([part, part]).findings == part.findings
+    assert together([]) == Diagnosis()
+
+
+def test_a_worker_that_hangs_is_told_once_for_all_its_queues():
+    hangs = worker(answers=False, is_silent=True, slots=20, queues=("mails", "orders"))
+    known = facts(hangs)
+    also = replace(known.queues[0], name="mails", depth=0)
+    hangs = replace(hangs, state=InstanceState.UNRESPONSIVE)
+    (found,) = diagnose(replace(known, queues=(also, *known.queues), workers=(hangs,))).findings
+    assert (found.queue, found.cause) == ("orders", Cause.TASK_HANGS)
+
+
+def test_promises_no_takeover_of_a_pinned_instance():
+    (finding,) = diagnose(facts(down(InstanceState.UNKNOWN, lost_branch="b1"))).findings
+    assert "unless they are pinned" in finding.advice

@@ -1,0 +1,307 @@
+"""Causes beyond one queue's workers: subtasks, slots, refusals, strangers, backends, workflows."""
+
+from dataclasses import replace
+from uuid import UUID
+
+import pytest
+
+from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.diagnose import diagnose
+from cyme.features.diagnosis.rules.doubled_runs import comes_every
+from cyme.features.diagnosis.rules.findings import Cause
+from cyme.features.diagnosis.rules.inputs import BackendFault, DoubledSchedule, TroubledTask
+from cyme.models.inspection import StrayQueue
+from cyme.models.status import InstanceState
+from cyme.models.task_events import EXPIRED, Follower, TaskEventKind
+from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
+from cyme.monitoring.recent_tasks import SeenTask
+from cyme.worker_protocol.additions import DISABLED
+from tests.rules.diagnosis.test_diagnosis import (
+    NOW,
+    active,
+    down,
+    facts,
+    reserved,
+    scheduled,
+    unrun,
+    worker,
+)
+
+UNKNOWN = "NotRegistered('bill')"
+REST = (Follower("t10", "ship"), Follower("t11", "thank"))
+CALLBACK = (Follower("t10", "total", is_callback=True),)
+FIVE = {"slots": 5}
+BACKEND = BackendFault(url="redis://r/1", fault="Connection refused", app="shop", instances=("w1",))
+
+
+def idle(*workers, **more):
+    return facts(*(workers or (worker(),)), depth=0, **more)
+
+
+def stranger(**told):
+    known = {"state": Presence.RUNNING, "queues": ("orders",), "shared_queues": ("orders",)}
+    return (UnmanagedWorker(node="old@m", broker="", seen_at=NOW, pid=7, **known | told),)
+
+
+def stray(**told):
+    return (StrayQueue(name="orders", place="database 2", depth=3, **told),)
+
+
+def of_bank(**more):
+    return replace(worker("w2", said={"registered": ("bill",)}, **more), app="bank")
+
+
+SIX = [reserved(str(number)) for number in range(6)]
+
+STUCK = {
+    "eight long tasks on two slots, all taken by the worker": (
+        idle(worker("w1", active(16.0), active(16.0, uuid="b"), *SIX, said={"slots": 2})),
+        Cause.SLOTS_BUSY, "Both slots are busy with mail for 16 s, and 6 more wait.",
+    ),
+    "a task hangs beside a free slot": (
+        idle(worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}),
+        Cause.TASK_HANGS, "mail runs much longer than usual on w1.",
+    ),
+    "the stack shows that a task waits for a result": (
+        facts(worker("w1", active(11.0)), awaiting={"t1"}),
+        Cause.SUBTASK_DEADLOCK, "The only slot is busy with mail, waiting for the results",
+    ),
+    "each task that runs has sent one that has not begun": (
+        idle(worker("w1", active(40.0), reserved()), parents={"t1"}),
+        Cause.SUBTASK_DEADLOCK, "subtasks that have no free slot",
+    ),
+    "the prefetch count is below the slots": (
+        facts(worker("w1", active(0.5), said=FIVE | {"prefetch": 1}), queue={"depth_before": 5}),
+        Cause.SLOTS_UNUSED, "w1 uses 1 of its 5 slots, although tasks of orders wait.",
+    ),
+    "a worker with free slots has taken nothing for a while": (
+        facts(worker("w1", active(9.0), said=FIVE, took_s=9.0), queue={"depth_before": 5}),
+        Cause.SLOTS_UNUSED, "1 of its 5 slots",
+    ),
+    "a pool does not grow for the tasks that it has taken": (
+        idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=60.0)),
+        Cause.SLOTS_UNUSED, "1 of its 5 slots",
+    ),
+    "short tasks come faster than they go": (
+        facts(worker("w1", reserved()), depth=900, queue={"is_growing": True, "per_minute": 99.0}),
+        Cause.SLOTS_BUSY, (
+            "busy with short tasks, and 901 more wait. Tasks arrive faster than they finish."
+        ),
+    ),
+    "a worker without events falls behind": (
+        facts(worker("w1", active(1.0), is_heard=False), queue={"is_growing": True}),
+        Cause.SLOTS_BUSY, "Tasks arrive faster than they finish.",
+    ),
+    "a worker's process is stopped": (
+        facts(worker(answers=False, took_s=60.0), queue={"depth_before": 5}),
+        Cause.INSTANCE_NOT_RUNNING, "w1 does not answer, and takes no tasks from orders.",
+    ),
+    "a rate limit keeps tasks at their worker for hours": (
+        idle(worker(said={"rate_limits": {"mail": "1/h"}}, seen=(reserved(),))),
+        Cause.PREFETCH_FULL, "The rate limit of mail (1/h) slows down w1.",
+    ),
+    "a task rejects itself for ever": (
+        idle(tasks=(TroubledTask(uuid="t9", name="mail", instance="w1", deliveries=40),)),
+        Cause.TASK_LOOPS, "is requeued repeatedly",
+    ),
+    "the serializer is not accepted": (
+        idle(not_run=(unrun("ContentDisallowed('pickle')"),)),
+        Cause.MESSAGE_REFUSED, "w1 refuses messages of mail: it does not accept their serializer.",
+    ),
+    "a message is no task": (
+        idle(not_run=(unrun("UnknownMessage()", ""),)),
+        Cause.MESSAGE_REFUSED, "w1 refuses messages: they are not valid tasks.",
+    ),
+    "tasks expire": (
+        idle(not_run=(unrun(EXPIRED),)), Cause.TASKS_EXPIRED, "w1 discards mail",
+    ),
+    "two apps share a queue": (
+        idle(worker(), of_bank(), not_run=(unrun(UNKNOWN, "bill", queue=""),)),
+        Cause.QUEUE_SHARED, (
+            "The apps bank and shop share the queue orders: w1 of shop receives bill"
+        ),
+    ),
+    "one worker of an app runs older code": (
+        idle(worker(), replace(of_bank(), app="shop"), not_run=(unrun(UNKNOWN, "bill"),)),
+        Cause.TASK_NOT_REGISTERED, "w1 does not know the task bill",
+    ),
+    "a chain has failed": (
+        idle(not_run=(unrun("KeyError()", followers=REST),) * 2),
+        Cause.WORKFLOW_BROKEN, "mail has failed, so the rest of its chain is not sent: ship and",
+    ),
+    "a chord has failed": (
+        idle(not_run=(unrun("KeyError()", followers=CALLBACK),)),
+        Cause.WORKFLOW_BROKEN, "the callback of its chord is not sent: total.",
+    ),
+    "the result backend is down, which keeps the slots busy": (
+        facts(worker("w1", active(60.0)), backends=(BACKEND,)),
+        Cause.RESULT_BACKEND_DOWN, "redis://r/1, cannot be used: Connection refused.",
+    ),
+    "an unmanaged worker competes": (
+        idle(unmanaged=stranger(taken=3)),
+        Cause.UNMANAGED_WORKER, "old@m, a worker that Cyme does not manage, takes tasks from",
+    ),
+    "an unmanaged worker throws tasks away": (
+        facts(unmanaged=stranger(failures={"NotRegistered": 401}), driver="redis"),
+        Cause.UNMANAGED_WORKER, "discards",
+    ),
+    "an unmanaged worker runs a beat": (
+        idle(unmanaged=stranger(), beats={"old@m"}, has_schedules=True),
+        Cause.UNMANAGED_WORKER, "sent twice",
+    ),
+    "a beat sends the task of a schedule too": (
+        idle(doubled=(DoubledSchedule(app="shop", name="often", task="mail", period_s=5.0),)),
+        Cause.BEAT_DOUBLED, "The schedule often runs twice: a beat sends mail too.",
+    ),
+    "tasks of the app wait in another database, while others are done": (
+        idle(strays=stray(task="mail"), known_tasks={"mail"}, queue={"done_lately": 9}),
+        Cause.SENT_ELSEWHERE, "Tasks wait in database 2",
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", STUCK)
+def test_the_cause_is_named_first(name):
+    known, cause, reason = STUCK[name]
+    first = diagnose(known).findings[0]
+    assert (first.cause, reason in first.reason) == (cause, True), first
+    assert first.command
+    assert first.evidence
+
+
+WELL = {
+    "tasks of half a minute drain": facts(
+        worker("w1", active(25.0), *SIX), depth=90, usual_s={"mail": 30.0}
+    ),
+    "one task waits behind the first of its name": idle(worker("w1", active(20.0), reserved())),
+    "a task is slow, as others of its name were": idle(
+        worker("w1", active(90.0), said=FIVE), usual_s={"mail": 1.0}, longest_s={"mail": 80.0}
+    ),
+    "a worker holds a task until an ordinary one ends": idle(
+        worker("w1", active(12.0), reserved()), worker("w2"), usual_s={"mail": 15.0}
+    ),
+    "a task that has just begun has sent another": idle(
+        worker("w1", active(2.0), reserved()), parents={"t1"}
+    ),
+    "a slot is free between two tasks": facts(
+        worker("w1", active(0.1), said=FIVE), queue={"depth_before": 5}
+    ),
+    "a pool is growing": idle(worker("w1", active(60.0), reserved(), said=FIVE, took_s=1.0)),
+    "a worker is slow to answer for a moment": facts(worker(answers=False, took_s=1.0)),
+    "a solo worker gets through its queue": facts(
+        worker(answers=False, is_silent=True), queue={"per_minute": 60.0}
+    ),
+    "a rate limit lets the tasks through within a minute": idle(
+        worker(said={"rate_limits": {"mail": "10/m", "x": "?"}}, seen=(*SIX, reserved(name="x")))
+    ),
+    "the only worker is starting": facts(replace(down(InstanceState.STARTING), state_s=3.0)),
+    "tasks wait for their ETA": idle(worker("w1", active(60.0), scheduled(9.0))),
+    "the worker knows the task by now": idle(not_run=(unrun("NotRegistered('mail')"),)),
+    "the apps have their own queues by now": idle(
+        worker(queues=("mails",)), of_bank(), not_run=(unrun(UNKNOWN, "bill"),)
+    ),
+    "the worker was restarted since it refused": idle(
+        replace(worker(), state_s=5.0), not_run=(unrun("DecodeError()", at_s=60.0),)
+    ),
+    "one task in a hundred expires": idle(not_run=(unrun(EXPIRED, succeeded_since=99),)),
+    "chains fail now and then": idle(not_run=(unrun("E()", followers=REST, is_usual=True),)),
+    "somebody cancelled a chain": idle(not_run=(unrun("", followers=REST, is_revoked=True),)),
+    "an unmanaged worker alone serves the queue": facts(
+        unmanaged=stranger(taken=3), driver="redis"
+    ),
+    "an unmanaged worker has ended": idle(unmanaged=stranger(state=Presence.GONE, taken=3)),
+    "another database has its own workers": idle(strays=stray(has_workers=True)),
+    "another database has another app's tasks": idle(strays=stray(task="other")),
+    "another virtual host has messages, and this queue works": idle(
+        strays=stray(), queue={"done_lately": 9}
+    ),
+}  # fmt: skip
+
+
+@pytest.mark.parametrize("name", WELL)
+def test_nothing_is_found_where_all_is_well(name):
+    assert diagnose(WELL[name]).findings == ()
+
+
+def test_the_state_counts_the_tasks_in_the_queue_and_at_workers():
+    found = diagnose(facts(worker("w1", active(1.0), *SIX), depth=2))
+    assert found.state == "8 tasks of orders wait: 2 in the queue, 6 reserved by workers."
+
+
+@pytest.mark.parametrize(
+    ("ages_s", "version", "is_doubled"),
+    [
+        ((10, 70, 130, 190), 4, True),
+        ((10, 70, 130, 190), 5, False),
+        ((10, 70, 130), 4, False),
+        ((10, 70, 100, 190), 4, False),
+        ((300, 360, 420, 480), 4, False),
+    ],
+)
+def test_a_beat_shows_as_tasks_at_the_period_of_a_schedule(ages_s, version, is_doubled):
+    tasks = [
+        SeenTask(str(UUID(int=age, version=version)), TaskEventKind.RECEIVED, received_at=NOW - age)
+        for age in ages_s
+    ]
+    assert comes_every(tasks, 60.0, NOW) is is_doubled
+
+
+def test_a_stopped_instance_for_which_nothing_waits_is_no_finding():
+    found = diagnose(idle(down(InstanceState.STOPPED), instances=("w1",)))
+    assert (found.stuck, found.summary) == (False, "w1 is stopped. orders is empty.")
+
+
+@pytest.mark.parametrize("is_usual", [True, False])
+def test_a_task_that_was_never_sent_names_the_one_that_failed_before_it(is_usual):
+    failed = unrun("KeyError()", followers=REST, is_usual=is_usual)
+    found = diagnose(idle(not_run=(unrun(EXPIRED, uuid="x"), failed), task="t11"))
+    assert found.state.startswith("It was never sent. mail has failed")
+    assert [each.command for each in found.findings] == ([] if is_usual else ["cyme retry t9"])
+
+
+def countdowns(count, *others, in_s=900.0, more=(), **known):
+    """A worker with a prefetch count of 4, which Celery has raised for each countdown."""
+    tasks = [scheduled(in_s, str(number)) for number in range(count)]
+    blocked = worker("w1", *others, *tasks, said={"prefetch": 4 + count, "slots": 2})
+    queue = {"depth_before": 1, "per_minute": 5.0} | known.pop("queue", {})
+    return diagnose(facts(blocked, *more, depth=1, queue=queue, **known)).findings
+
+
+def test_countdowns_block_a_worker_without_global_qos():
+    (found,) = countdowns(4)
+    assert (found.cause, found.instances) == (Cause.PREFETCH_FULL, ("w1",))
+    assert "RabbitMQ gives it at most 4 messages" in found.evidence[1].text
+    assert countdowns(3, active(1.0))[0].cause is Cause.PREFETCH_FULL
+
+
+def test_countdowns_are_no_finding_while_the_worker_has_room_or_will_soon():
+    assert not countdowns(3)
+    assert not countdowns(3, active(1.0, is_acknowledged=True))
+    assert not countdowns(4, in_s=2.0)
+    assert not countdowns(4, driver="redis")
+    assert not countdowns(4, queue={"depth_before": 0})
+    assert not countdowns(4, more=[worker("w2", active(1.0))])
+
+
+def lacking(name, **missing):
+    return worker(name, said={"missing_additions": missing})
+
+
+def test_workers_that_lack_the_same_additions_are_one_finding():
+    missing = {"cancel": "celery has no _x", "later": "it is unknown here", "limits": DISABLED}
+    diagnosis = diagnose(idle(lacking("w1", **missing), lacking("w2", **missing), worker("w3")))
+    (found,) = diagnosis.findings
+    assert found.reason == "w1 and w2 run tasks without Cyme's addition cancel and later."
+    assert [each.text for each in found.evidence[:2]] == [
+        "the addition cancel is missing (celery has no _x), so a cancelled task may still run",
+        "the addition later is missing (it is unknown here)",
+    ]
+    assert found.command == "cyme set app shop disabled_additions=cancel,later,limits"
+    assert conditions_of([found]) == []
+    assert "disabled_additions" not in diagnosis.state
+
+
+def test_a_disabled_addition_is_named_and_is_no_finding():
+    diagnosis = diagnose(idle(lacking("w1", limits=DISABLED)))
+    assert not diagnosis.findings
+    assert "w1 runs without the addition limits (disabled_additions)." in diagnosis.summary

@@ -1,0 +1,159 @@
+"""One diagnosis: the findings of the cluster, the alerts that findings raise, and remedies."""
+
+from dataclasses import replace
+
+import pytest
+
+from cyme.features.alerts.rules.firing import Alert, AlertKind
+from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.rules.cluster import ClusterFacts, InstanceFacts, with_cluster
+from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
+from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.status import InstanceState
+
+
+def verdict(*of_brokers, **facts):
+    return with_cluster(Diagnosis(findings=of_brokers), ClusterFacts(now=100.0, **facts))
+
+
+def causes(found):
+    return [each.cause for each in found.findings]
+
+
+def instance(state, name="w1", state_s=1.0, **facts):
+    worker = WorkerFacts(instance=name, app="shop", state=InstanceState(state), state_s=state_s)
+    return InstanceFacts(worker=worker, **facts)
+
+
+def alert(kind, subject="w1", **more):
+    return Alert(id="a", kind=kind, subject=subject, app="shop", reason="so", since=40.0, **more)
+
+
+@pytest.mark.parametrize(
+    ("facts", "is_well"),
+    [
+        (instance("stopped", is_enabled=False), True),
+        (instance("stopped"), False),
+        (instance("stopping"), True),
+        (instance("starting"), True),
+        (instance("starting", has_failed=True), False),
+        (instance("pending", state_s=61.0), False),
+        (instance("backoff"), False),
+    ],
+)
+def test_an_instance_that_should_run_and_does_not_is_a_finding(facts, is_well):
+    assert verdict(instances=(facts,)).stuck is not is_well
+
+
+def test_instances_that_are_down_alike_are_one_finding_and_none_is_named_twice():
+    down = tuple(instance("backoff", f"w{number}") for number in (1, 2, 3))
+    of_queue = Finding(cause=Cause.INSTANCE_NOT_RUNNING, reason="r", instances=("w1",))
+    found = verdict(of_queue, instances=down, alerts=(alert(AlertKind.INSTANCE_DISABLED, "w3"),))
+    assert [each.instances for each in found.findings] == [("w1",), ("w2", "w3")]
+
+
+def test_a_failed_branch_is_certain_and_a_silent_one_is_not():
+    branches = tuple(BranchInfo(id=state.value, state=state) for state in BranchState)
+    found = verdict(branches=branches, fenced="alive").findings
+    assert [(each.command, each.is_certain) for each in found] == [
+        ("cyme describe branch failed", True),
+        ("cyme describe branch suspect", False),
+        ("cyme describe branch alive", True),
+    ]
+
+
+def test_a_branch_that_does_not_answer_leaves_the_diagnosis_incomplete():
+    found = verdict(silent=("b2",))
+    assert (found.stuck, found.is_whole) == (False, False)
+    assert "b2" in found.unknown[0]
+
+
+@pytest.mark.parametrize(
+    ("kind", "command"),
+    [
+        (AlertKind.BROKER_LOST, ""),
+        (AlertKind.DATABASE_LOST, "cyme describe branch w1"),
+        (AlertKind.APP_NOT_LOADING, "cyme describe app shop"),
+        (AlertKind.RELEASE_FAILED, "cyme describe app shop"),
+        (AlertKind.INSTANCE_DISABLED, "cyme logs w1"),
+        (AlertKind.QUEUE_DEEP, "cyme describe queue w1 -a shop"),
+        (AlertKind.SCHEDULE_LATE, "cyme describe schedule w1 -a shop"),
+        (AlertKind.BEAT_DOUBLED, "cyme describe instance w1"),
+        (AlertKind.MEMORY_GROWING, "cyme describe instance w1"),
+    ],
+)
+def test_an_alert_is_a_finding_while_it_holds(kind, command):
+    (found,) = verdict(alerts=(alert(kind),)).findings
+    assert found.command == command
+    assert "w1" in found.reason
+    assert not verdict(alerts=(alert(kind, holds=False),)).stuck
+
+
+def test_a_reason_that_is_a_question_gets_no_full_stop():
+    asking = replace(alert(AlertKind.RELEASE_FAILED), reason="did you mean add?")
+    (found,) = verdict(alerts=(asking,)).findings
+    assert found.reason.endswith("add?")
+
+
+@pytest.mark.parametrize(
+    ("subject", "command"),
+    [("nightly", "cyme describe schedule nightly -a shop"), ("shop", "cyme describe app shop")],
+)
+def test_unsent_schedules_are_those_of_a_name_or_all_of_an_app(subject, command):
+    (found,) = verdict(alerts=(alert(AlertKind.SCHEDULE_NOT_SENT, subject),)).findings
+    assert (found.cause, found.command) == (Cause.SCHEDULE_NOT_SENT, command)
+    assert ("'cyme run nightly -a shop'" in found.advice) == (subject == "nightly")
+
+
+def test_an_alert_that_a_finding_raised_does_not_outlast_the_finding():
+    assert not verdict(alerts=(alert(AlertKind.QUEUE_STUCK),)).stuck
+
+
+def test_a_lost_broker_is_named_once():
+    away = Finding(cause=Cause.BROKER_AWAY, broker="mq", reason="r")
+    assert verdict(away, alerts=(alert(AlertKind.BROKER_LOST, "mq"),)).findings == (away,)
+
+
+def test_an_effect_comes_after_a_cause_that_was_only_concluded():
+    nobody = Finding(cause=Cause.NO_CONSUMER, reason="r", is_certain=False)
+    found = verdict(nobody, alerts=(alert(AlertKind.SCHEDULE_LATE),))
+    assert causes(found) == [Cause.NO_CONSUMER, Cause.SCHEDULE_LATE]
+
+
+def test_findings_raise_one_alert_for_each_kind_and_subject():
+    about = {"app": "shop", "queue": "orders"}
+    found = conditions_of(
+        [
+            Finding(cause=Cause.INSTANCE_NOT_RUNNING, reason="Down.", **about),
+            Finding(cause=Cause.TASK_HANGS, reason="Hangs.", name="mail", **about),
+            Finding(cause=Cause.SLOTS_BUSY, reason="Busy.", **about),
+            Finding(cause=Cause.TASKS_FAILING, reason="Fails.", name="mail", **about),
+        ]
+    )
+    assert [(each.key.kind, each.key.subject, each.reason) for each in found] == [
+        (AlertKind.QUEUE_STUCK, "orders", "Hangs"),
+        (AlertKind.TASKS_FAILING, "mail", "Fails"),
+    ]
+
+
+def test_a_newer_cause_travels_beside_one_that_the_release_before_knows():
+    causes_sent = (Cause.MESSAGE_REFUSED, Cause.SLOTS_BUSY)
+    found = Diagnosis(findings=tuple(Finding(cause=each, reason="r") for each in causes_sent))
+    sent = for_any_release(found)
+    assert causes(sent) == [Cause.TASK_NOT_REGISTERED, Cause.SLOTS_BUSY]
+    assert as_received(sent) == found
+    later = Diagnosis(findings=(replace(sent.findings[0], newer_cause="not-invented-yet"),))
+    assert causes(as_received(later)) == [Cause.TASK_NOT_REGISTERED]
+
+
+@pytest.mark.parametrize("action", Action)
+def test_each_action_has_a_command(action):
+    assert Remedy(action, instances=("w1",), task="t1", size=2).command.startswith("cyme ")
+
+
+def test_a_name_that_a_sender_chose_is_quoted_for_the_shell():
+    command = Remedy(Action.FAILED_TASKS, name="a; b").command
+    assert command == "cyme get tasks --state FAILURE --name 'a; b'"

@@ -1,0 +1,153 @@
+"""What Celery's beat would send becomes schedules."""
+
+import json
+from dataclasses import replace
+from datetime import UTC, datetime
+
+import pytest
+
+from cyme.errors import InvalidRequest
+from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
+from cyme.features.schedules.rules.timetable import recurrence
+from cyme.models.names import NAME_CHARS_MAX
+from cyme.models.prepared_tasks import BeatEntry, Plan, plan_of, with_plan
+from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
+
+NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
+MESSAGE = '{"headers": {}, "properties": {}}'
+BLANK = Schedule(
+    app=AppName("shop"), name=ScheduleName("s"), task="", stamp=EPOCH_STAMP, created_at=NOON
+)
+
+
+def entry(**fields):
+    fields = {"every_s": None if "cron" in fields or "at" in fields else 60.0, **fields}
+    return BeatEntry(name="s", task="shop.report", message=MESSAGE, **fields)
+
+
+def taken(told, before=BLANK, *, source="django", is_followed=False, now=NOON):
+    return schedule_of(told, before, source=source, is_followed=is_followed, now=now)
+
+
+def iso(moment):
+    return datetime.fromtimestamp(moment, UTC).isoformat()
+
+
+@pytest.mark.parametrize(
+    ("since", "is_followed", "counted_from"),
+    [
+        (NOON - 90, False, NOON - 90),
+        (None, False, NOON),
+        (NOON - 90, True, NOON - 30),
+        (NOON + 900, True, NOON + 900),
+    ],
+    ids=["beat has stopped", "nobody knows", "Cyme has sent what was due", "it is to start later"],
+)
+def test_runs_go_on_from_where_beat_has_stopped(since, is_followed, counted_from):
+    assert taken(entry(since=since), is_followed=is_followed).since == counted_from
+
+
+def test_what_is_the_same_stays_as_it_is():
+    known = taken(entry(), now=NOON - 600)
+    assert taken(entry(), known) is known
+    other = taken(entry(priority=3), known, is_followed=True)
+    assert (other.priority, other.since) == (3, known.since)
+    retimed = taken(entry(every_s=30.0), known, is_followed=True)
+    assert (retimed.since, retimed.earlier[:2]) == (NOON, (NOON, NOON - 60))
+
+
+def test_another_change_leaves_the_moment_of_what_runs_once():
+    later = iso(NOON + 600)
+    known = taken(entry(at=later))
+    other = taken(entry(at=later, priority=3), known)
+    assert (other.priority, other.since) == (3, known.since)
+
+
+def next_run(schedule, now=NOON):
+    return recurrence(schedule).after(max(now, schedule.since))
+
+
+def test_an_interval_starts_when_its_row_says_so_and_so_if_that_is_changed_later():
+    def starts(at, before=BLANK):
+        told = entry(every_s=86_400.0, since=at - 86_400.0, starts_at=at)
+        return taken(told, before, is_followed=True)
+
+    evening = starts(NOON + 3600)
+    assert next_run(evening) == NOON + 3600, "and not a day after the row was made"
+    later = starts(NOON + 7200, evening)
+    assert next_run(later) == NOON + 7200
+    assert starts(NOON + 7200, later) is later
+    next_week = starts(NOON + 7 * 86_400, later)
+    assert next_run(next_week) == NOON + 7 * 86_400
+    now = taken(entry(every_s=86_400.0, since=NOON - 60), next_week, is_followed=True)
+    assert next_run(now) == NOON - 60 + 86_400
+
+
+def test_no_run_comes_at_the_moment_when_an_entry_expires():
+    told = entry(cron="0 13 * * *", since=NOON - 600, expires_at=NOON + 3600)
+    assert not taken(told).is_enabled
+    assert taken(replace(told, expires_at=NOON + 3601)).is_enabled
+
+
+@pytest.mark.parametrize(("source", "is_enabled"), [("application", False), ("django", True)])
+def test_who_pauses_what_stands_in_the_code_is_heeded(source, is_enabled):
+    paused = replace(taken(entry(), source=source), is_enabled=False)
+    assert taken(entry(), paused, source=source).is_enabled is is_enabled
+
+
+def test_of_what_runs_once_the_first_run_is_sent():
+    first = taken(entry(once=True, since=NOON - 45, timezone="Europe/Vienna"))
+    assert (first.at, first.every_s) == ("2027-01-10T13:00:15+01:00", None)
+    with pytest.raises(InvalidRequest, match="never runs"):
+        taken(entry(cron="0 0 30 2 *", once=True, since=NOON))
+
+
+def test_what_runs_once_is_sent_though_its_time_is_over_but_not_again():
+    late = taken(entry(at=iso(NOON - 7)), is_followed=True)
+    assert missed_run(late, NOON) == NOON - 7
+    assert taken(entry(at=iso(NOON - 7)), late, now=NOON + 60) is late
+    over = taken(entry(at=iso(NOON - 7), is_enabled=False), late, now=NOON + 60)
+    assert missed_run(over, NOON + 60) is None
+    again = taken(entry(at=iso(NOON - 7)), over, now=NOON + 90)
+    assert (again.since, again.created_at) == (NOON - 8, NOON + 90)
+
+
+def test_what_cyme_cannot_send_says_why():
+    with pytest.raises(InvalidRequest, match="computed for each run"):
+        taken(BeatEntry(name="s", why="its arguments are computed for each run"))
+    with pytest.raises(InvalidRequest, match="already has a schedule 's'"):
+        taken(entry(), replace(BLANK, task="mine"))
+
+
+def test_a_run_that_beat_did_not_send_is_told():
+    assert missed_run(taken(entry(since=NOON - 130)), NOON) == NOON - 10
+    assert missed_run(taken(entry(since=NOON - 10)), NOON) is None
+
+
+def test_names_of_any_characters_become_names_of_schedules():
+    names = names_of(["Each day", "a b", "a  b", "ä", "x" * 500])
+    assert names["Each day"] == "Each-day"
+    assert len(set(names.values())) == 5
+    assert all(0 < len(each) <= NAME_CHARS_MAX for each in names.values())
+
+
+def planned(body="", **plan):
+    return with_plan(json.dumps({"headers": {}, "properties": {}, "body": body}), Plan(**plan))
+
+
+def test_a_missed_run_past_the_starting_deadline_is_not_announced():
+    told = replace(entry(cron="0 * * * *", since=NOON - 7200), message=planned(deadline_s=60))
+    assert missed_run(taken(told), NOON + 59) == NOON
+    assert missed_run(taken(told), NOON + 61) is None
+
+
+@pytest.mark.parametrize("stored", [MESSAGE, "null", '{"sent": ""}'])
+def test_one_more_stored_run_releases_the_lock_that_an_earlier_version_took(stored):
+    before = replace(taken(entry(since=NOON)), message=stored)
+    locking = replace(entry(since=NOON), message=planned(hook="a lock", may_lock=True))
+    after = taken(locking, before, now=NOON + 70)
+    assert plan_of(after.message) == Plan(hook="a lock", may_lock=True, stored_until=NOON + 120)
+    assert taken(locking, after, now=NOON + 500) is after
+    assert plan_of(taken(locking).message).stored_until == 0, "a new schedule has no such lock"
+    for other in (planned(hook="a signal"), planned(None, hook="a lock", may_lock=True)):
+        assert taken(replace(locking, message=other), before).message == other

@@ -1,0 +1,28 @@
+"""Files as Windows, editors and people save them."""
+
+import pytest
+
+from cyme.text.decoding import decoded, without_mark
+
+TEXT = 'name = "café"\r\n'
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_reads_what_marks_its_encoding(encoding):
+    assert decoded(TEXT.encode(encoding)) == TEXT
+    assert without_mark(TEXT.encode(encoding)) == TEXT.encode()
+
+
+def test_reads_utf_16_of_either_byte_order():
+    assert decoded(b"\xfe\xff\x00a") == decoded(b"\xff\xfea\x00") == "a"
+
+
+@pytest.mark.parametrize("encoding", ["latin-1", "utf-16-le", "utf-32"])
+def test_refuses_others_and_says_what_to_do(encoding):
+    with pytest.raises(ValueError, match="save it as UTF-8"):
+        decoded(TEXT.encode(encoding))
+
+
+@pytest.mark.parametrize("secret", [b"plain", b"\xff\xfe\x00", b"\xe9\x00"])
+def test_leaves_bytes_drawn_by_chance_as_they_are(secret):
+    assert without_mark(secret) == secret
