@@ -24,15 +24,16 @@ from cyme.greenlets.threads import in_thread
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.application import ApplicationSource
 from cyme.models.clock import Clock
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
 PERIOD_S: Final = 1.0
 #: The files of each application are compared this often, in seconds.
-LOOK_S: Final = 5.0
+LOOK_S: Final = timer_s(5.0)
 #: A failed load is retried after this many seconds, or this many times its duration if that is
 #: longer.
-RETRY_S: Final = 15.0
+RETRY_S: Final = timer_s(15.0)
 RETRY_FACTOR: Final = 10.0
 LOADS_MAX: Final = 4
 

@@ -35,10 +35,11 @@ from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
-LOGS_PERIOD_S = 2.0
+LOGS_PERIOD_S = timer_s(2.0)
 
 #: The period of the log line that lists the workers still finishing their tasks, in seconds.
 WAITING_TOLD_S = 60.0

@@ -29,6 +29,7 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.clock import Clock
 from cyme.models.records import Broker
 from cyme.models.workers import Report
+from cyme.timers import timer_s
 
 BROKERS_MAX = 64
 
@@ -41,7 +42,7 @@ LIMITS_EVERY_POLLS = 6
 #: connection. A single failure may be a broken connection or a busy machine.
 ATTEMPTS = 3
 #: The longest retry delay for a broker that is down, in seconds. The delay starts at one second.
-RETRY_S_MAX = 10.0
+RETRY_S_MAX = timer_s(10.0)
 
 #: A call may wait this many seconds for its turn, in addition to its own timeout.
 TURN_S = 2.0

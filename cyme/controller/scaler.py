@@ -35,6 +35,7 @@ from cyme.monitoring.leader import leader_of
 from cyme.store.scaling import mark_of, scaling_of
 from cyme.supervisor.rules.scaling.facts import Action, Group, GroupReport, Step
 from cyme.supervisor.rules.scaling.plan import Memory, plan, retirements
+from cyme.timers import timer_s
 
 if TYPE_CHECKING:
     import gevent
@@ -46,8 +47,8 @@ logger = logging.getLogger(__name__)
 
 #: The pause between two looks at an app with tasks, and at an idle app. The other branches check
 #: as often whether the deciding branch answers. In seconds.
-BUSY_S: Final = 2.0
-IDLE_S: Final = 4.0
+BUSY_S: Final = timer_s(2.0)
+IDLE_S: Final = timer_s(4.0)
 
 #: An app without a policy is measured for this long after the last question about it, in seconds.
 ASKED_S: Final = 900.0

@@ -28,6 +28,7 @@ from cyme.monitoring.vitals import (
     QueueVitals,
     with_earlier_workers,
 )
+from cyme.timers import timer_s
 
 if TYPE_CHECKING:
     from cyme.controller.controller import Controller
@@ -35,7 +36,7 @@ if TYPE_CHECKING:
 #: Timeout for the answers of all branches, in seconds.
 GATHER_S = 1.0
 #: The cluster's vitals are cached for this many seconds.
-KEPT_S = 2.0
+KEPT_S = timer_s(2.0)
 
 #: A purge is refused if the queue has more than ``PURGED_FACTOR * expected + PURGED_MORE``
 #: messages, because the queue has then grown since the caller saw it.

@@ -29,11 +29,12 @@ from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
 #: Seconds between two choices of the event leaders.
-JUDGE_S: Final = 2.0
+JUDGE_S: Final = timer_s(2.0)
 
 #: The same interval while the application of a new app is being read, and the maximum seconds that
 #: reading takes.

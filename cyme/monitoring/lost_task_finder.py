@@ -24,10 +24,11 @@ from cyme.monitoring.lost_tasks import end_of, is_left
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
-PERIOD_S: Final = 5.0
+PERIOD_S: Final = timer_s(5.0)
 
 #: A task's worker is not checked if the task had an event within this many seconds.
 QUIET_S: Final = 3.0

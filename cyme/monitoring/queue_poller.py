@@ -20,11 +20,12 @@ from cyme.models.records import Broker
 from cyme.monitoring.queue_history import QueueHistory
 from cyme.monitoring.queue_plan import BrokerQueues, Consumption
 from cyme.monitoring.vitals import QueueVitals
+from cyme.timers import timer_s
 
 #: Seconds between two polls: while a client is interested, while workers are busy, and otherwise.
-WANTED_PERIOD_S: Final = 5.0
-BUSY_PERIOD_S: Final = 10.0
-IDLE_PERIOD_S: Final = 30.0
+WANTED_PERIOD_S: Final = timer_s(5.0)
+BUSY_PERIOD_S: Final = timer_s(10.0)
+IDLE_PERIOD_S: Final = timer_s(30.0)
 
 #: A request triggers a new poll unless the last one is younger than this many seconds.
 FRESH_S: Final = 1.0

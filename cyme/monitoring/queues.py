@@ -30,9 +30,10 @@ from cyme.monitoring.reserved_counter import ReservedCounter
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import QueueVitals
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 #: Seconds between two choices of the brokers that this branch watches.
-JUDGE_S: Final = 5.0
+JUDGE_S: Final = timer_s(5.0)
 
 #: Seconds from a new queue until the next choice, so that a series of new queues is handled once.
 GATHER_S: Final = 0.2

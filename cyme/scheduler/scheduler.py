@@ -30,9 +30,10 @@ from cyme.scheduler.run_sender import ScheduledApp, SenderParts
 from cyme.scheduler.timetable import LATE_S_MAX, Run
 from cyme.scheduler.unsent import UnsentRuns, UnsentSchedule
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 #: Seconds between checks of which brokers carry runs.
-JUDGE_S: Final = 5.0
+JUDGE_S: Final = timer_s(5.0)
 SETTLE_S: Final = 0.05
 
 #: Seconds between the first branch's requests for a lease. The second branch asks half as often,

@@ -17,6 +17,7 @@ from cyme.models.branches import INSTANCES_MAX
 from cyme.settings import kinds
 from cyme.settings.kinds import CLUSTER_PORT, DAY_S, LOOPBACK, Address
 from cyme.settings.rows import Setting, SettingsSection, setting
+from cyme.timers import timer_s
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -94,7 +95,7 @@ class Settings:
         kinds.seconds_or_off,
         "How long this branch waits before it takes over the instances of a failed branch. A "
         "worker that still answers is left alone.",
-        default=30.0,
+        default=timer_s(30.0),
     )
     labels: tuple[tuple[str, str], ...] = setting(
         kinds.label,
@@ -172,7 +173,7 @@ class Settings:
     sup_interval_s: float = setting(
         kinds.seconds(0.1, DAY_S),
         "How often the supervisor checks every worker, in seconds. Changes are applied at once.",
-        default=10.0,
+        default=timer_s(10.0),
         section=SettingsSection.WORKERS,
     )
     start_timeout_s: float = setting(

@@ -48,6 +48,7 @@ from cyme.supervisor.rules.state import (
     Situation,
     Start,
 )
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
@@ -57,7 +58,7 @@ CONTROL_TIMEOUT_S = 5.0
 ANSWER_TIMEOUT_S = 2.0
 
 #: An application that does not load is tried again after this long, in seconds.
-LEARN_PERIOD_S = 60.0
+LEARN_PERIOD_S = timer_s(60.0)
 
 #: The limit on concurrent actions. Further ones block the loop, as intended backpressure.
 ACTIONS_MAX = 200

@@ -29,16 +29,17 @@ from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker, Instance, Record
 from cyme.store.records import RecordStore
 from cyme.supervisor.rules.orphans import Orphan, orphans
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
-PERIOD_S = 5.0
+PERIOD_S = timer_s(5.0)
 
 #: A worker that answers is asked again after this many seconds, before it is stopped.
-CONFIRM_S = 10.0
+CONFIRM_S = timer_s(10.0)
 
 #: The pause between polls doubles while no worker answers, in seconds.
-PAUSE_S = 30.0
+PAUSE_S = timer_s(30.0)
 PAUSE_S_MAX = 600.0
 
 #: A worker that still answers after a shutdown is left alone this long, in seconds. It was

@@ -23,6 +23,9 @@ START_TIMEOUT_S = 30.0
 STOP_TIMEOUT_S = 40.0
 REQUEST_TIMEOUT_S = 30.0
 
+#: The timers of a test branch take this part of their time; see :mod:`cyme.timers`.
+TIMER_FACTOR = 0.25
+
 
 @dataclass(frozen=True)
 class Reply:
@@ -56,6 +59,7 @@ class Branch:
     Attributes:
         python: The interpreter that starts it; without one it is a copy of a process that has
             loaded the program, which is quicker.
+        timer_factor: 1 for real time. A branch with its own ``python`` always has real time.
     """
 
     directory: Path
@@ -64,6 +68,7 @@ class Branch:
     port: int = field(default_factory=free_port)
     process: subprocess.Popen[bytes] | Copy | None = None
     python: str | None = None
+    timer_factor: float = TIMER_FACTOR
 
     @property
     def url(self):
@@ -101,7 +106,7 @@ class Branch:
         """Start the process, and wait for nothing."""
         environment = clean_environment(self.directory.parent)
         if self.python is None:
-            self.process = Copy(self.options, self.log, environment)
+            self.process = Copy(self.options, self.log, environment, timer_factor=self.timer_factor)
             return
         with self.log.open("ab") as log:
             self.process = subprocess.Popen(

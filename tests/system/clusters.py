@@ -8,20 +8,23 @@ from functools import partial
 from pathlib import Path
 from typing import TypeVar
 
-from tests.system.branches import Branch
+from tests.system.branches import TIMER_FACTOR, Branch
 from tests.waiting import eventually
 
 AnyBranch = TypeVar("AnyBranch", bound=Branch)
 
 
 @contextmanager
-def together(**arguments):
+def together(*, timer_factor=TIMER_FACTOR, **arguments):
     """Yield branches that know each other, and run with these arguments, by name.
 
     They are gone afterwards. Their directories have short paths, for sockets have little room.
     """
     room = Path(tempfile.mkdtemp(prefix="cyme-"))
-    branches = [Branch(room / name, given, name) for name, given in arguments.items()]
+    branches = [
+        Branch(room / name, given, name, timer_factor=timer_factor)
+        for name, given in arguments.items()
+    ]
     try:
         launch_all(branches)
         know_each_other(branches)

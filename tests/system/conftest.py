@@ -26,8 +26,8 @@ def start_branch(room):
     """Yield a function that starts branches, which are gone with their workers afterwards."""
     branches = []
 
-    def start(*arguments, name="branch1", python=None):
-        branch = Branch(room / name, arguments, name, python=python)
+    def start(*arguments, name="branch1", **options):
+        branch = Branch(room / name, arguments, name, **options)
         branches.append(branch)
         branch.start()
         return branch

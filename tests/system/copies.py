@@ -18,10 +18,11 @@ class Copy:
 
     Args:
         change: A program that changes something of it before.
+        timer_factor: See :mod:`cyme.timers`.
     """
 
-    def __init__(self, arguments, log, environment, change=""):
-        self._connection = socket.create_connection(loaded_branch(), LOADING_TIMEOUT_S)
+    def __init__(self, arguments, log, environment, change="", timer_factor=1.0):
+        self._connection = socket.create_connection(loaded_branch(timer_factor), LOADING_TIMEOUT_S)
         request = {
             "arguments": arguments,
             "log": str(log),
@@ -45,10 +46,10 @@ class Copy:
         if self.returncode is None:
             self._connection.settimeout(timeout)
             try:
-                told = self._connection.recv(16)
+                exit_code = self._connection.recv(16)
             except (BlockingIOError, TimeoutError):
                 raise subprocess.TimeoutExpired("cyme-branch", timeout) from None
-            self.returncode = int(told)
+            self.returncode = int(exit_code)
             self._connection.close()
         return self.returncode
 
@@ -61,12 +62,18 @@ class Copy:
 
 
 @cache
-def loaded_branch():
+def loaded_branch(timer_factor):
     """Return the address of the process that makes copies of itself; it ends with this one."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         descriptor = listener.fileno()
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.system.loaded_branch", str(descriptor)],
+            [
+                sys.executable,
+                "-m",
+                "tests.system.loaded_branch",
+                str(descriptor),
+                str(timer_factor),
+            ],
             cwd=Path(__file__).parents[2],
             stdin=subprocess.PIPE,
             pass_fds=[descriptor],

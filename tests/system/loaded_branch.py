@@ -1,8 +1,8 @@
 """A process that has loaded what a branch needs, and is copied for each branch that a test starts.
 
 To load it takes a branch most of the processor time of its start. :mod:`tests.system.copies` gives
-it a socket that listens; each connection has one branch started, and is told its process id and, at
-its end, its exit code. The process ends with its standard input.
+it a listening socket and the factor for timers. Each connection starts one branch, and receives its
+process id and later its exit code. The process ends with its standard input.
 """
 
 # ruff: noqa: E402 - nothing may be loaded before it is patched, as in cyme.branch.__main__
@@ -15,6 +15,10 @@ import json
 import os
 import signal
 import sys
+
+from cyme import timers
+
+timers.factor = float(sys.argv[2])
 
 from cyme.branch.__main__ import end
 from cyme.branch.command_line import DRIVERS, run
@@ -43,7 +47,7 @@ def serve(listener):
 
 
 def keep(connection):
-    """Start the branch in one more copy, and tell its end."""
+    """Start the branch in one more copy, and report its exit code."""
     with connection.makefile("rb") as asked:
         request = json.load(asked)
     pid = fork()

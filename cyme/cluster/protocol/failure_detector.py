@@ -20,6 +20,7 @@ from collections.abc import Collection
 
 from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId
+from cyme.timers import timer_s
 
 SILENCE_S = 3.0
 PROBE_S = 2.0
@@ -33,8 +34,8 @@ RECOVERY_S = 10.0
 
 SCORE_MAX = 8
 
-SUSPICION_S_MAX = 12.0
-SUSPICION_S_MIN = 4.0
+SUSPICION_S_MAX = timer_s(12.0)
+SUSPICION_S_MIN = timer_s(4.0)
 
 #: This many independent confirmations shorten a suspicion to the minimum.
 CONFIRMATIONS_WANTED = 3

@@ -19,11 +19,12 @@ from cyme.cluster.protocol.ownership_policy import (
 )
 from cyme.cluster.protocol.takeover import Takeovers
 from cyme.models.records import Instance
+from cyme.timers import timer_s
 
 #: The period of the search for instances whose home was deleted, in seconds, and the most that are
 #: written at a time. The period is longer than a write takes, and the driver has room for 64
 #: writes.
-REHOME_PERIOD_S = 10.0
+REHOME_PERIOD_S = timer_s(10.0)
 REHOMED_MAX = 50
 
 

@@ -23,8 +23,9 @@ from cyme.monitoring.alerts.rules import (
     Notice,
 )
 from cyme.monitoring.deliveries.targets import AlertTargets
+from cyme.timers import timer_s
 
-PERIOD_S: Final = 5.0
+PERIOD_S: Final = timer_s(5.0)
 
 
 class AlertMonitor(PeriodicTask):

@@ -12,12 +12,13 @@ from cyme.monitoring.diagnosis.findings import Evidence, Finding
 from cyme.monitoring.diagnosis.remedies import Action, Remedy
 from cyme.monitoring.diagnosis.words import counted, duration
 from cyme.monitoring.reserved import reserved_by_queue
+from cyme.timers import timer_s
 
 #: A worker that has taken no task for this many seconds while messages wait counts as stalled.
 PATIENCE_S: Final = 5.0
 
 #: Slots count as busy if their tasks have run for this many seconds.
-BUSY_S: Final = 10.0
+BUSY_S: Final = timer_s(10.0)
 
 #: A queue whose oldest message has waited this many seconds does not count as about to drain.
 _WAITS_S: Final = 120.0

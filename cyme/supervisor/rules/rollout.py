@@ -32,9 +32,10 @@ from cyme.lazy_dataclasses import dataclass
 from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import EVERYONE, affects, going_back, is_admitted, part_size
 from cyme.supervisor.rules.task_comparison import Comparison
+from cyme.timers import timer_s
 
 #: The first worker must stay up this long, in seconds, and is judged by this many tasks.
-STAYS_UP_S = 10.0
+STAYS_UP_S = timer_s(10.0)
 TASKS_JUDGED = 20
 
 #: A later worker fails a release when it has failed this often.
