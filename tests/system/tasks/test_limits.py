@@ -5,7 +5,7 @@ import redis
 
 from tests import own_servers
 from tests.system.post_office import PostOffice
-from tests.system.test_cancelling import open_post  # noqa: F401 - a fixture
+from tests.system.tasks.test_cancelling import open_post  # noqa: F401 - a fixture
 from tests.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]

@@ -18,7 +18,7 @@ from tests import servers
 from tests.system import traces
 from tests.system.branches import clean_environment
 from tests.system.clusters import together
-from tests.system.test_command import Cyme
+from tests.system.interfaces.test_command import Cyme
 from tests.waiting import eventually
 
 #: Each command that has ``--dry-run``, with arguments for which it would act, and what it says.
