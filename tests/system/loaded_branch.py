@@ -13,7 +13,6 @@ monkey.patch_all()
 
 import json
 import os
-import signal
 import sys
 
 from cyme import timers
@@ -35,11 +34,10 @@ wait_for_any = monkey.get_original("select", "select")
 
 def serve(listener):
     """Make copies, and return in each of them the arguments of the branch that it is to be."""
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    # SIGCHLD is not ignored, or the system would count the processor time of no branch.
     while sys.stdin not in wait_for_any([listener, sys.stdin], [], [])[0]:
         connection, _ = listener.accept()
         if fork() == 0:
-            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             listener.close()
             return keep(connection)
         connection.close()
