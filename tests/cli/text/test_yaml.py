@@ -1,3 +1,4 @@
+import pytest
 import yaml
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
@@ -40,3 +41,26 @@ def test_reads_as_one_would_write_it():
         '  vhost: "/"',
         "env: {}",
     ]
+
+
+@pytest.mark.parametrize("text", ["y", "N", "1e3", "0o17", "09", "-.5", "1_000", "2030-01-01"])
+def test_a_string_is_quoted_if_any_version_of_yaml_reads_it_as_another_type(text):
+    assert to_yaml({text: text}) == f'"{text}": "{text}"\n'
+
+
+def test_control_characters_are_escaped_and_letters_are_not():
+    text = "\x1b[2J\x9b\u202e\u2066\u200b\u2028\x85\t\n"
+    written = to_yaml([f"é{text}"])
+
+    assert written.startswith('- "é')
+    assert not set(written[:-1]) & set(text) - set("[2J")
+    assert yaml.safe_load(written) == [f"é{text}"]
+
+
+def test_a_long_line_is_not_folded_and_a_shared_value_is_written_twice():
+    shared = [" ".join(["word"] * 100)]
+    assert to_yaml({"b": shared, "a": shared}) == f"b:\n- {shared[0]}\na:\n- {shared[0]}\n"
+
+
+def test_a_lone_value_is_one_line():
+    assert [to_yaml(each) for each in (3, None, "a ...")] == ["3\n", "null\n", "a ...\n"]
