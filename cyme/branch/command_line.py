@@ -10,7 +10,6 @@ from typing import Any
 import click
 
 from cyme.branch import daemon
-from cyme.branch.deferred_packages import defer
 from cyme.branch.options import SectionedCommand, options, split
 from cyme.build import build_version
 from cyme.errors import CymeError, DirectoryUnusable, StartupError, StorageUnavailable
@@ -127,7 +126,6 @@ def _run(ready_fd: int | None, **given: Any) -> int:
     blocked = (*UNUSED, *DRIVERS) if is_sqlite else UNUSED
     # A module that is None cannot be imported (importlib, "import_module").
     sys.modules.update(dict.fromkeys(blocked))  # type: ignore[arg-type]  # None is allowed there
-    defer("redis.asyncio")
     from cyme.branch.serve import serve  # noqa: PLC0415 - it imports all the heavy modules
 
     return serve(loaded, ready_fd=ready_fd)

@@ -13,7 +13,6 @@ from tests.waiting import eventually
 HEAVY = {
     *("celery.app", "celery.backends", "celery.worker", "cyme.cli", "cyme.client", "cyme.tasks"),
     *("dateutil", "ephem", "prometheus_client", "psycopg", "pymysql", "rich", "yaml"),
-    "redis.asyncio.client",
 }
 
 STANDARD_DATACLASS = re.compile(r"^from dataclasses import .*\bdataclass\b", re.MULTILINE)
@@ -49,14 +48,3 @@ def test_the_modules_of_a_branch_use_lazy_dataclasses_and_import_cyme_at_their_t
         faults += [f"{name}: import {each} at the top" for each in sorted(late)]
 
     assert not faults, "\n".join(faults)
-
-
-def test_a_deferred_package_is_loaded_when_it_is_used(home):
-    code = (
-        "import sys; from cyme.branch.deferred_packages import defer; defer('redis.asyncio');"
-        "import redis; print('redis.asyncio.client' in sys.modules);"
-        "from redis.asyncio import Redis; print(Redis.__module__)"
-    )
-    said = subprocess.check_output([sys.executable, "-c", code], env=environment(home), text=True)
-
-    assert said.split() == ["False", "redis.asyncio.client"]

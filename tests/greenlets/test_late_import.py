@@ -1,5 +1,5 @@
 import sys
-import time
+from uuid import uuid4
 
 import gevent
 import pytest
@@ -9,9 +9,9 @@ from cyme.greenlets.late_import import late_import
 
 
 @pytest.fixture
-def library(tmp_path, monkeypatch, request):
+def library(tmp_path, monkeypatch):
     """The directory of an empty package whose name no other test uses."""
-    directory = tmp_path / f"library_{request.node.name}"
+    directory = tmp_path / f"library_{uuid4().hex}"
     directory.mkdir()
     (directory / "__init__.py").touch()
     monkeypatch.syspath_prepend(tmp_path)
@@ -35,44 +35,24 @@ def test_other_greenlets_run_during_an_import_and_callers_share_it(library):
     assert module.SAW_IT
 
 
-def test_an_upgraded_library_is_loaded_whole(library):
-    (library / "old.py").write_text("VERSION = 1")
-    assert late_import(f"{library.name}.old").VERSION == 1
-    loaded_at = time.time()
+@pytest.mark.parametrize("new", ["from .old import ADDED", "from .old import f\nf(1)", "def half("])
+def test_a_library_that_was_upgraded_meanwhile_asks_for_a_restart(library, new):
+    (library / "old.py").write_text("def f(): pass")
+    old = late_import(f"{library.name}.old")
+    (library / "old.py").write_text("ADDED = 1\ndef f(added): pass")
+    (library / "late.py").write_text(new)
 
-    while (library / "__init__.py").stat().st_ctime <= loaded_at:  # file times are coarse
-        (library / "__init__.py").write_text("")
-    (library / "old.py").write_text("VERSION = 2\nADDED = 'new'")
-    (library / "late.py").write_text("from .old import ADDED")
+    with pytest.raises(Unavailable, match=r"cannot load .*\.late .* restart the branch"):
+        late_import(f"{library.name}.late")
 
-    assert late_import(f"{library.name}.late").ADDED == "new"
-
-
-def test_a_library_that_was_not_upgraded_is_loaded_once(library):
-    (library / "one.py").write_text("class Kind: pass")
-    (library / "two.py").write_text("from .one import Kind")
-
-    assert late_import(f"{library.name}.one").Kind is late_import(f"{library.name}.two").Kind
+    assert late_import(f"{library.name}.old") is old
 
 
 def test_a_module_that_is_missing_during_an_upgrade_is_tried_again(library):
-    with pytest.raises(Unavailable, match=r"try again .* or restart the branch"):
+    with pytest.raises(Unavailable, match="cannot load"):
         late_import(f"{library.name}.coming")
 
     (library / "__init__.py").write_text("")
     (library / "coming.py").write_text("IS_THERE = True")
 
     assert late_import(f"{library.name}.coming").IS_THERE
-
-
-def test_a_hard_link_from_another_environment_is_no_upgrade(library, tmp_path):
-    (library / "one.py").write_text("class Kind: pass")
-    (library / "two.py").write_text("from .one import Kind")
-    kind = late_import(f"{library.name}.one").Kind
-    loaded_at, file, link = time.time(), library / "__init__.py", tmp_path / "link"
-
-    while file.stat().st_ctime <= loaded_at:  # file times are coarse
-        link.unlink(missing_ok=True)
-        link.hardlink_to(file)
-
-    assert late_import(f"{library.name}.two").Kind is kind
