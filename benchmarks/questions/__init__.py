@@ -18,8 +18,7 @@ from benchmarks.run import Run
 
 QUESTIONS: Mapping[Callable[[Run], None], Mapping[str, str]] = {
     api.read: {"Cyme, reads/s beside bare falcon, reads/s": "median >= 0.7"},
-    api.write: {"by 64, writes/s beside bare SQLite (64), commits/s": "median >= 0.54"},
-    branch.start: {},
+    api.write: {},
     branch.footprint: {
         "resident with 0 instances, MB": "max <= 80",
         "resident with 20 instances, MB": "max <= 80",

@@ -20,31 +20,15 @@ def main() -> None:
     is_branch = _runs_a_branch(arguments)
     if is_branch:
         gc.disable()  # imports make little garbage; ``serve`` enables the collector again
-        _patch()
+        from gevent import monkey  # noqa: PLC0415 - only a branch needs it
+
+        monkey.patch_all()
     from cyme.branch.command_line import run  # noqa: PLC0415 - must be imported after patching
 
     exit_code = run(arguments)
     if is_branch:
         end(exit_code)
     sys.exit(exit_code)
-
-
-def _patch() -> None:
-    """Patch the standard library for gevent.
-
-    gevent looks for plugins before and after each module that it patches. Each time, it would read
-    the metadata of every installed package, so it gets the result of one search instead.
-    """
-    from importlib import metadata  # noqa: PLC0415 - only a branch needs it
-
-    from gevent import monkey  # noqa: PLC0415 - as above
-
-    search = metadata.entry_points
-    metadata.entry_points = search().select
-    try:
-        monkey.patch_all()
-    finally:
-        metadata.entry_points = search
 
 
 def end(exit_code: int) -> NoReturn:

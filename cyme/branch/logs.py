@@ -13,7 +13,6 @@ import stat
 import sys
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import lru_cache
 from logging.handlers import WatchedFileHandler
 from pathlib import Path
 from types import TracebackType
@@ -51,7 +50,8 @@ class LineFormatter(logging.Formatter):
         datefmt: str | None = None,  # noqa: ARG002 - the base class's signature
     ) -> str:
         """Return when the record was made, in ISO 8601 and UTC as in the API's replies."""
-        return f"{_second(int(record.created))}.{int(record.msecs):03d}Z"
+        made = datetime.fromtimestamp(record.created, UTC)
+        return f"{made:%Y-%m-%dT%H:%M:%S}.{int(record.msecs):03d}Z"
 
     def format(self, record: logging.LogRecord) -> str:
         """Return the record as text, without anything that looks like a secret."""
@@ -63,11 +63,6 @@ class LineFormatter(logging.Formatter):
         if record.stack_info:
             lines += self.formatStack(record.stack_info).splitlines()
         return without_secrets("\n    ".join(map(_printable, lines)))
-
-
-@lru_cache(maxsize=1)
-def _second(since_epoch: int) -> str:
-    return f"{datetime.fromtimestamp(since_epoch, UTC):%Y-%m-%dT%H:%M:%S}"
 
 
 class StandardError(logging.StreamHandler[TextIO]):
@@ -155,8 +150,7 @@ def _printable(text: str) -> str:
 
 def without_secrets(text: str) -> str:
     """Return ``text`` with the passwords of URLs and Cyme's tokens replaced by asterisks."""
-    text = masked_in(text)
-    return _TOKEN.sub(rf"\g<1>{MASK}", text) if "cyme_" in text else text
+    return _TOKEN.sub(rf"\g<1>{MASK}", masked_in(text))
 
 
 def log_to_stderr(level: str) -> None:
@@ -165,9 +159,6 @@ def log_to_stderr(level: str) -> None:
     logging.getLogger().setLevel(level)
     for name in _CHATTY:
         logging.getLogger(name).setLevel(max(logging.WARNING, logging.getLogger().level))
-    # No line shows its source location, so skip that lookup ("Optimization" in the logging HOWTO).
-    logging._srcfile = None  # noqa: SLF001 - the documented switch
-    logging.logThreads = logging.logProcesses = logging.logMultiprocessing = False
     logging.captureWarnings(capture=True)
 
 
