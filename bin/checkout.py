@@ -99,7 +99,9 @@ def _made(extra: str) -> Path:
         _run([sys.executable, "-m", "venv", "--clear", str(VENV)], hint="apt install python3-venv")
     extras = wanted["extras"].replace(" ", ",")
     what = f"{ROOT}[{extras}]" if extras else str(ROOT)
-    with_uv = ["uv", "pip", "install", "-q", "--python", str(python), "--editable", what]
+    # pip compiles by default. Without bytecode, many processes would compile Celery at once.
+    with_uv = ["uv", "pip", "install", "-q", "--compile-bytecode", "--python", str(python)]
+    with_uv += ["--editable", what]
     if shutil.which("uv") is None or not _ran(with_uv):
         _run(
             [str(python), "-m", "pip", "install", "-qq", "--editable", what],

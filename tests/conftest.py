@@ -1,16 +1,6 @@
-"""Patches the test process as ``cyme-branch`` patches its own: before anything else is loaded.
+"""Settings of all tests, and the fixtures of the real servers."""
 
-``CYME_TESTS_PATCHED=0`` leaves it as it is, which shows that the core needs none of it.
-"""
-
-import os
 import signal
-
-if os.environ.get("CYME_TESTS_PATCHED", "1") != "0":
-    from gevent import monkey
-
-    monkey.patch_all()
-
 
 import pytest
 from hypothesis import HealthCheck, settings
@@ -44,7 +34,7 @@ def rabbitmq_url():
 
 @pytest.fixture(scope="session")
 def redis_url():
-    """Return the URL of a Redis database that belongs to this test process."""
+    """Return the URL of a Redis server that belongs to this test process."""
     from tests import servers
 
     with servers.redis_database() as url:

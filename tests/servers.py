@@ -5,14 +5,16 @@ A server that does not answer is a skipped test on a laptop and a failed one whe
 ``CYME_TEST_RABBITMQ``, ``CYME_TEST_REDIS``, ``CYME_TEST_POSTGRES`` and ``CYME_TEST_MYSQL`` hold
 the URLs of servers elsewhere.
 
-No test touches what others keep on a server: each takes a virtual host, a database number or a
-database that did not exist before, and removes it afterwards.
+No test touches what others keep on a server: each takes a virtual host or a database that did not
+exist before, and removes it afterwards. The databases of one Redis server share their channels, so
+tests start Redis servers of their own unless ``CYME_TEST_REDIS`` names one.
 """
 
 import os
 import shutil
 import subprocess
 from contextlib import contextmanager
+from tempfile import TemporaryDirectory
 from urllib.parse import unquote, urlsplit, urlunsplit
 from uuid import uuid4
 
@@ -21,6 +23,9 @@ import psycopg
 import pymysql
 import pytest
 import redis
+
+from tests.own_servers import answers, free_port, redis_server
+from tests.waiting import eventually
 
 URLS = {
     "rabbitmq": "amqp://guest:guest@127.0.0.1:5672//",
@@ -47,20 +52,26 @@ def is_required(server):
     return wanted == "1" or server in wanted.split(",")
 
 
-def missing(server, exc):
-    """Skip the test, or fail it where the server is required."""
-    reason = (
-        f"{server} does not answer at {urlsplit(url_of(server)).hostname}: {exc} "
-        f"(CYME_TEST_{server.upper()} names another)"
-    )
-    if is_required(server):
+def unavailable(name, reason):
+    """Skip the test, or fail it where the server or tool of that name is required."""
+    if is_required(name):
         pytest.fail(reason, pytrace=False)
     pytest.skip(reason)
 
 
+def missing(server, exc):
+    """Skip or fail the test because a server does not answer."""
+    cause = str(exc).partition("\n")[0]
+    unavailable(
+        server,
+        f"{server} does not answer at {urlsplit(url_of(server)).hostname}: {cause} "
+        f"(CYME_TEST_{server.upper()} names another)",
+    )
+
+
 @contextmanager
 def rabbitmq():
-    """Yield the URL of a new virtual host; of the server's own where none can be made."""
+    """Yield the URL of a new virtual host, or else the server's own if tests run one by one."""
     url = url_of("rabbitmq")
     try:
         with kombu.Connection(url, connect_timeout=CONNECT_TIMEOUT_S) as connection:
@@ -70,6 +81,8 @@ def rabbitmq():
     name = f"cyme-test-{uuid4().hex[:12]}"
     user = unquote(urlsplit(url).username or "guest")
     if not rabbitmqctl("add_vhost", name):
+        if "PYTEST_XDIST_WORKER" in os.environ:
+            unavailable("rabbitmq", "rabbitmqctl cannot add a virtual host for each test process")
         yield url
         return
     try:
@@ -95,7 +108,20 @@ def rabbitmqctl(*arguments):
 
 @contextmanager
 def redis_database():
-    """Yield the URL of a Redis database that was empty and is claimed for this process."""
+    """Yield the URL of an empty Redis database, on a new server unless the user named one."""
+    if "CYME_TEST_REDIS" in os.environ:
+        with _claimed_redis_database() as url:
+            yield url
+        return
+    port = free_port()
+    with TemporaryDirectory(prefix="cyme-") as directory, redis_server(directory, port=port):
+        with redis.Redis("127.0.0.1", port, retry=None) as client:
+            eventually(lambda: answers(client))
+        yield f"redis://127.0.0.1:{port}/15"
+
+
+@contextmanager
+def _claimed_redis_database():
     parts = urlsplit(url_of("redis"))
     for number in range(15, 0, -1):
         url = urlunsplit(parts._replace(path=f"/{number}"))

@@ -13,10 +13,10 @@ from collections.abc import Callable
 from contextlib import contextmanager
 from pathlib import Path
 
-import pytest
+from gevent import monkey
 from playwright.sync_api import Page, sync_playwright
 
-from tests.servers import is_required
+from tests.servers import unavailable
 
 #: The first has no windows to draw, which takes two thirds of the processor time.
 PROGRAMS = (
@@ -41,18 +41,12 @@ DESKTOP = {"width": 1440, "height": 900}
 PHONE = {"width": 390, "height": 844}
 
 
-def _missing(what, reason):
-    if is_required(what):
-        pytest.fail(reason, pytrace=False)
-    pytest.skip(reason)
-
-
 def chromium_program():
     """Return the browser's program; skip the test, or fail it, where there is none."""
     named = os.environ.get("CYME_TEST_CHROMIUM")
     found = named or next((path for name in PROGRAMS if (path := shutil.which(name))), None)
     if found is None or not Path(found).exists():
-        _missing("chromium", "no Chromium is here (CYME_TEST_CHROMIUM names one)")
+        unavailable("chromium", "no Chromium is here (CYME_TEST_CHROMIUM names one)")
     return found
 
 
@@ -60,16 +54,15 @@ def axe_source():
     """Return the program that looks for barriers; skip the test, or fail it, where it is not."""
     named = os.environ.get("CYME_TEST_AXE", "")
     if not named or not Path(named).exists():
-        _missing("axe", "no axe-core is here (CYME_TEST_AXE names its axe.min.js)")
+        unavailable("axe", "no axe-core is here (CYME_TEST_AXE names its axe.min.js)")
     return Path(named).read_text(encoding="utf-8")
 
 
 @contextmanager
 def chromium():
     """Yield a running browser."""
-    if os.environ.get("CYME_TESTS_PATCHED", "1") != "0":
-        _missing("chromium", "a browser is driven from a process that is not patched only; set "
-                 "CYME_TESTS_PATCHED=0")  # fmt: skip
+    if monkey.is_module_patched("socket"):
+        unavailable("chromium", "the browser needs a run of its own: bin/test tests/browser")
     program = chromium_program()
     with sync_playwright() as playwright:
         browser = playwright.chromium.launch(executable_path=program, args=list(FLAGS))

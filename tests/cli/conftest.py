@@ -52,7 +52,7 @@ class Cli:
 def _own_room(tmp_path, monkeypatch):
     """Keep what this machine's user has out of it."""
     for name in list(os.environ):
-        if name.startswith(("CYME_", "XDG_")) and name != "CYME_TESTS_PATCHED":
+        if name.startswith(("CYME_", "XDG_")):
             monkeypatch.delenv(name)
     monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("CYME_STATE_DIR", str(tmp_path / "state"))

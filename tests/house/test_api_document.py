@@ -7,7 +7,7 @@ from tests.api.branch import FakeBranch
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(300)  # a busy machine takes its time to look at all of it
+@pytest.mark.rare
 def test_the_description_is_valid_openapi():
     branch = FakeBranch()
     document = branch.client.get("/openapi.json").json

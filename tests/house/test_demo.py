@@ -16,7 +16,7 @@ from tests.waiting import eventually
 DEMO = [sys.executable, str(ROOT / "bin" / "demo")]
 DEMO_S = 100.0
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(3 * DEMO_S)]
+pytestmark = [pytest.mark.processes, pytest.mark.slow, pytest.mark.timeout(3 * DEMO_S)]
 
 
 def test_shows_the_response_and_keeps_the_directory_that_it_is_given(tmp_path):

@@ -17,8 +17,6 @@ from cyme.api.page_files import page_files
 from cyme.build import commit
 from tests.house.checkout import ROOT
 
-pytestmark = pytest.mark.timeout(300)  # a busy machine takes its time to build
-
 NOT_SHIPPED = shutil.ignore_patterns(
     ".*", "__pycache__", "*.egg-info", "_build", "_pictures", "build", "dist"
 )
@@ -59,7 +57,9 @@ def test_the_changes_tell_of_this_version():
     assert f"\n{cyme.__version__}\n=" in (ROOT / "CHANGES.rst").read_text()
 
 
-@pytest.mark.slow
+@pytest.mark.rare
+@pytest.mark.processes
+@pytest.mark.timeout(300)
 def test_the_wheel_holds_the_package_and_nothing_else(distributions):
     (wheel,) = distributions.glob("*.whl")
     with zipfile.ZipFile(wheel) as archive:
@@ -81,7 +81,9 @@ def test_the_wheel_holds_the_package_and_nothing_else(distributions):
     assert "cyme = cyme.cli.main:main" in entry_points
 
 
-@pytest.mark.slow
+@pytest.mark.rare
+@pytest.mark.processes
+@pytest.mark.timeout(300)
 def test_the_source_distribution_can_be_tested_and_documented(distributions):
     (source,) = distributions.glob("*.tar.gz")
     with tarfile.open(source) as archive:
@@ -108,7 +110,9 @@ def _only(archive, names, suffix):
     return archive.read(name).decode()
 
 
-@pytest.mark.slow
+@pytest.mark.rare
+@pytest.mark.processes
+@pytest.mark.timeout(300)
 def test_a_wheel_knows_the_commit_of_its_checkout(tmp_path):
     source = tmp_path / "source"
     shutil.copytree(ROOT, source, ignore=not_shipped)

@@ -13,8 +13,6 @@ from cyme.settings.table import TABLE
 from tests.house.checkout import ROOT
 from tests.house.transcripts import Stage, exchanges
 
-pytestmark = pytest.mark.timeout(240)  # a busy machine takes its time to start workers
-
 README = (ROOT / "README.rst").read_text()
 GETTING_STARTED = (ROOT / "docs" / "getting-started.rst").read_text()
 
@@ -33,6 +31,7 @@ FOREIGN_FLAGS = {
     *("--check", "--fix"),  # of the tools that check the page
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
+    *("--all", "--without-celery-suite", "--durations"),  # of bin/test
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl
@@ -58,6 +57,7 @@ def stage(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_the_first_transcript_runs_as_shown(stage):
     shown = shown_in(GETTING_STARTED, "first-sight")
     assert sum(len(_lines(each)) for each in shown) <= 10
@@ -66,6 +66,7 @@ def test_the_first_transcript_runs_as_shown(stage):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_the_walk_through_runs_as_shown(stage):
     shown = shown_in(GETTING_STARTED, "walk-through")
     assert len(shown) == 11
@@ -74,6 +75,7 @@ def test_the_walk_through_runs_as_shown(stage):
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(240)
 def test_the_commands_in_a_terminal_run_as_shown(stage, tmp_path):
     code = re.search(r"code-block:: python\n\n((?:    .*\n|\n)+)", GETTING_STARTED)
     assert code is not None

@@ -11,6 +11,8 @@ import redis
 
 from tests import servers
 
+pytestmark = pytest.mark.processes
+
 
 @pytest.mark.rabbitmq
 def test_a_virtual_host_takes_messages(rabbitmq_url):
@@ -20,15 +22,32 @@ def test_a_virtual_host_takes_messages(rabbitmq_url):
 
 
 @pytest.mark.redis
-def test_a_redis_database_is_claimed_once(redis_url):
-    with servers.redis_database() as second:
-        assert second != redis_url
+def test_each_redis_database_is_on_a_server_of_its_own(monkeypatch):
+    monkeypatch.delenv("CYME_TEST_REDIS", raising=False)
+    with servers.redis_database() as first, servers.redis_database() as second:
+        assert urlsplit(first).port != urlsplit(second).port
+        assert redis.Redis.from_url(second).dbsize() == 0
+
+
+@pytest.fixture
+def _named_redis(monkeypatch):
+    """Name a server in CYME_TEST_REDIS, as a user would."""
+    monkeypatch.delenv("CYME_TEST_REDIS", raising=False)
+    with servers.redis_database() as url:
+        monkeypatch.setenv("CYME_TEST_REDIS", url)
+        yield
+
+
+@pytest.mark.usefixtures("_named_redis")
+def test_a_database_of_a_named_redis_is_claimed_once():
+    with servers.redis_database() as first, servers.redis_database() as second:
+        assert second != first
         redis.Redis.from_url(second).set("a", "b")
     assert redis.Redis.from_url(second).dbsize() == 0
 
 
-@pytest.mark.redis
-def test_a_redis_database_is_emptied_after_a_failure():
+@pytest.mark.usefixtures("_named_redis")
+def test_a_database_of_a_named_redis_is_emptied_after_a_failure():
     with suppress(ValueError), servers.redis_database() as url:
         redis.Redis.from_url(url).set("left-by-a-failure", "b")
         raise ValueError

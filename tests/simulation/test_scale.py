@@ -24,7 +24,6 @@ from tests.simulation.clusters import (
 )
 
 #: A busy machine takes its time to simulate many branches.
-pytestmark = pytest.mark.timeout(300)
 
 DEATH_S = 10.0
 HEAL_S = 15.0

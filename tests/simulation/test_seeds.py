@@ -26,7 +26,6 @@ def test_small_clusters_keep_every_rule(first):
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("first", range(0, SOAKED_SEEDS, SOAKED_SEEDS_PER_TEST))
 def test_ten_thousand_small_clusters_keep_every_rule(first):
     assert_no_rule_is_broken(range(first, first + SOAKED_SEEDS_PER_TEST))

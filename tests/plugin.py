@@ -1,0 +1,110 @@
+"""How pytest runs Cyme's tests: patched or not, with which limits, and in which order.
+
+``pyproject.toml`` loads this plugin, so it runs before any conftest.py imports a module of Cyme.
+"""
+
+import json
+import os
+import signal
+from collections import Counter
+from pathlib import Path
+
+import pytest
+
+from tests.patching import patch
+
+#: Playwright cannot drive a browser from a process that gevent has patched.
+BROWSER_TESTS = Path(__file__).parent / "browser"
+
+#: A test that uses one of these fixtures talks to a real server or starts a process.
+PROCESS_FIXTURES = {"rabbitmq_url", "redis_url", "postgres_url", "mysql_url", "program", "stage"}
+#: The marker of a server shows the same where a test chooses its fixture by a parameter.
+PROCESS_MARKERS = {"rabbitmq", "redis", "postgres", "mysql"}
+
+#: The wall-clock limit of a test with processes, unless it has a ``timeout`` marker.
+WALL_CLOCK_S = 120
+#: This ends an endless loop in any other test. Unlike the wall clock, it ignores a busy machine.
+PROCESSOR_TIME_S = 300
+
+
+def pytest_addoption(parser):
+    parser.addini("process_paths", "paths whose tests get the marker processes", type="paths")
+    parser.addoption("--outcomes", type=Path, help="write the counts of outcomes to this JSON file")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_load_initial_conftests(early_config):
+    """Apply gevent's patches before anything else is loaded."""
+    if wants_gevent(early_config.known_args_namespace):
+        patch(early_config)
+
+
+def wants_gevent(options):
+    """Return whether this process runs tests that need gevent's patches."""
+    if "PYTEST_XDIST_WORKER" not in os.environ and getattr(options, "numprocesses", None):
+        return False  # It only distributes the tests.
+    paths = [Path(each.partition("::")[0]).resolve() for each in options.file_or_dir]
+    if paths and all(path.is_relative_to(BROWSER_TESTS) for path in paths):
+        return False
+    return os.environ.get("CYME_TESTS_PATCHED", "1") != "0"
+
+
+def pytest_itemcollected(item):
+    """Give a test with real processes its marker, a wall-clock limit and a second try."""
+    if not uses_processes(item):
+        return
+    item.add_marker(pytest.mark.processes)
+    if item.get_closest_marker("timeout") is None:
+        item.add_marker(pytest.mark.timeout(WALL_CLOCK_S))
+    if item.config.getoption("max_suite_reruns") and item.get_closest_marker("soak") is None:
+        item.add_marker(pytest.mark.flaky(reruns=1))
+
+
+def uses_processes(item):
+    markers = {marker.name for marker in item.iter_markers()}
+    return bool(
+        markers & {"processes", *PROCESS_MARKERS}
+        or PROCESS_FIXTURES.intersection(item.fixturenames)
+        or {item.path, *item.path.parents}.intersection(item.config.getini("process_paths"))
+    )
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(items):
+    """Start the files with slow tests first, so that no process is left working alone."""
+    slow = {item.path for item in items if item.get_closest_marker("slow")}
+    items.sort(key=lambda item: item.path not in slow)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_call(item):
+    """Fail a test that computes without end."""
+    if item.get_closest_marker("soak"):
+        return (yield)
+    signal.signal(signal.SIGPROF, lambda *_: pytest.fail("the test used up its processor time"))
+    signal.setitimer(signal.ITIMER_PROF, PROCESSOR_TIME_S)
+    try:
+        return (yield)
+    finally:
+        signal.setitimer(signal.ITIMER_PROF, 0)
+
+
+def pytest_terminal_summary(terminalreporter, config):
+    """Write what the summary of ``bin/test`` shows."""
+    path = config.getoption("outcomes")
+    if path is None or hasattr(config, "workerinput"):
+        return
+
+    def reports(*outcomes):
+        return [each for outcome in outcomes for each in terminalreporter.stats.get(outcome, ())]
+
+    failed = {each.nodeid for each in reports("failed", "error")}
+    outcomes = {
+        "passed": len({each.nodeid for each in reports("passed", "xfailed")} - failed),
+        "failed": sorted(failed),
+        "second_tries": sorted({each.nodeid for each in reports("rerun")} - failed),
+        "skipped": Counter(
+            each.longrepr[2].removeprefix("Skipped: ") for each in reports("skipped")
+        ),
+    }
+    path.write_text(json.dumps(outcomes))
