@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
 from typing import TypeVar
 
@@ -17,7 +17,6 @@ from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_of, told_spec
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
-from cyme.controller.use_cases import UseCases, remote
 from cyme.errors import (
     CymeError,
     DeadlineExceeded,
@@ -27,7 +26,6 @@ from cyme.errors import (
     WorkerStartFailed,
 )
 from cyme.greenlets.gather import for_all
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.load_failures import LoadFailure
@@ -35,6 +33,7 @@ from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 from cyme.models.trust import CONNECTIONS
+from cyme.peers.remote import UseCases, remote
 
 #: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0

@@ -9,14 +9,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import field, fields, replace
+from dataclasses import dataclass, field, fields, replace
 from enum import StrEnum
 from functools import cache
 from typing import Any
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Role
-from cyme.models.sizes import SIZE_BYTES_MAX
+from cyme.text.sizes import SIZE_BYTES_MAX
 
 TEXT_CHARS_MAX = 8192
 URL_CHARS_MAX = 2048

@@ -17,11 +17,10 @@ When branches disagree, their records merge in one of three ways:
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import MISSING, field, replace
+from dataclasses import MISSING, dataclass, field, replace
 from enum import StrEnum
 from typing import NewType
 
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.broker import PLAIN as PLAIN
 from cyme.models.broker import Broker as Broker
 from cyme.models.broker import BrokerOptions as BrokerOptions
@@ -159,7 +158,7 @@ class Instance:
 class Schedule:
     """A periodic task of an app: the task to send, and when to send it.
 
-    One of ``cron``, ``every_s``, ``solar`` and ``at`` is given (``cyme.scheduler.recurrence``).
+    One of ``cron``, ``every_s``, ``solar`` and ``at`` is given.
     """
 
     app: AppName

@@ -1,7 +1,7 @@
 """Releases: which settings and which code each worker of an app runs with.
 
 A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
-step. ``cyme.supervisor.rules.rollout`` chooses the steps. This module says what the record means,
+step. ``cyme.features.releases`` chooses the steps. This module says what the record means,
 how a release starts, and what it writes into its app.
 
 Laws:
@@ -35,12 +35,11 @@ from __future__ import annotations
 import math
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any
 
 from cyme.errors import Conflict, InvalidRequest
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.changes import next_version, what_changed
 from cyme.models.fields import Effect
 from cyme.models.records import (

@@ -6,12 +6,11 @@ An unknown value is None, never 0.
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import field, replace
+from dataclasses import dataclass, field, replace
 
-from cyme.lazy_dataclasses import dataclass
+from cyme.features.alerts.rules.firing import Alert
 from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
-from cyme.monitoring.alerts.rules import Alert
 
 #: The memory of this many processes of a worker is listed; all are counted.
 LISTED_PROCESSES_MAX = 64

@@ -9,20 +9,19 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import field
+from dataclasses import dataclass, field
 from typing import Any
 
 from cyme.api.replies import in_turns
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
-from cyme.controller.controller import Controller
+from cyme.branch.use_cases import Controller
 from cyme.errors import Overloaded
 from cyme.events.event import Cursor, EventFilter
 from cyme.events.subscription import Arrival, Subscription
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient
-from cyme.lazy_dataclasses import dataclass
 from cyme.models.access import Clearance
 
 #: Events within this many seconds are sent together.

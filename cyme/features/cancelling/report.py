@@ -1,0 +1,62 @@
+"""The result of a cancel, with warnings about the tasks that it may have missed."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Cancelled:
+    """The result of a cancel, or the forecast of a dry run.
+
+    Attributes:
+        count: Tasks that will not run, and running tasks that were ended.
+        terminated: The running tasks among them.
+        running: Tasks that had started and keep running.
+        missed: Tasks that were found waiting and ran before their worker knew of the cancel.
+        unread: Messages in RabbitMQ that were not read, and that the cancel reaches if they match.
+        out_of_reach: An upper bound on further tasks that may match and still run.
+        unreached: The brokers that did not answer.
+        is_complete: Whether all matching tasks are cancelled, and ended if that was requested.
+        warnings: Sentences that explain why the cancel is incomplete, and other notes.
+    """
+
+    count: int = 0
+    terminated: int = 0
+    running: int = 0
+    missed: int = 0
+    unread: int = 0
+    out_of_reach: int = 0
+    unreached: tuple[str, ...] = ()
+    is_complete: bool = True
+    warnings: tuple[str, ...] = ()
+
+
+def combined(parts: Iterable[Cancelled]) -> Cancelled:
+    """Return the sum of several results."""
+    every = list(parts)
+    return Cancelled(
+        count=sum(each.count for each in every),
+        terminated=sum(each.terminated for each in every),
+        running=sum(each.running for each in every),
+        missed=sum(each.missed for each in every),
+        unread=sum(each.unread for each in every),
+        out_of_reach=sum(each.out_of_reach for each in every),
+        unreached=tuple(sorted({broker for each in every for broker in each.unreached})),
+        is_complete=all(each.is_complete for each in every),
+        warnings=tuple(dict.fromkeys(warning for each in every for warning in each.warnings)),
+    )
+
+
+def shortfall(warning: str, out_of_reach: int = 0) -> Cancelled:
+    """Return an incomplete result: some matching tasks may still run."""
+    return Cancelled(out_of_reach=out_of_reach, is_complete=False, warnings=(warning,))
+
+
+def remark(warning: str) -> Cancelled:
+    return Cancelled(warnings=(warning,))
+
+
+def counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'' if count == 1 else 's'}"
