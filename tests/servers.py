@@ -13,7 +13,9 @@ tests start Redis servers of their own unless ``CYME_TEST_REDIS`` names one.
 import os
 import shutil
 import subprocess
+import sys
 from contextlib import contextmanager
+from functools import cache
 from tempfile import TemporaryDirectory
 from urllib.parse import unquote, urlsplit, urlunsplit
 from uuid import uuid4
@@ -67,6 +69,19 @@ def missing(server, exc):
         f"{server} does not answer at {urlsplit(url_of(server)).hostname}: {cause} "
         f"(CYME_TEST_{server.upper()} names another)",
     )
+
+
+def require_package_index():
+    """Skip or fail the test unless pip reaches an index."""
+    if not _index_answers():
+        unavailable("index", "pip reaches no package index")
+
+
+@cache
+def _index_answers():
+    at_once = ("--retries=0", f"--timeout={CONNECT_TIMEOUT_S}", "--no-cache-dir")
+    command = [sys.executable, "-m", "pip", "index", "versions", *at_once, "celery"]
+    return subprocess.run(command, capture_output=True, check=False, timeout=120).returncode == 0
 
 
 @contextmanager

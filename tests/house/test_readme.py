@@ -31,7 +31,7 @@ FOREIGN_FLAGS = {
     *("--check", "--fix"),  # of the tools that check the page
     *("--program", "--fork-server"),  # of cyme/tasks/bin/celery
     *("--releases", "--seeds"),  # of the simulator
-    *("--all", "--without-celery-suite", "--durations"),  # of bin/test
+    *("--all", "--without-celery-suite"),  # of bin/test
     "--upgrade",  # of pip
     "--short",  # of git
     "--now",  # of systemctl

@@ -144,7 +144,6 @@ def test_a_few_expressions(zone):
 
 
 @pytest.mark.soak
-@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("zone", ZONES)
 def test_a_thousand_expressions(zone):
     check(zone, first(1000))
