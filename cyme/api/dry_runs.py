@@ -24,9 +24,9 @@ from cyme.api.schedules import schedule_changes
 from cyme.api.workers import app_changes, instance_changes
 from cyme.controller.proposals import Trial
 from cyme.errors import CymeError, Fault, Forbidden, InvalidRequest, NotFound, Remedy
+from cyme.features.limits.rules import TASK_CHARS_MAX
 from cyme.http.problems import ParameterProblem
 from cyme.models.access import Role
-from cyme.models.limits import TASK_CHARS_MAX
 
 #: A whole fleet is tried in one request, because its changes depend on each other.
 TRIAL_BYTES_MAX = 4 * 1024 * 1024

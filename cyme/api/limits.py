@@ -13,9 +13,10 @@ from cyme.api.inputs import Flag, ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok, reply
 from cyme.errors import CymeError
+from cyme.features.limits.rules import AT_ONCE_MAX, TASK_CHARS_MAX, limits_in
 from cyme.features.limits.use_cases import APPS_AT_A_TIME
 from cyme.greenlets.gather import for_all
-from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
+from cyme.models.limits import Limit, LimitUsage
 
 #: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0

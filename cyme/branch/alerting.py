@@ -10,8 +10,8 @@ from pathlib import Path
 
 from cyme.errors import SettingsError
 from cyme.features.alerts.facts import Thresholds
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
 from cyme.features.schedules.unsent import UnsentSchedule
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.monitoring.deliveries.http_sender import HttpSender
 from cyme.settings import Settings, take_alert_secret
 from cyme.store.files import is_private

@@ -23,7 +23,6 @@ from cyme.brokers.monitor import Brokers
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.cluster.liveness_check import LivenessCheck
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.peers.peers import names_told
 from cyme.settings import Settings
 from cyme.supervisor.celery_multi.log_rotation import LogLimits
 from cyme.supervisor.celery_multi.machine import LocalMachine
@@ -35,6 +34,7 @@ from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
+from cyme.text.words import names_told
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)

@@ -11,16 +11,18 @@ from cyme.controller.branches import Branches
 from cyme.controller.consumers import Consumers
 from cyme.controller.draining import Draining
 from cyme.controller.earlier_workers import EarlierWorkers
-from cyme.controller.instances import Instances, InstanceStatuses
+from cyme.controller.instances import Instances
 from cyme.controller.leftovers import Leftovers
 from cyme.controller.lookup import Lookup
 from cyme.controller.moves import Moves
 from cyme.controller.own_serializers import OwnSerializers
 from cyme.controller.proposals import Judge, Trial
 from cyme.controller.queues import Queues
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.tokens import Tokens
+from cyme.controller.use_cases import ControllerParts, UseCases
 from cyme.controller.workers import WorkerCommands
-from cyme.controller.writes import Deadlines, Writes
+from cyme.controller.writes import Writes
 from cyme.errors import NotSupported, ProtocolError
 from cyme.events.feed import Feed
 from cyme.features.adoption.twins import Twins
@@ -45,11 +47,12 @@ from cyme.features.schedules.use_cases import Schedules
 from cyme.features.sending.by_name import TaskSending
 from cyme.features.sending.use_cases import Tasks
 from cyme.greenlets.background_pool import BackgroundPool
+from cyme.greenlets.deadlines import Deadlines
 from cyme.models.access import Caller
 from cyme.models.records import App
 from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.peers import OwnerCalls
-from cyme.peers.remote import ControllerParts, RemoteCall, UseCases, calls_of
+from cyme.peers.remote import RemoteCall, calls_of
 from cyme.reports.events import Events
 from cyme.reports.logs import Logs
 from cyme.reports.running_tasks import RunningTasks

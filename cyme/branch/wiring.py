@@ -50,6 +50,7 @@ from cyme.brokers.queues.places import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
+from cyme.controller.use_cases import ControllerParts
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.duty import AlertMonitor
@@ -69,14 +70,13 @@ from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
 from cyme.monitoring.places import Places
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
-from cyme.peers.peers import names_told
-from cyme.peers.remote import ControllerParts
 from cyme.settings import Loaded
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks
 from cyme.supervisor.orphans import OrphanWorkers
 from cyme.supervisor.supervisor import Supervisor
+from cyme.text.words import names_told
 
 logger = logging.getLogger(__name__)
 

@@ -17,6 +17,7 @@ from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_of, told_spec
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
+from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     CymeError,
     DeadlineExceeded,
@@ -33,7 +34,7 @@ from cyme.models.names import DIRECT_QUEUE_PREFIX
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 from cyme.models.trust import CONNECTIONS
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0

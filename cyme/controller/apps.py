@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
@@ -18,8 +19,8 @@ from cyme.models.records import (
     Record,
     WorkerSpec,
 )
-from cyme.peers.peers import names_told
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
+from cyme.text.words import names_told
 
 APPS_MAX = 10_000
 

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from cyme.application.launch import effective_spec
 from cyme.brokers.monitor import BROKERS_MAX
+from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     Conflict,
     CymeError,
@@ -24,7 +25,7 @@ from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, Cluste
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.peers.peers import VITALS_TIMEOUT_S
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

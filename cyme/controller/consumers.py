@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotFound, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import direct_queue
 from cyme.models.parameters import QUEUES_PER_INSTANCE_MAX
 from cyme.models.records import App, Instance, Queue
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 
 class Consumers(UseCases):

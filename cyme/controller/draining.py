@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError
 from cyme.events.event import EventFilter
 from cyme.models.access import Caller, Role, require
 from cyme.models.placement import PlannedMove, evacuate, rebalance
 from cyme.models.records import BranchId, Instance
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -9,11 +9,12 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
 from cyme.models.workers import EarlierWorker, TaskHolders
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Timeout for the answers of all branches, in seconds.
 GATHER_S: Final = 2.0

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING
 
 from cyme.application.released import next_spec
 from cyme.controller.proposals import queues_after
-from cyme.controller.results import FreshStatus, Written
+from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import (
     Conflict,
     CymeError,
     DeadlineExceeded,
     NotOwner,
-    Unavailable,
     WorkerStartFailed,
 )
 from cyme.models.access import Caller, Role, require
@@ -34,24 +34,19 @@ from cyme.models.records import (
     Queue,
     WorkerSpec,
 )
-from cyme.models.status import NO_SUCCESSOR, InstanceState, InstanceStatus
-from cyme.peers.remote import UseCases, remote
+from cyme.models.status import NO_SUCCESSOR
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller
 
 _ANONYMOUS = uuid.UUID("6b8f5b0e-6a0b-4c55-9d51-0c9c53b9a5c4")
 
-#: The states that end a wait for an instance: it runs, or it will not start without a user.
-SETTLED = frozenset({InstanceState.RUNNING, InstanceState.DISABLED, InstanceState.STOPPED})
 
 #: The fraction of its timeout that a restart waits for the application to load. A slower
 #: application gets ``LOADED_S`` seconds in the background, and the worker keeps running meanwhile.
 LOAD_PART = 0.7
 LOADED_S = 660.0
-
-#: Extra time for the answer of an owner that waits on behalf of this branch, in seconds.
-ANSWER_S = 5.0
 
 
 class Instances(UseCases):
@@ -326,36 +321,6 @@ class Instances(UseCases):
             self._supervisor.restart(instance.name)
         finally:
             self._loading.discard(instance.name)
-
-
-class InstanceStatuses(UseCases):
-    def of(self, instance: Instance) -> FreshStatus:
-        now = self._clock.wall()
-        if instance.owner == self._records.branch_id:
-            return FreshStatus(status=self._supervisor.status(instance.name), as_of=now)
-        status, age_s = self._members.status(instance)
-        return FreshStatus(status=status, as_of=now - age_s, age_s=age_s)
-
-    def wait_until_running(self, instance: Instance, wait_s: float) -> FreshStatus:
-        """Return an instance's status once it runs or will not start, or after ``wait_s``.
-
-        If the owner is unreachable, return the status that this branch knows.
-        """
-        timeout_s = wait_s + ANSWER_S
-        try:
-            status = self._owners.at_owner(
-                instance, self.wait_here, name=instance.name, wait_s=wait_s, timeout_s=timeout_s
-            )
-        except (Unavailable, DeadlineExceeded):
-            return self.of(instance)
-        is_mine = instance.owner == self._records.branch_id
-        now = self._clock.wall()
-        return FreshStatus(status=status, as_of=now, age_s=None if is_mine else 0.0)
-
-    @remote(writes=False)
-    def wait_here(self, name: str, *, wait_s: float, timeout_s: float) -> InstanceStatus:
-        self._find.owned(name)
-        return self._supervisor.wait_for(name, SETTLED, min(wait_s, timeout_s))
 
 
 def _anonymous_name(app: str, idempotency_key: str | None) -> str:

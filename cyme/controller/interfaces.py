@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
-from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
 
 

@@ -7,10 +7,10 @@ from collections.abc import Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Overloaded
 from cyme.models.access import Caller, Role
 from cyme.models.records import App, Queue, Record
-from cyme.peers.remote import UseCases
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -13,11 +13,12 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotOwner
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Instance, Queue
 from cyme.models.status import InstanceState
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -17,10 +17,11 @@ from cyme.application.launch import broker_of, source_of
 from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
 from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, NotFound, NotSupported
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import App, Broker, Instance
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

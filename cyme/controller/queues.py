@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, AppName, Instance, Queue, QueueName, Record
-from cyme.peers.peers import names_told
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
+from cyme.text.words import names_told
 
 QUEUES_PER_APP_MAX = 10_000
 

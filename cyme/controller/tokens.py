@@ -6,10 +6,11 @@ creator, and never appears in events or logs.
 
 from __future__ import annotations
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotSupported, Remedy
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade, require
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.store.interfaces import TokenKeeping
 
 _ACTION = "manage tokens"

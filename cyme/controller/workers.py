@@ -7,12 +7,13 @@ from collections.abc import Mapping
 from cyme.application.launch import pool_of
 from cyme.brokers.interfaces import Control
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, Fault, InvalidRequest, NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState
 from cyme.models.workers import RunningTasks
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: States in which there is a worker that can be asked.
 ASKABLE = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE, InstanceState.UNKNOWN})

@@ -7,8 +7,9 @@ from contextlib import AbstractContextManager, contextmanager
 from typing import Any, TypeVar
 
 from cyme.controller.results import MUST_BE_NEW
-from cyme.errors import DeadlineExceeded, PreconditionFailed
+from cyme.errors import PreconditionFailed
 from cyme.events.log import Journal
+from cyme.greenlets.deadlines import Deadlines
 from cyme.models import changes
 from cyme.models.access import Caller
 from cyme.models.clock import Clock
@@ -18,26 +19,6 @@ from cyme.store.locks import Locks
 from cyme.store.records import RecordStore
 
 R = TypeVar("R", App, Queue, Schedule, Instance, Release, Policy)
-
-
-class Deadlines:
-    """Computes the deadlines of use cases, in monotonic seconds."""
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-
-    def after(self, timeout_s: float) -> float:
-        return self._clock.monotonic() + timeout_s
-
-    def left_s(self, deadline: float) -> float:
-        """Return how much time is left; raise ``DeadlineExceeded`` if none is."""
-        left_s = deadline - self._clock.monotonic()
-        if left_s <= 0:
-            raise DeadlineExceeded(
-                "The request timed out before it was complete. Check what has changed, and try "
-                "again."
-            )
-        return left_s
 
 
 class Writes:

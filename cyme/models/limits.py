@@ -6,25 +6,16 @@ workers find them only by the name of its task.
 
 from __future__ import annotations
 
-import json
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from cyme.errors import InvalidRequest
-from cyme.models.policies import value_of
-from cyme.models.records import Policy
 
-KIND: Final = "limit"
-
-#: Each limit costs every worker of its app two queries a second.
-LIMITS_PER_APP_MAX: Final = 100
-AT_ONCE_MAX: Final = 10_000
 #: The broker stores each start for one period.
 STARTS_MAX: Final = 1_000_000
 PERIOD_S_MAX: Final = 31 * 86_400
-TASK_CHARS_MAX: Final = 255
 
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 _RATE: Final = re.compile(
@@ -107,35 +98,3 @@ class LimitUsage:
     def ready_in(self, queues: Iterable[str]) -> int:
         """Return the maximum number of tasks from the given queues that could start now."""
         return min(self.ready, sum(self.waiting.get(queue, 0) for queue in queues))
-
-
-def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
-    """Return a limit with some fields changed; None removes a field."""
-    after = replace(before, **changes)
-    if not (after.task.isprintable() and after.task.strip() and len(after.task) <= TASK_CHARS_MAX):
-        raise InvalidRequest.of("name", f"must have 1 to {TASK_CHARS_MAX} printable characters")
-    for name in ("at_once", "total"):
-        if (most := getattr(after, name)) is not None and not 1 <= most <= AT_ONCE_MAX:
-            raise InvalidRequest.of(name, f"must be from 1 to {AT_ONCE_MAX}")
-    if after.per is not None and not (
-        after.per.isidentifier() and len(after.per) <= TASK_CHARS_MAX
-    ):
-        raise InvalidRequest.of("per", "must be the name of an argument of the task")
-    if after.at_once is None and after.rate is None:
-        raise InvalidRequest.of("at_once", "a limit needs at_once, rate, or both")
-    if after.total is not None and after.per is None:
-        raise InvalidRequest.of("total", "needs per; without per, at_once is the total")
-    if after.rate is not None:
-        read_rate(after.rate)  # it stays as it was written, so a fleet file finds it unchanged
-    return after
-
-
-def limits_in(policies: Iterable[Policy]) -> list[Limit]:
-    """Return the limits in the policies, including removed ones, sorted by task."""
-    limits = filter(None, (value_of(each, Limit) for each in policies))
-    return sorted(limits, key=lambda limit: limit.task)
-
-
-def workers_file(app: str, limits: Iterable[Limit]) -> str:
-    """Return the content of the file from which the workers of an app read its limits."""
-    return json.dumps([limit.for_workers(app) for limit in limits])

@@ -141,3 +141,24 @@ class Report:
     #: For a late answer, the seconds since the poll that it answers; otherwise 0.
     late_s: float = 0.0
     order: tuple[str, ...] = ()  # ``queues`` in the order in which it began to consume from them
+
+
+#: A later worker fails a release when it has failed this often.
+FAILURES_FATAL = 2
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class WorkerProgress:
+    """How far an instance is with the revision that its release gives it."""
+
+    instance: str
+    is_current: bool = False  # whether its worker runs with that revision, and answers
+    is_failing: bool = False  # whether it fails to run, with any revision
+    failures: int = 0  # how often a worker with that revision failed
+    trouble: str = ""  # why it failed last
+    up_s: float = 0.0  # for how long the current worker has answered
+    silent_s: float = 0.0  # for how long a worker with that revision has not answered
+    is_idle: bool = False  # whether that worker is starting, and uses no processor time
+    started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
+    start_took_s: float = 0.0  # how long its last complete start took
+    blocking_pid: int | None = None  # of a stopping worker that keeps its successor from starting

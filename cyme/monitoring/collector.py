@@ -24,9 +24,10 @@ from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.monitoring.leader import brokers_in_use, leader_of
+from cyme.monitoring.leader import brokers_in_use
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.peers.ranking import leader_of
 from cyme.store.records import RecordStore
 from cyme.text.masking import masked_text
 from cyme.timers import timer_s

@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from typing import Final
 
 from cyme.brokers.interfaces import Inspections
-from cyme.features.diagnosis.rules.seen import WorkerSeen, workers_seen
 from cyme.models.clock import Clock
 from cyme.models.inspection import Holding, WorkerAnswer
 from cyme.models.records import Broker
 from cyme.monitoring.reserved import reserved_by_queue
+from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
 
 #: Maximum number of workers that are asked, and the seconds that they have to answer.

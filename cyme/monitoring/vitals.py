@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 
-from cyme.features.alerts.rules.firing import Alert
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchVitals
 from cyme.models.workers import EarlierWorker
 

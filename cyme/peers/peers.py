@@ -13,7 +13,6 @@ from typing import TypeVar, cast
 import gevent
 
 from cyme.controller.results import Written
-from cyme.controller.writes import Deadlines
 from cyme.errors import (
     Conflict,
     CymeError,
@@ -23,11 +22,13 @@ from cyme.errors import (
     OwnerUnreachable,
 )
 from cyme.greenlets.background_pool import BackgroundPool
+from cyme.greenlets.deadlines import Deadlines
 from cyme.greenlets.gather import for_all
 from cyme.models.branches import ABSENT, BranchState
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId, Broker, Instance, Record
 from cyme.store.records import RecordStore
+from cyme.text.words import names_told
 
 logger = logging.getLogger(__name__)
 
@@ -38,8 +39,6 @@ GATHER_S = 0.1
 
 #: The ``Retry-After`` for a request that needs an absent branch. A takeover may be done by then.
 OWNER_RETRY_AFTER_S = 15.0
-#: Maximum number of names that an error message lists.
-NAMES_TOLD_MAX = 10
 
 #: Number of branches that are asked concurrently.
 ASKED_AT_A_TIME = 64
@@ -268,13 +267,6 @@ class OwnerCalls:
             raise Conflict(
                 f"Another branch has just changed these instances: {names_told(others)}. Try again."
             )
-
-
-def names_told(names: Sequence[str]) -> str:
-    """Join names for a message, and shorten a long list."""
-    told = ", ".join(names[:NAMES_TOLD_MAX])
-    more = len(names) - NAMES_TOLD_MAX
-    return f"{told} and {more} more" if more > 0 else told
 
 
 def _way_out(instance: Instance | None) -> str:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import gevent
 from gevent.event import Event as Signalled
 
+from cyme.controller.use_cases import UseCases
 from cyme.events.event import Cursor, Event, EventFilter, Page
 from cyme.events.feed import shortened, without_views
 from cyme.events.history import in_order
 from cyme.events.log import EVENTS_PER_INSTANCE_MAX
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Timeout for other branches to return their events of an instance, in seconds.
 OTHERS_TIMEOUT_S = 2.0

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 
 import gevent
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     CymeError,
     DeadlineExceeded,
@@ -27,7 +28,7 @@ from cyme.errors import (
 )
 from cyme.models.records import BranchId
 from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

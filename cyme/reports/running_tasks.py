@@ -5,17 +5,18 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Remedy
-from cyme.features.diagnosis.rules.running import WorkerTasks, worker_tasks
-from cyme.features.diagnosis.rules.seen import WorkerSeen, workers_seen
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
 from cyme.models.pools import pool_named
 from cyme.models.records import Broker, Instance
 from cyme.models.stacks import Thread
-from cyme.peers.remote import UseCases, remote
+from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
+from cyme.monitoring.worker_tasks import WorkerTasks, worker_tasks
+from cyme.peers.remote import remote
 
 #: Timeout for the workers' answers, its largest share of the total, and the total, in seconds.
 INSPECT_S: Final = 1.2

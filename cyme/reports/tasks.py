@@ -16,9 +16,9 @@ from typing import Final, TypeVar
 
 import gevent
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.events.event import Event, EventFilter
-from cyme.features.diagnosis.rules.seen import usual_runtimes
 from cyme.models.records import App, BranchId, Instance
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
@@ -26,6 +26,7 @@ from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
 from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
+from cyme.monitoring.seen_workers import usual_runtimes
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
 from cyme.monitoring.task_feed import TaskPage
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
@@ -40,7 +41,7 @@ from cyme.monitoring.task_lists import (
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.monitoring.workflows import Relatives, relatives_of
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Timeouts for all branches to answer, in seconds: in general, and with the figures of a period.
 ASK_S: Final = 2.0

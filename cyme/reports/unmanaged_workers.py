@@ -15,13 +15,14 @@ from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.greenlets.gather import for_all
 from cyme.models.records import Broker
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.task_stats import HeardWorker, TaskLedger
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 
 if TYPE_CHECKING:

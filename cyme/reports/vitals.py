@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, TypeVar
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
-from cyme.features.alerts.rules.firing import NEWER_KINDS, Alert, gravest_first
 from cyme.models.access import Caller, Role, require
+from cyme.models.alerts import NEWER_KINDS, Alert, gravest_first
 from cyme.models.names import node_name
 from cyme.models.records import BranchId, Broker
 from cyme.models.status import InstanceState
@@ -26,7 +27,7 @@ from cyme.monitoring.vitals import (
     QueueVitals,
     with_earlier_workers,
 )
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.text.words import counted
 from cyme.timers import timer_s
 

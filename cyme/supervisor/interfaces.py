@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from cyme.features.adoption.rules.steps import ForeignWorker
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodePlace
 from cyme.models.stacks import Thread
@@ -125,18 +124,6 @@ class WorkerLogs(Protocol):
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         """Return whether there is more to read after a position; cheap, and may be wrong."""
-
-
-class ForeignWorkers(Protocol):
-    """The Celery workers of this machine that no branch has started."""
-
-    def find(self) -> Sequence[ForeignWorker]:
-        """Return their main processes."""
-
-    def is_alive(self, process: Process) -> bool: ...
-
-    def shut_down(self, process: Process, *, by_interrupt: bool) -> None:
-        """Send TERM or INT to this very process, and never to a later one with its pid."""
 
 
 class Machine(Protocol):

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from math import inf
 
-from cyme.features.releases.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.models import releases
 from cyme.models.records import Release
 from cyme.models.status import IN_TURN, NOT_TAKEN_UP, ChangeState, InstanceState
+from cyme.models.workers import FAILURES_FATAL, WorkerProgress
 from cyme.supervisor.managed_instance import ManagedInstance
 
 #: Some failures are temporary, such as a port that the earlier worker still has. This many of them

@@ -21,13 +21,12 @@ import gevent
 
 from cyme.application.known import LoadedApplications
 from cyme.brokers.monitor import Brokers, BrokerView
-from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker, Instance, Record
 from cyme.models.releases import is_paced
 from cyme.models.status import NO_SUCCESSOR, UNSEEN, ChangeState, InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.measures import RECONCILE_BOUNDS_S
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.supervisor.actions import LEARN_PERIOD_S, ActionRunner

@@ -15,7 +15,7 @@ from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-from cyme.monitoring.leader import leader_of
+from cyme.peers.ranking import leader_of
 
 logger = logging.getLogger(__name__)
 

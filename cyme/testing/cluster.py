@@ -7,12 +7,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from cyme.errors import Conflict, CymeError
-from cyme.features.releases.rules.rollout import FAILURES_FATAL, WorkerProgress
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.records import BranchId, Broker, Instance
 from cyme.models.status import UNSEEN, InstanceState, InstanceStatus
 from cyme.models.tasks import WaitingTask
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import FAILURES_FATAL, EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from cyme.testing.clock import WALL_S
 

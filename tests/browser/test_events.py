@@ -7,9 +7,9 @@ from playwright.sync_api import expect
 
 from cyme.api.diagnosis import DiagnosisReply
 from cyme.api.replies import encode, reply
-from cyme.features.alerts.rules.firing import Alert
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, with_cluster
 from cyme.features.diagnosis.rules.findings import Diagnosis
+from cyme.models.alerts import Alert
 from tests.browser.conftest import wait_live
 from tests.system.branches import Branch
 

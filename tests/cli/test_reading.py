@@ -12,7 +12,7 @@ import yaml
 from cyme.cli import environment
 from cyme.cli.exits import Exit
 from cyme.errors import Unavailable
-from cyme.features.alerts.rules.firing import Alert, AlertKind
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.branches import BranchState
 from cyme.models.task_events import TaskEvent, TaskEventKind

@@ -8,6 +8,7 @@ import pytest
 
 from cyme.application.known import KnownApplications
 from cyme.branch.use_cases import Controller
+from cyme.controller.use_cases import ControllerParts
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
 from cyme.features.alerts.targets import AlertTargets
@@ -15,7 +16,6 @@ from cyme.features.cancelling.file import CancelledTasks
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
-from cyme.peers.remote import ControllerParts
 from cyme.store.records import RecordStore
 from cyme.testing import (
     FakeClock,

@@ -4,8 +4,8 @@ import inspect
 
 import pytest
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Forbidden, PreconditionFailed
-from cyme.peers.remote import UseCases
 from tests.controller.house import VIEWER
 
 #: Of each noun: how one named ``x`` is written in the app ``shop``, how deleted, and two changes.

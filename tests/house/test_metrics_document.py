@@ -4,7 +4,7 @@ import re
 from textwrap import dedent
 
 from cyme.api.metering.table import METRICS, MetricKind
-from cyme.features.alerts.rules.firing import AlertKind
+from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState
 from tests.house.checkout import ROOT

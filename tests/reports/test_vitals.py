@@ -6,7 +6,7 @@ import gevent
 import pytest
 
 from cyme.errors import BrokerUnavailable, Conflict, NotFound
-from cyme.features.alerts.rules.firing import Alert, AlertKind
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.monitoring.vitals import InstanceVitals, QueueVitals
 from tests.controller.house import BROKER

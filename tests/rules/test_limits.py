@@ -6,7 +6,8 @@ import pytest
 from cyme.errors import InvalidRequest
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
-from cyme.models.limits import Limit, LimitUsage, changed_limit, limits_in, read_rate, workers_file
+from cyme.features.limits.rules import changed_limit, limits_in, workers_file
+from cyme.models.limits import Limit, LimitUsage, read_rate
 from cyme.models.policies import content_of
 from cyme.models.records import EPOCH_STAMP, Policy
 from cyme.worker_protocol.limits import definitions

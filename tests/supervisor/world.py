@@ -8,6 +8,7 @@ import gevent
 from cyme.application.launch import WorkerDefaults
 from cyme.branch.use_cases import Controller
 from cyme.brokers.monitor import Brokers
+from cyme.controller.use_cases import ControllerParts
 from cyme.events.log import Journal
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application
@@ -23,7 +24,6 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.status import InstanceState
-from cyme.peers.remote import ControllerParts
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.memory_monitor import MemoryMonitor

@@ -22,8 +22,8 @@ from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.branch.use_cases import Controller
 from cyme.brokers.keys import broker_key
 from cyme.build import build_version
-from cyme.features.alerts.rules.firing import AlertKind
 from cyme.greenlets.late_import import late_import
+from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.histogram import Histogram
 from cyme.models.records import Broker

@@ -42,6 +42,7 @@ from cyme.branch.system_clock import SystemClock
 from cyme.branch.use_cases import Controller
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.client import Client
+from cyme.controller.use_cases import ControllerParts
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
 from cyme.events.log import Journal
 from cyme.features.cancelling.file import CancelledTasks
@@ -49,7 +50,6 @@ from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
-from cyme.peers.remote import ControllerParts
 from cyme.settings import Settings, read_settings, shared_dir
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore

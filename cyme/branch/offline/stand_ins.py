@@ -6,12 +6,11 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import NoReturn
 
 from cyme.errors import OwnerUnreachable, Unavailable
-from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
 from cyme.models.status import InstanceState, InstanceStatus
-from cyme.models.workers import EarlierWorker, Process, TaskHolders
+from cyme.models.workers import EarlierWorker, Process, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
 from cyme.settings import Settings
 from cyme.store.records import RecordStore

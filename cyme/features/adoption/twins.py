@@ -10,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotSupported
 from cyme.features.adoption.rules.steps import (
     Adoption,
@@ -28,9 +29,8 @@ from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.models.variables import unset_for
 from cyme.models.worker_options import own_without_beat
-from cyme.peers.peers import names_told
-from cyme.peers.remote import UseCases
 from cyme.text.masking import masked_text, secrets_of
+from cyme.text.words import names_told
 
 #: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
 ANSWER_S: Final = 15.0

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from gevent.lock import Semaphore
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, NotSupported, Overloaded
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.rules.steps import (
@@ -33,8 +34,8 @@ from cyme.models.command_lines import arguments_of
 from cyme.models.records import BranchId, Instance
 from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
-from cyme.peers.peers import names_told
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
+from cyme.text.words import names_told
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -17,12 +17,12 @@ from dataclasses import replace
 from typing import Final
 
 from cyme.errors import CymeError, ProtocolError
-from cyme.features.alerts.rules.firing import NEWER_KINDS, Alert
 from cyme.greenlets.gather import for_all
+from cyme.models.alerts import NEWER_KINDS, Alert
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-from cyme.monitoring.leader import leader_of
+from cyme.peers.ranking import leader_of
 
 logger = logging.getLogger(__name__)
 

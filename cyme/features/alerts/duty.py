@@ -10,18 +10,10 @@ from cyme.events.event import EventFilter
 from cyme.events.log import Journal
 from cyme.features.alerts.copies import AlertCopies
 from cyme.features.alerts.facts import OF_INSTANCES, AlertSources, Observed
-from cyme.features.alerts.rules.firing import (
-    ALERTS_MAX,
-    Alert,
-    AlertBook,
-    AlertKey,
-    AlertKind,
-    AlertState,
-    Condition,
-    Notice,
-)
+from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState, Notice
 from cyme.features.alerts.targets import AlertTargets
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition
 from cyme.models.records import BranchId
 from cyme.timers import timer_s
 

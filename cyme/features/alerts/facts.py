@@ -13,8 +13,9 @@ from typing import Final
 
 from cyme.application.launch import broker_of
 from cyme.brokers.monitor import Brokers
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition, Unseen
+from cyme.features.alerts.rules.firing import Unseen
 from cyme.features.diagnosis.rules.alerting import DIAGNOSED
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
@@ -23,8 +24,8 @@ from cyme.models.records import App, BranchId, Broker, Instance, Release, Schedu
 from cyme.models.releases import OPEN, has_gone_wrong
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
-from cyme.monitoring.leader import LEADING, leader_of
 from cyme.monitoring.vitals import QueueVitals
+from cyme.peers.ranking import LEADING, leader_of
 from cyme.store.records import RecordStore
 
 #: A queue stops being deep when its depth falls to this fraction of its threshold.

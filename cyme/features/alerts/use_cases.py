@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import NotSupported
 from cyme.features.alerts.rules.targets import AlertTarget, TargetAnswer, TargetStatus
 from cyme.features.alerts.targets import SHARE_S, AlertTargets
 from cyme.models.access import Caller, Role, require
 from cyme.models.names import check_name
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 _ACTION = "change alert targets"
 

@@ -32,8 +32,8 @@ from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.peers import names_told
 from cyme.reports.broker_plans import BrokerPlan
+from cyme.text.words import names_told
 from cyme.worker_protocol.commands import GRACE_S
 
 if TYPE_CHECKING:

@@ -14,6 +14,7 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
 from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
@@ -24,10 +25,10 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
-from cyme.peers.peers import names_told
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX
+from cyme.text.words import names_told
 from cyme.worker_protocol.commands import FROM_BRANCH
 
 logger = logging.getLogger(__name__)

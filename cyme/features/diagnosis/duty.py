@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from cyme.features.alerts.rules.firing import AlertKey, Condition
 from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.alerts import AlertKey, Condition
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -15,6 +15,7 @@ from typing import Final
 import gevent
 
 from cyme.brokers.keys import Access, queues_at
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotFound, NotSupported
 from cyme.features.diagnosis.facts.limits import limit_facts
 from cyme.features.diagnosis.facts.question import Asked, joined
@@ -31,7 +32,7 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.text.words import duration
 
 #: Timeout for a whole diagnosis, in seconds.

@@ -10,8 +10,8 @@ from typing import Final
 import gevent
 
 from cyme.errors import InvalidRequest
+from cyme.features.limits.rules import KIND, limits_in, workers_file
 from cyme.greenlets.threads import in_thread
-from cyme.models.limits import KIND, limits_in, workers_file
 from cyme.models.records import App, Policy, Record
 from cyme.store.files import replace_file
 from cyme.store.records import RecordStore

@@ -10,10 +10,11 @@ from itertools import chain
 from typing import Final
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import Broker
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: What workers tell and take of a task, as Celery names it.
 LIMITS: Final = ("rate_limit", "time_limit", "soft_time_limit")

@@ -9,14 +9,16 @@ from math import inf
 from typing import TYPE_CHECKING, Any, Final
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
+from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
-from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
+from cyme.models.limits import Limit, LimitUsage
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Policy
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

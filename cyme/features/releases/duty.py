@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING
 from gevent.pool import Pool
 
 from cyme.application.launch import broker_of
+from cyme.controller.use_cases import UseCases, is_alive
 from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
 from cyme.features.releases.facts import enabled, without_secrets
 from cyme.features.releases.rules.rollout import BranchReport, Fleet, is_loaded, next_step, stranded
@@ -41,10 +42,10 @@ from cyme.models.records import (
 )
 from cyme.models.releases import OPEN
 from cyme.models.tasks import TaskState
-from cyme.monitoring.leader import leader_of
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.remote import UseCases, is_alive, remote
+from cyme.peers.ranking import leader_of
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     import gevent

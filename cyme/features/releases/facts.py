@@ -20,14 +20,9 @@ from cyme.application.launch import broker_of, direct_queue_of, pool_of, source_
 from cyme.application.places import redirected_spec
 from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, DeadlineExceeded
-from cyme.features.releases.rules.rollout import (
-    GATE_WAITS_S,
-    BranchReport,
-    CodeCheck,
-    GateRun,
-    WorkerProgress,
-)
+from cyme.features.releases.rules.rollout import GATE_WAITS_S, BranchReport, CodeCheck, GateRun
 from cyme.features.releases.rules.task_comparison import TaskRun
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
@@ -36,7 +31,8 @@ from cyme.models.records import App, Broker, Instance, Release, ReleaseState, Wo
 from cyme.models.releases import Places
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
-from cyme.peers.remote import UseCases, remote
+from cyme.models.workers import WorkerProgress
+from cyme.peers.remote import remote
 from cyme.text.masking import masked_text
 
 if TYPE_CHECKING:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from cyme.application.launch import effective_spec, pool_of
 from cyme.controller.proposals import allow_change
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound
 from cyme.features.releases.facts import enabled
@@ -19,7 +20,7 @@ from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState,
 from cyme.models.releases import OPEN, Places, RolloutOptions, Writer
 from cyme.models.status import InstanceState
 from cyme.models.trust import changed_connections
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Each app keeps this many releases.
 KEPT_MAX = 50

@@ -19,6 +19,7 @@ from gevent.pool import Group
 
 from cyme.brokers.keys import shares_queues
 from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotFound
 from cyme.features.retrying.run import RetryRun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role, require
@@ -26,7 +27,7 @@ from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter, matcher
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
 from cyme.reports.tasks import SELECTED_MAX
 from cyme.text.words import counted

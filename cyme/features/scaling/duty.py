@@ -20,19 +20,20 @@ from typing import TYPE_CHECKING, Final
 from gevent.lock import BoundedSemaphore
 from gevent.pool import Pool
 
+from cyme.controller.use_cases import UseCases, is_alive
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, Unavailable
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
 from cyme.features.scaling.facts import Question, Queues, ScalingFacts
 from cyme.features.scaling.rules.inputs import Action, Group, GroupReport, Step
 from cyme.features.scaling.rules.plan import Memory, plan, retirements
 from cyme.features.scaling.use_cases import SCALER
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.names import NAME_CHARS_MAX
 from cyme.models.records import App, BranchId, Broker, Policy, Record
 from cyme.models.releases import OPEN
 from cyme.models.scaling import MARK, SCALING, WORKERS_MAX, Bounds
-from cyme.monitoring.leader import leader_of
-from cyme.peers.remote import UseCases, is_alive, remote
+from cyme.peers.ranking import leader_of
+from cyme.peers.remote import remote
 from cyme.store.scaling import mark_of, scaling_of
 from cyme.timers import timer_s
 

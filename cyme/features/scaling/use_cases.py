@@ -13,6 +13,7 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, NotFound, NotSupported
 from cyme.models.access import Caller, Role, require
@@ -20,7 +21,7 @@ from cyme.models.policies import policy_name, value_of
 from cyme.models.records import EPOCH_STAMP, App, Instance, Policy, Queue, QueueName, WorkerSpec
 from cyme.models.scaling import MARK, SCALING, Mark, Scaling, changed
 from cyme.models.worker_options import own_without_beat
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.store.scaling import mark_of, mark_record, scaling_of
 
 #: The scaler copies instances whose code only an administrator may choose.

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final
 import gevent
 from gevent.pool import Group
 
+from cyme.controller.use_cases import UseCases, is_alive
 from cyme.errors import CymeError, NotFound, NotSupported, Unavailable
 from cyme.features.schedules.rules.timetable import Run
 from cyme.models.prepared_tasks import (
@@ -34,7 +35,7 @@ from cyme.models.prepared_tasks import (
 )
 from cyme.models.records import App, BranchId, Schedule
 from cyme.models.tasks import SENT_AT_HEADER, TaskRequest
-from cyme.peers.remote import UseCases, is_alive, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -13,13 +13,14 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Record
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -28,7 +28,8 @@ from cyme.models.clock import Clock
 from cyme.models.cluster import Members
 from cyme.models.moments import Moments, app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule, ScheduleName
-from cyme.monitoring.leader import brokers_in_use, rank_of
+from cyme.monitoring.leader import brokers_in_use
+from cyme.peers.ranking import rank_of
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
 

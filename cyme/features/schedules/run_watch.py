@@ -14,7 +14,6 @@ from typing import Final
 
 import gevent
 
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
 from cyme.features.schedules.rules.timetable import (
     Key,
     Run,
@@ -24,6 +23,7 @@ from cyme.features.schedules.rules.timetable import (
     recurrence,
 )
 from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.clock import Clock
 from cyme.models.prepared_tasks import countdown_of
 from cyme.models.records import App, Record, Schedule

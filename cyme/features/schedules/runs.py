@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import gevent
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.features.schedules.rules.timetable import Key, Run, key_of, last_due, recurrence, run_id
 from cyme.models.inspection import TASKS_MAX
@@ -20,7 +21,6 @@ from cyme.models.records import Broker, Schedule
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.remote import UseCases
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -15,6 +15,7 @@ from uuid import uuid4
 
 from cyme.controller.proposals import OWN_OF_FOLLOWED
 from cyme.controller.results import Written
+from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
 from cyme.features.schedules.rules.stored_messages import with_message
@@ -25,7 +26,7 @@ from cyme.models.names import check_name
 from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
 from cyme.models.records import App, AppName, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
 

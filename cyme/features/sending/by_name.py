@@ -9,13 +9,14 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
+from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
 from cyme.models.records import App
 from cyme.models.tasks import TaskRequest
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

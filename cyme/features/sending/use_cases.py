@@ -11,7 +11,8 @@ from typing import Final
 import gevent
 
 from cyme.application.launch import RPC_BACKEND
-from cyme.controller.instances import ANSWER_S
+from cyme.controller.statuses import ANSWER_S
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, InvalidRequest, NotSupported
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
@@ -20,7 +21,7 @@ from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.lost_tasks import WHY_LOST
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 
 #: Maximum length of a task id, in characters.
 TASK_ID_CHARS_MAX = 255

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from functools import lru_cache
 
 from cyme.errors import Conflict
-from cyme.features.releases.rules.rollout import BranchReport, CodeCheck, WorkerProgress
+from cyme.features.releases.rules.rollout import BranchReport, CodeCheck
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models import releases
 from cyme.models.changes import next_version
@@ -24,6 +24,7 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.releases import Places, RolloutOptions, Writer
+from cyme.models.workers import WorkerProgress
 
 #: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.
 REQUESTS = ("deploy", "set", "set-unreleased", "rollback")

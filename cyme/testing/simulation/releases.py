@@ -11,7 +11,7 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT
 from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, WorkerSpec
 from cyme.models.releases import OPEN, Writer
-from cyme.monitoring.leader import leader_of
+from cyme.peers.ranking import leader_of
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.release_requests import (
     CODE,

@@ -6,7 +6,7 @@ from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.features.alerts.copies import AWAY_S
 from cyme.features.alerts.facts import Thresholds
-from cyme.features.alerts.rules.firing import Alert, AlertKind
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState

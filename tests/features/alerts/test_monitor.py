@@ -8,13 +8,13 @@ from cyme.brokers.monitor import BrokerView
 from cyme.errors import ProtocolError, StorageUnavailable
 from cyme.features.alerts import duty as monitor
 from cyme.features.alerts.facts import Thresholds
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 from cyme.models.branches import BranchState
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
-from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
+from cyme.peers.ranking import leader_of
 from tests.controller.house import BROKER
 from tests.features.alerts.lookout import Lookout
 from tests.rules.releases.samples import deploy

@@ -5,10 +5,10 @@ from uuid import uuid4
 import pytest
 
 from cyme.errors import NotFound
-from cyme.features.alerts.rules.firing import AlertKind
 from cyme.features.diagnosis.duty import IDLE_PERIOD_S, DiagnosisWatch
 from cyme.features.diagnosis.facts import queues
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
+from cyme.models.alerts import AlertKind
 from cyme.models.application import Application, Declaration
 from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.records import Broker

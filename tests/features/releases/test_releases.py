@@ -8,11 +8,11 @@ import pytest
 
 from cyme.errors import DeadlineExceeded, NotSupported
 from cyme.features.releases import facts as release_checks
-from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
 from cyme.models.releases import CodePlace, RolloutOptions
+from cyme.models.workers import WorkerProgress
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town

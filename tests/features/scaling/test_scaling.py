@@ -3,7 +3,7 @@
 import pytest
 
 from cyme.errors import BrokerUnavailable, InvalidRequest, NotFound
-from cyme.features.alerts.rules.firing import AlertKind
+from cyme.models.alerts import AlertKind
 from cyme.models.branches import BranchInfo
 from cyme.models.scaling import WorkerLoad
 from cyme.supervisor.desired_state import concerned

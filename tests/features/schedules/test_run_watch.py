@@ -5,10 +5,10 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.alerts.rules.firing import AlertKind
 from cyme.features.schedules import run_watch
 from cyme.features.schedules.rules.timetable import run_id
 from cyme.features.schedules.run_watch import LATE_S, UNSEEN_S, RunWatch
+from cyme.models.alerts import AlertKind
 from cyme.models.records import Broker, Stamp
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.recent_tasks import RecentTasks

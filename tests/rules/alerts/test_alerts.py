@@ -3,16 +3,8 @@ from dataclasses import replace
 import pytest
 
 from cyme.features.alerts.rules import firing as rules
-from cyme.features.alerts.rules.firing import (
-    DELAYS,
-    FLAP_FACTOR_MAX,
-    FLAP_S,
-    AlertBook,
-    AlertKey,
-    AlertKind,
-    Condition,
-    Unseen,
-)
+from cyme.features.alerts.rules.firing import DELAYS, FLAP_FACTOR_MAX, FLAP_S, AlertBook, Unseen
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 
 WALL = 1_700_000_000.0
 DEEP = AlertKey(AlertKind.QUEUE_DEEP, "tasks", "shop")

@@ -4,21 +4,14 @@ import pytest
 
 from cyme.features.diagnosis.rules.consuming import slips
 from cyme.features.diagnosis.rules.diagnose import over
-from cyme.features.diagnosis.rules.running import TaskNow, worker_tasks
-from cyme.features.diagnosis.rules.seen import (
-    losses_in,
-    per_minute,
-    stranded,
-    timeouts_in,
-    troubled,
-    usual_runtimes,
-    workers_seen,
-)
+from cyme.features.diagnosis.rules.seen import losses_in, stranded, timeouts_in, troubled
 from cyme.models.inspection import DeliveredTask, HeldTask, Holding, WorkerAnswer
 from cyme.models.stacks import StackFrame, Thread
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.recent_tasks import RecentTasks
+from cyme.monitoring.seen_workers import per_minute, usual_runtimes, workers_seen
 from cyme.monitoring.vitals import TaskSighting
+from cyme.monitoring.worker_tasks import TaskNow, worker_tasks
 from cyme.text.words import counted, duration, listed
 
 NOW = 1000.0

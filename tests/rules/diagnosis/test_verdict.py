@@ -4,13 +4,13 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.alerts.rules.firing import Alert, AlertKind
 from cyme.features.diagnosis.rules.alerting import conditions_of
 from cyme.features.diagnosis.rules.cluster import ClusterFacts, InstanceFacts, with_cluster
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 

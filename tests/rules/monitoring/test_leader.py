@@ -5,7 +5,8 @@ from cyme.brokers.keys import broker_key, heard_at, shares_queues
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId, Broker, BrokerOptions
-from cyme.monitoring.leader import brokers_in_use, leader_of, rank_of
+from cyme.monitoring.leader import brokers_in_use
+from cyme.peers.ranking import leader_of, rank_of
 from tests.rules import records
 
 BRANCHES = [BranchInfo(id=BranchId(f"b{number}")) for number in range(10)]

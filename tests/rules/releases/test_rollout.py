@@ -9,13 +9,13 @@ from cyme.features.releases.rules.rollout import (
     CodeCheck,
     Fleet,
     GateRun,
-    WorkerProgress,
     next_step,
     stranded,
 )
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import Instance, ReleaseKind, ReleaseState, WorkerSpec
 from cyme.models.releases import EVERYONE
+from cyme.models.workers import WorkerProgress
 from tests.rules.releases.samples import NEW, OLD, change, deploy
 
 CHECKING, FIRST, RUNNING, REVERTING, REVERTED, FAILED, DONE = ReleaseState

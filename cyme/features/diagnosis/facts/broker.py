@@ -17,6 +17,7 @@ from gevent.pool import Group
 
 from cyme.application.launch import result_backend_of
 from cyme.application.released import wanted_spec
+from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
@@ -32,20 +33,17 @@ from cyme.features.diagnosis.rules.inputs import (
     WorkerFacts,
 )
 from cyme.features.diagnosis.rules.seen import (
-    WorkerSeen,
     awaits_result,
     late_starts_in,
     longest_runtimes,
     losses_in,
     lost,
     parents,
-    per_minute,
     refused_in,
     stranded,
     timeouts_in,
     troubled,
     unreceived,
-    workers_seen,
 )
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role
@@ -55,8 +53,9 @@ from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance
 from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
+from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
-from cyme.peers.remote import UseCases, remote
+from cyme.peers.remote import remote
 from cyme.supervisor.rules.running import HELD_UP, WORKS
 from cyme.text.urls import masked
 from cyme.text.words import listed

@@ -6,15 +6,15 @@ from collections.abc import Collection
 from typing import Final
 
 from cyme.controller.results import FreshStatus
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.events.event import EventFilter
-from cyme.features.alerts.rules.firing import Alert
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
+from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState
-from cyme.peers.remote import UseCases
 
 #: The events that show why an instance is being started again.
 _FAILED: Final = ("instance.failed", "instance.disabled")

@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
+from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.doubled_runs import comes_every
 from cyme.features.diagnosis.rules.failure_rates import fails_now_and_then, may_be_failing, tally_of
@@ -16,7 +17,6 @@ from cyme.features.schedules.rules.timetable import recurrence
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter
-from cyme.peers.remote import UseCases
 from cyme.text.masking import masked_text
 
 if TYPE_CHECKING:

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 import gevent
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError
 from cyme.features.diagnosis.facts.question import Asked
 from cyme.features.diagnosis.rules.consuming import DEFAULT_QUEUE, slips
@@ -23,7 +24,6 @@ from cyme.models.records import App, Broker
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import QueueVitals
-from cyme.peers.remote import UseCases
 
 if TYPE_CHECKING:
     from cyme.branch.use_cases import Controller

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
 from cyme.features.diagnosis.rules.findings import Cause, Finding
+from cyme.models.alerts import AlertKey, AlertKind, Condition
 
 #: The branch that observes one of these raises its alert itself, without asking any worker.
 _OBSERVED: Final = frozenset({Cause.BROKER_AWAY, Cause.INSTANCE_NOT_RUNNING, Cause.QUEUE_PAUSED})

@@ -10,11 +10,11 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
-from cyme.features.alerts.rules.firing import Alert, AlertKind
 from cyme.features.diagnosis.rules.consuming import instance_down
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 from cyme.text.words import duration, listed

@@ -3,20 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
-from statistics import median
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from cyme.features.diagnosis.rules.inputs import TroubledTask, UnreceivedTask, UnrunTask
-from cyme.models.inspection import DeliveredTask, HeldTask, Holding
+from cyme.models.inspection import DeliveredTask
 from cyme.models.stacks import Thread
-from cyme.models.task_events import REFUSALS, TaskEventKind, exception_class
+from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.outcomes import STEP_S, Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
-
-_LATELY_S: Final = 60.0
 
 #: The exception of a task that its worker does not know: ``NotRegistered('shop.mail')``.
 _NOT_REGISTERED: Final = "NotRegistered("
@@ -42,66 +37,6 @@ UNRECEIVED_FROM_S: Final = 30.0
 
 #: A missing or lost task counts as evidence for this many seconds.
 MISSED_FOR_S: Final = 600.0
-
-_HELD: Final = {
-    TaskEventKind.STARTED: Holding.ACTIVE,
-    TaskEventKind.RECEIVED: Holding.RESERVED,
-}
-
-
-@dataclass(slots=True)
-class WorkerSeen:
-    """The state of one worker according to its events.
-
-    Attributes:
-        took_at: When it last received a task, in seconds since 1970 UTC.
-        done: The start times of the tasks that it finished within the last minute, by queue, in
-            seconds since 1970 UTC. Tasks with an unknown queue are under the empty name.
-    """
-
-    tasks: list[HeldTask] = field(default_factory=list)
-    took_at: float | None = None
-    done: dict[str, list[float]] = field(default_factory=dict)
-
-    def done_of(self, queue: str) -> list[float]:
-        """Return ``done`` for a queue, including the tasks whose queue is unknown."""
-        return self.done.get(queue, []) + self.done.get("", [])
-
-
-def workers_seen(tasks: Iterable[SeenTask], now: float) -> Mapping[str, WorkerSeen]:
-    found: defaultdict[str, WorkerSeen] = defaultdict(WorkerSeen)
-    for task in tasks:
-        worker = found[task.worker]
-        if task.received_at is not None:
-            worker.took_at = max(worker.took_at or 0.0, task.received_at)
-        if task.kind in _HELD:
-            worker.tasks.append(
-                HeldTask(
-                    uuid=task.uuid,
-                    name=task.name,
-                    holding=_holding(task),
-                    began_at=task.started_at,
-                    queue=task.queue,
-                )
-            )
-        elif _was_done(task) and now - (task.ended_at or 0.0) < _LATELY_S:
-            began_at = task.started_at or task.ended_at or now
-            worker.done.setdefault(task.queue, []).append(max(began_at, now - _LATELY_S))
-    return found
-
-
-def _holding(task: SeenTask) -> Holding:
-    holding = _HELD[task.kind]
-    return Holding.SCHEDULED if holding is Holding.RESERVED and task.has_eta else holding
-
-
-def _was_done(task: SeenTask) -> bool:
-    return task.ended_at is not None and exception_class(task.exception) not in REFUSALS
-
-
-def per_minute(began: Sequence[float], now: float) -> float:
-    """Return the tasks per minute, given the start times of the finished tasks."""
-    return _LATELY_S * len(began) / max(1.0, now - min(began)) if began else 0.0
 
 
 def troubled(tasks: Iterable[SeenTask], now: float) -> list[TroubledTask]:
@@ -173,15 +108,6 @@ def unreceived(tasks: Iterable[SeenTask], now: float, missed_at: float) -> list[
         and not task.has_eta
         and since < task.at <= now - UNRECEIVED_FROM_S
     ]
-
-
-def usual_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:
-    """Return how long tasks usually run, in seconds: the median of the latest, by name."""
-    runtimes: defaultdict[str, list[float]] = defaultdict(list)
-    for task in tasks:
-        if task.runtime_s is not None:
-            runtimes[task.name].append(task.runtime_s)
-    return {name: median(each) for name, each in runtimes.items()}
 
 
 def longest_runtimes(tasks: Iterable[SeenTask]) -> Mapping[str, float]:

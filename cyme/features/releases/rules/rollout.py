@@ -31,14 +31,13 @@ from dataclasses import dataclass, field, replace
 from cyme.features.releases.rules.task_comparison import Comparison
 from cyme.models.records import BranchId, Instance, Release, ReleaseKind, ReleaseState
 from cyme.models.releases import EVERYONE, affects, going_back, is_admitted, part_size
+from cyme.models.workers import FAILURES_FATAL, WorkerProgress
 from cyme.timers import timer_s
 
 #: The first worker must stay up this long, in seconds, and is judged by this many tasks.
 STAYS_UP_S = timer_s(10.0)
 TASKS_JUDGED = 20
 
-#: A later worker fails a release when it has failed this often.
-FAILURES_FATAL = 2
 
 #: After a change of the app, the second worker waits this long for failures of the first.
 GLANCE_S = 3.0
@@ -60,23 +59,6 @@ GATE_WAITS_S = 900.0
 #: the list of first workers, this many.
 EXCUSED_MAX = 1000
 NAMED_MAX = 5
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class WorkerProgress:
-    """How far an instance is with the revision that its release gives it."""
-
-    instance: str
-    is_current: bool = False  # whether its worker runs with that revision, and answers
-    is_failing: bool = False  # whether it fails to run, with any revision
-    failures: int = 0  # how often a worker with that revision failed
-    trouble: str = ""  # why it failed last
-    up_s: float = 0.0  # for how long the current worker has answered
-    silent_s: float = 0.0  # for how long a worker with that revision has not answered
-    is_idle: bool = False  # whether that worker is starting, and uses no processor time
-    started_at: float | None = None  # when that worker started, in seconds since 1970 UTC
-    start_took_s: float = 0.0  # how long its last complete start took
-    blocking_pid: int | None = None  # of a stopping worker that keeps its successor from starting
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -1,0 +1,117 @@
+"""Alerts, and the conditions that raise them: plain values."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+
+class AlertKind(StrEnum):
+    """The kinds of alerts, the most severe first. The subject names the affected object."""
+
+    BROKER_LOST = "broker-lost"
+    RESULT_BACKEND_LOST = "result-backend-lost"
+    DATABASE_LOST = "database-lost"
+    BRANCH_FAILED = "branch-failed"
+    APP_NOT_LOADING = "app-not-loading"
+    RELEASE_FAILED = "release-failed"
+    INSTANCE_DISABLED = "instance-disabled"
+    INSTANCE_UNRESPONSIVE = "instance-unresponsive"
+    QUEUE_UNCONSUMED = "queue-unconsumed"
+    QUEUE_STUCK = "queue-stuck"
+    UNMANAGED_WORKER = "unmanaged-worker"
+    TASKS_NOT_RUN = "tasks-not-run"
+    TASKS_FAILING = "tasks-failing"
+    SCALING_LIMITED = "scaling-limited"
+    QUEUE_DEEP = "queue-deep"
+    SCHEDULE_NOT_SENT = "schedule-not-sent"
+    SCHEDULE_LATE = "schedule-late"
+    SCHEDULE_FAILING = "schedule-failing"
+    SCHEDULE_DOUBLED = "schedule-doubled"
+    BEAT_DOUBLED = "beat-doubled"
+    MEMORY_GROWING = "memory-growing"
+    CLOCK_DIFFERS = "clock-differs"
+    ALERT_UNDELIVERED = "alert-undelivered"
+
+
+#: A branch of the previous release refuses a message that contains one of these kinds.
+NEWER_KINDS: Final = frozenset(
+    {
+        AlertKind.RESULT_BACKEND_LOST,
+        AlertKind.APP_NOT_LOADING,
+        AlertKind.RELEASE_FAILED,
+        AlertKind.QUEUE_STUCK,
+        AlertKind.UNMANAGED_WORKER,
+        AlertKind.TASKS_NOT_RUN,
+        AlertKind.TASKS_FAILING,
+        AlertKind.SCHEDULE_NOT_SENT,
+        AlertKind.SCHEDULE_DOUBLED,
+        AlertKind.MEMORY_GROWING,
+        AlertKind.SCALING_LIMITED,
+        AlertKind.ALERT_UNDELIVERED,
+    }
+)
+
+
+@dataclass(frozen=True, slots=True)
+class AlertKey:
+    """Identifies the problem that an alert is about.
+
+    Attributes:
+        subject: The instance, queue or broker (its masked URL), or the branch. For a database, it
+            is the database's branch.
+    """
+
+    kind: AlertKind
+    subject: str
+    app: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Condition:
+    """A problem that exists at this moment.
+
+    Attributes:
+        reason: Describes the problem to an operator. It never contains a secret.
+        since: When it began, in seconds since 1970 UTC; None if that is not known.
+        occurrence: Identifies this occurrence of a problem that all branches see alike.
+    """
+
+    key: AlertKey
+    reason: str
+    since: float | None = None
+    occurrence: str | None = None
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Alert:
+    """A problem that needs an operator's attention.
+
+    Attributes:
+        id: The same in all notices of this alert, and never reused.
+        since: When it began, in seconds since 1970 UTC.
+        holds: False while the problem is gone and the alert waits to be resolved.
+    """
+
+    id: str
+    kind: AlertKind
+    subject: str
+    app: str | None
+    reason: str
+    since: float
+    holds: bool = True
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether every branch that reports it gives it the same id."""
+        return self.kind is AlertKind.BRANCH_FAILED
+
+
+_GRAVITY: Final = {kind: place for place, kind in enumerate(AlertKind)}
+
+
+def gravest_first(alerts: Iterable[Alert]) -> tuple[Alert, ...]:
+    """Return alerts sorted by severity, and then the newest first."""
+    return tuple(sorted(alerts, key=lambda each: (_GRAVITY[each.kind], -each.since, each.subject)))
