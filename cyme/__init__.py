@@ -6,6 +6,8 @@ loaded when somebody asks for it.
 
 from __future__ import annotations
 
+from cyme.version import __version__
+
 # Importing typing takes time. The annotation keeps editors from taking the import below for dead.
 TYPE_CHECKING: bool = False
 
@@ -13,8 +15,6 @@ if TYPE_CHECKING:
     from cyme.client import Client
 
 __all__ = ["Client", "__version__"]
-
-__version__ = "0.3.0"
 
 
 def __getattr__(name: str) -> object:

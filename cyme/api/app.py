@@ -46,7 +46,6 @@ from cyme.api.tasks import TasksResource
 from cyme.api.tokens import TokensResource
 from cyme.api.unmanaged_workers import UnmanagedWorkersResource
 from cyme.api.vitals import VitalsResource
-from cyme.branch.use_cases import Controller
 from cyme.errors import CymeError, NotSupported
 from cyme.http.problems import (
     CHALLENGE_OF_BROWSERS,
@@ -57,6 +56,7 @@ from cyme.http.problems import (
     problem_of,
 )
 from cyme.monitoring.measures import BranchMeasures
+from cyme.service.service import Service
 
 logger = logging.getLogger(__name__)
 
@@ -98,14 +98,14 @@ _RESOURCES = (
 )
 
 
-def routes(service: Controller, streams: Broadcaster) -> list[Route]:
+def routes(service: Service, streams: Broadcaster) -> list[Route]:
     """Return the routes of the resources that the API reference documents."""
     resources = [resource(service) for resource in _RESOURCES]
     return routes_of(*resources, EventsResource(service, streams))
 
 
 def create_app(
-    service: Controller,
+    service: Service,
     *,
     authenticate: Authenticate,
     open_access: bool,

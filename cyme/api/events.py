@@ -18,8 +18,8 @@ from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import in_turns, reply
 from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
-from cyme.branch.use_cases import Controller
 from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
+from cyme.service.service import Service
 
 MEDIA_TYPE = "text/event-stream"
 
@@ -70,7 +70,7 @@ class EventParameters(msgspec.Struct, kw_only=True):
 
 
 class EventsResource(Resource):
-    def __init__(self, service: Controller, streams: Broadcaster) -> None:
+    def __init__(self, service: Service, streams: Broadcaster) -> None:
         super().__init__(service)
         self._streams = streams
 

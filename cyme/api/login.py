@@ -13,12 +13,12 @@ from cyme.api.auth import Authenticator
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.replies import Ok
 from cyme.api.sessions import check_csrf, is_secure
-from cyme.branch.use_cases import Controller
 from cyme.build import build_version
 from cyme.errors import InvalidRequest, NotAuthenticated
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.http.problems import Refusal
 from cyme.models.access import Caller
+from cyme.service.service import Service
 
 #: A failed login is answered after this delay, in seconds. If ``DELAYED_MAX`` are already delayed,
 #: it is answered at once.
@@ -65,7 +65,7 @@ class LoginResource(Resource):
     reduces noise.
     """
 
-    def __init__(self, service: Controller, authenticator: Authenticator) -> None:
+    def __init__(self, service: Service, authenticator: Authenticator) -> None:
         super().__init__(service)
         self._authenticator = authenticator
         self._sessions = authenticator.sessions
@@ -109,7 +109,7 @@ class LoginResource(Resource):
             caller.name, RateLimit(_TOLD_AT_ONCE_MAX, _TOLD_PER_S)
         )
         if rate_limit.take(time.monotonic()):
-            self._service.tell_session(kind, caller, reason)
+            self._service.parts.journal.record(kind, reason, by=caller.name, role=caller.role.label)
 
     def _reply(self, caller: Caller, csrf: str) -> SessionReply:
         return SessionReply(

@@ -33,10 +33,10 @@ from cyme.api.conditions import expected_version, prefers_async
 from cyme.api.inputs import Nothing
 from cyme.api.parameters import BODY_BYTES_MAX, PUBLIC_BODY_BYTES_MAX, Parameters, given_parameters
 from cyme.api.replies import created, encode, path_of
-from cyme.branch.use_cases import Controller
 from cyme.controller.results import Written
 from cyme.models.access import Caller, Clearance, Role, require
 from cyme.models.records import Record
+from cyme.service.service import Service
 
 #: The path segment that makes a write asynchronous, and its notation in a route.
 ASYNC_SEGMENT = "!"
@@ -246,7 +246,7 @@ def routes_of(*resources: object) -> list[Route]:
 class Resource:
     """The base class of resources, which answer by calling the branch's use cases."""
 
-    def __init__(self, service: Controller) -> None:
+    def __init__(self, service: Service) -> None:
         self._service = service
 
     def _write(
@@ -279,7 +279,7 @@ class Resource:
         def run() -> None:
             write()
 
-        self._service.later(run)
+        self._service.background.run(run)
         raise accepted(*path, is_gone=req.method == "DELETE")
 
 

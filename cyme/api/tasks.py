@@ -13,12 +13,12 @@ import msgspec
 from cyme.api.inputs import Flag, Since, Text, Texts, moment_meant, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.replies import reply
-from cyme.branch.use_cases import Controller
 from cyme.http.problems import StillWaiting
 from cyme.models.access import Clearance, Role, require
 from cyme.models.task_ids import origin_hint
 from cyme.models.tasks import TaskOutcome, TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter, state_of
+from cyme.service.service import Service
 from cyme.text.masking import masked_text, masked_value
 
 WAIT_S_MAX = 600.0
@@ -224,7 +224,7 @@ class TasksResource(Resource):
         )
 
 
-def wanted_tasks(req: ApiRequest, service: Controller) -> TaskFilter:
+def wanted_tasks(req: ApiRequest, service: Service) -> TaskFilter:
     """Return the filter of a request. Viewers cannot search arguments: a match reveals them."""
     wanted = task_filter(req.given, service.events.now())
     is_asked = req.given.get("arguments")

@@ -18,7 +18,6 @@ import msgspec
 
 from cyme.api.inputs import BrokerFields
 from cyme.api.replies import reply
-from cyme.branch.use_cases import Controller
 from cyme.controller.results import FreshStatus
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.access import Clearance
@@ -26,6 +25,7 @@ from cyme.models.fields import SCALAR_TYPES, Kind
 from cyme.models.records import PARAMETERS, App, Broker, Instance, WorkerSpec, env_map
 from cyme.models.scaling import Mark
 from cyme.models.status import ChangeState, InstanceState, change_in
+from cyme.service.service import Service
 from cyme.text.urls import MASK, has_one_password, masked, masked_in, normal, restored
 
 _BROKERS_CACHED_MAX = 512
@@ -196,7 +196,7 @@ def _broker_reply(url: str, clearance: Clearance) -> BrokerReply:
     )
 
 
-def app_changes(service: Controller, name: str, given: Mapping[str, Any]) -> dict[str, Any]:
+def app_changes(service: Service, name: str, given: Mapping[str, Any]) -> dict[str, Any]:
     """Return the changes that request parameters make to an app.
 
     Replies show the broker that the Celery application names. Sending it back does not pin it.
@@ -215,7 +215,7 @@ def app_changes(service: Controller, name: str, given: Mapping[str, Any]) -> dic
 
 
 def instance_changes(
-    service: Controller, app: str, name: str | None, given: Mapping[str, Any]
+    service: Service, app: str, name: str | None, given: Mapping[str, Any]
 ) -> dict[str, Any]:
     """Return the changes that request parameters make to an instance; it is new if unnamed."""
     find = service.find

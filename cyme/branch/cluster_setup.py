@@ -24,6 +24,7 @@ from cyme.cluster.sockets.links import ZmqLinks
 from cyme.errors import DuplicateBranch, ProtocolError, SettingsError, TooLarge
 from cyme.models.member import Profile
 from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
 from cyme.settings import Settings, shared_dir
 
 #: The timeout for joining at the start, in seconds. It exceeds the node's own limit.
@@ -81,6 +82,7 @@ class ClusterSetup:
             clock=base.clock,
             keep_drained=lambda drained: writing.apply(memory.keep_drained, (drained,)),
         )
+        self.peers = Peers(self.members, base.branch_id)
 
     def wait_joined(self) -> None:
         """Wait until the branch has joined, or no other branch has answered in time.

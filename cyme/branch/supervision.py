@@ -34,7 +34,7 @@ from cyme.supervisor.rules.state import Policy, RestartPolicy
 from cyme.supervisor.stalls import StallMonitor
 from cyme.supervisor.supervisor import Supervisor
 from cyme.supervisor.turns import RestartTurns
-from cyme.text.words import names_told
+from cyme.text.words import listed
 from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
@@ -93,9 +93,9 @@ def start_supervisor(
     lifetimes.at_end(partial(workers.stop, PART_STOP_TIMEOUT_S))
     lifetimes.run(PeriodicTask(tend_logs, period_s=LOGS_PERIOD_S, what="rotating the logs"))
     machine = LocalMachine()
-    turns = RestartTurns(cluster.members, base.clock, base.branch_id)
+    turns = RestartTurns(cluster.peers, base.clock)
     lifetimes.run(turns)
-    predecessors = Predecessors(cluster.members, base.branch_id)
+    predecessors = Predecessors(cluster.peers)
     lifetimes.run(predecessors)
     instances = ManagedInstances(
         records=records,
@@ -176,7 +176,7 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
         limit_s = settings.stop_timeout_s + settings.kill_timeout_s + PART_STOP_TIMEOUT_S
     deadline = time.monotonic() + limit_s
     while not supervisor.stop_workers(min(WAITING_TOLD_S, deadline - time.monotonic())):
-        left = names_told(supervisor.running())
+        left = listed(supervisor.running())
         if time.monotonic() >= deadline:
             logger.error("not all workers ended within %g s: %s", limit_s, left)
             return

@@ -35,7 +35,6 @@ from cyme.branch.directory import (
 )
 from cyme.branch.shutdown_stack import PART_STOP_TIMEOUT_S, ShutdownStack
 from cyme.branch.supervision import start_applications, start_supervisor
-from cyme.branch.use_cases import Controller
 from cyme.brokers.connection.serializers import Serialized
 from cyme.brokers.control.control import CeleryControl
 from cyme.brokers.control.inspection import CeleryInspections
@@ -50,7 +49,6 @@ from cyme.brokers.queues.places import identify_places
 from cyme.brokers.queues.probe import KombuProbe
 from cyme.brokers.schedules.leases import lease_of
 from cyme.brokers.tasks.gateway import CeleryTaskGateway
-from cyme.controller.use_cases import ControllerParts
 from cyme.features.adoption.file import AdoptionFile
 from cyme.features.adoption.foreign_workers import LocalForeignWorkers
 from cyme.features.alerts.duty import AlertMonitor
@@ -70,23 +68,26 @@ from cyme.monitoring.measures import BranchMeasures, DatabaseMeasures
 from cyme.monitoring.places import Places
 from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.traces.exporter import TraceExporter, collector_outbox
+from cyme.service.parts import Parts
+from cyme.service.service import Service
 from cyme.settings import Loaded
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
 from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.stacks import read_stacks
 from cyme.supervisor.orphans import OrphanWorkers
 from cyme.supervisor.supervisor import Supervisor
-from cyme.text.words import names_told
+from cyme.text.words import listed
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
 #: The period for asking other branches about applications that this one does not know, in seconds.
-LEARN_S = 5.0
+LEARN_S = timer_s(5.0)
 
 #: The period for asking another branch about missed cancellations of tasks, in seconds.
 CANCELLED_S = 60.0
 #: The branch checks this often whether a broker is due for a survey of its workers, in seconds.
-UNMANAGED_S = 5.0
+UNMANAGED_S = timer_s(5.0)
 
 #: The time that pending alerts have to be delivered at a stop, in seconds.
 ALERTS_STOP_TIMEOUT_S = 2.0
@@ -103,7 +104,7 @@ class _Parts:
     supervisor: Supervisor
     queues: QueueMonitor
     alerts: AlertMonitor
-    controller: Controller
+    service: Service
     diagnoses: DiagnosisWatch
     runs: RunWatch
     scheduler: Scheduler
@@ -141,14 +142,14 @@ def start_branch(
     )
     lifetimes.step("finding other branches", cluster.wait_joined)
     _begin_watching(base, parts, cluster)
-    parts.controller.draining.resume()
+    parts.service.draining.resume()
     if listening is not None:
         _serve(base, parts, cluster, listening, tls)
     # The branch announces that it is leaving before its parts stop.
     lifetimes.at_end(partial(cluster.driver.leave, PART_STOP_TIMEOUT_S))
     if loaded.settings.drain:
         lifetimes.at_end(
-            partial(_drain, parts.controller), "handing the instances over to other branches"
+            partial(_drain, parts.service), "handing the instances over to other branches"
         )
     warnings = [each for each in (base.default.warning, silent) if each]
     return facts_of(loaded, base, cluster, listening, warnings)
@@ -159,7 +160,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     branch_id, default_broker = base.branch_id, base.default.broker
 
     def serialize(body: object, broker: Broker) -> Serialized:
-        return controller.own_serializers.serialize(body, broker)  # it is made below
+        return service.own_serializers.serialize(body, broker)  # it is made below
 
     gateway = CeleryTaskGateway(branch_id, base.database, clock, base.interpreter, serialize)
     base.lifetimes.run(gateway)
@@ -179,7 +180,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
     supervisor = start_supervisor(base, cluster, brokers, known)
 
     def leads(broker: Broker) -> bool:
-        return controller.telemetry.collecting.leader(broker) == branch_id
+        return service.telemetry.collecting.leader(broker) == branch_id
 
     inspections = CeleryInspections(branch_id, serialize)
     queues = QueueMonitor(
@@ -188,16 +189,15 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         leads=leads,
         clock=clock,
         default_broker=default_broker,
-        state_of=lambda instance: controller.statuses.of(instance).status.state,
-        ledgers=lambda: controller.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
+        state_of=lambda instance: service.statuses.of(instance).status.state,
+        ledgers=lambda: service.telemetry.collecting.ledgers(),  # noqa: PLW0108 - it is made below
         inspections=inspections,
     )
     alert_targets = AlertTargets(
         base.directory / ALERT_TARGETS_FILE,
         urls=settings.alert_urls,
         sender_of=partial(sender_of, secret=secret),
-        members=cluster.members,
-        here=records.branch_id,
+        peers=cluster.peers,
         cluster=settings.cluster,
         clock=clock,
     )
@@ -205,6 +205,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         AlertSources(
             records=records,
             members=cluster.members,
+            peers=cluster.peers,
             status_of=supervisor.status,
             trouble_of=supervisor.trouble,
             memory_growth_of=supervisor.memory_growth,
@@ -216,7 +217,7 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             thresholds=thresholds_of(settings),
             schedules=lambda: [*of_unsent(scheduler.unsent()), *runs.troubles()],
             is_schedule_known=lambda *about: runs.is_known(*about),  # noqa: PLW0108 - as above
-            scaling=lambda: controller.scaler.conditions(),  # noqa: PLW0108 - as above
+            scaling=lambda: service.scaler.conditions(),  # noqa: PLW0108 - as above
             clock_fault=cluster.driver.clock_fault,
             load_failures=known.failures,
             diagnosed=lambda: diagnoses.conditions(),  # noqa: PLW0108 - as above
@@ -232,13 +233,14 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
             kept_s=settings.task_history_days * DAY_S,
             bytes_max=settings.task_history_bytes,
         )
-    parts = ControllerParts(
+    parts = Parts(
         records=records,
         supervisor=supervisor,
         brokers=brokers,
-        tasks=gateway,
+        gateway=gateway,
         journal=base.journal,
         members=cluster.members,
+        peers=cluster.peers,
         clock=clock,
         default_broker=default_broker,
         default_result_backend=base.default.result_backend,
@@ -246,15 +248,14 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         hub_lag_s=lambda: cluster.driver.node.lag_s,
         memory_bytes=lambda: int(psutil.Process().memory_info().rss),
         watching=queues,
-        logs=WorkerLogFiles(base.directory / WORKERS_DIR),
-        tokens=base.tokens,
+        log_files=WorkerLogFiles(base.directory / WORKERS_DIR),
+        token_store=base.tokens,
         alerts=alerts.firing,
-        keep_alerts=alerts.keep,
         alert_targets=alert_targets,
         machine=LocalMachine(),
         event_listeners=partial(CeleryEventListener, branch_id, TimeSlices()),
-        cancelled_tasks=cancelled_tasks,
-        learning=known,
+        cancelled=cancelled_tasks,
+        known_applications=known,
         task_history=history,
         inspections=inspections,
         load_probe_of=partial(
@@ -262,41 +263,42 @@ def _make_parts(base: Base, cluster: ClusterSetup, secret: bytes | None) -> _Par
         ),
         surveys=CelerySurveys(branch_id, serialize),
         foreign_workers=LocalForeignWorkers(),
-        adoptions=adoptions,
+        adoption_file=adoptions,
         browser=KombuBrowser(branch_id),
         limit_reader=KombuLimitReader(branch_id),
         read_stacks=read_stacks,
         on_run_by_hand=lambda *its: scheduler.note_run_by_hand(*its),  # noqa: PLW0108 - as above
     )
-    controller = Controller(parts)
-    base.lifetimes.at_end(partial(controller.stop, PART_STOP_TIMEOUT_S))
-    cluster.driver.serve(controller.perform)
-    diagnoses = DiagnosisWatch(controller)
+    service = Service(parts)
+    base.lifetimes.at_end(partial(service.stop, PART_STOP_TIMEOUT_S))
+    cluster.driver.serve(cluster.peers.perform)
+    diagnoses = DiagnosisWatch(service.diagnoses, queues, service.telemetry.collecting, clock)
     runs = RunWatch(
         records=records,
         clock=clock,
-        leads=controller.leads_events_of,
-        find=controller.telemetry.seen,
-        task_of=controller.application_runs.task_of,
+        leads=service.leads_events_of,
+        find=service.telemetry.seen,
+        task_of=service.application_runs.task_of,
         queues=queues.known,
     )
     scheduler = Scheduler(
         records=records,
         members=cluster.members,
+        peers=cluster.peers,
         lease_of=partial(lease_of, settings.cluster, branch_id),
         clock=clock,
         journal=base.journal,
         default_broker=default_broker,
-        overlapping=controller.schedule_runs.overlapping,
-        on_sent=controller.schedule_runs.note_sent,
-        applications=controller.application_runs,
+        overlapping=service.schedule_runs.overlapping,
+        on_sent=service.schedule_runs.note_sent,
+        applications=service.application_runs,
     )
-    return _Parts(brokers, supervisor, queues, alerts, controller, diagnoses, runs, scheduler)
+    return _Parts(brokers, supervisor, queues, alerts, service, diagnoses, runs, scheduler)
 
 
 def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
-    run, controller = base.lifetimes.run, parts.controller
-    telemetry = controller.telemetry
+    run, service = base.lifetimes.run, parts.service
+    telemetry = service.telemetry
     if base.settings.traces_url is not None:
         traces = TraceExporter(collector_outbox(base.settings.traces_url), telemetry.told)
         telemetry.follow(traces.note)
@@ -323,24 +325,24 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
     )
     for learn, period_s, is_due, what in (
         (
-            controller.applications.learn,
+            service.applications.learn,
             LEARN_S,
             False,
             "fetching application settings from other branches",
         ),
-        (controller.task_cancelling.learn, CANCELLED_S, True, "asking which tasks were cancelled"),
-        (controller.unmanaged_workers.refresh, UNMANAGED_S, False, "looking for unmanaged workers"),
+        (service.task_cancelling.learn, CANCELLED_S, True, "asking which tasks were cancelled"),
+        (service.unmanaged_workers.refresh, UNMANAGED_S, False, "looking for unmanaged workers"),
         (
-            controller.beat_schedules.follow,
+            service.beat_schedules.follow,
             FOLLOW_S,
             False,
             "comparing schedules with their applications",
         ),
     ):
         run(PeriodicTask(learn, period_s=period_s, is_due=is_due, what=what))
-    run(controller.adoptions.watch)
-    run(controller.release_driver)
-    run(controller.scaler)
+    run(service.adoptions.watch)
+    run(service.release_driver)
+    run(service.scaler)
     run(parts.queues)
     run(parts.diagnoses)
     run(parts.runs)
@@ -357,10 +359,10 @@ def _serve(
 ) -> None:
     settings = base.settings
     host, port = listening.getsockname()[:2]
-    streams = Broadcaster(parts.controller)
+    streams = Broadcaster(parts.service)
     base.lifetimes.at_end(partial(streams.stop, PART_STOP_TIMEOUT_S))
     app = create_app(
-        parts.controller,
+        parts.service,
         authenticate=base.tokens.authenticate,
         open_access=is_loopback(listening) and not settings.require_token,
         allowed_hosts=(*settings.allowed_hosts, settings.address.host, *machine_names()),
@@ -391,12 +393,12 @@ def _measures(base: Base, parts: _Parts, cluster: ClusterSetup) -> BranchMeasure
     )
 
 
-def _drain(controller: Controller) -> None:
+def _drain(service: Service) -> None:
     """Hand all instances over to other branches, and log those that stay."""
-    left = controller.draining.drain_and_wait(DRAIN_TIMEOUT_S)
+    left = service.draining.drain_and_wait(DRAIN_TIMEOUT_S)
     if left:
         logger.warning(
             "%d instances could not be handed over and stay with this branch: %s",
             len(left),
-            names_told([f"{name} ({why})" for name, why in left.items()]),
+            listed([f"{name} ({why})" for name, why in left.items()]),
         )

@@ -7,7 +7,6 @@ from dataclasses import replace
 
 import gevent
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.cluster.driver import Driver
 from cyme.cluster.protocol.actions import Settle
@@ -18,6 +17,7 @@ from cyme.models.member import PRESENT, Profile, Statement
 from cyme.models.records import BranchId, Instance
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.sync_items import StatusUpdate
+from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 
 

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.background import BackgroundCalls
 from cyme.cluster.codec.calls import decode_arguments, encode, encode_error
 from cyme.cluster.protocol.actions import Perform
 from cyme.errors import NotSupported, Overloaded, Unavailable
 from cyme.greenlets.rate_limited_log import RateLimitedLog
 from cyme.models.clock import Clock
+from cyme.peers.remote import CALLS
 
 PERFORMING_MAX = 256
 

@@ -9,10 +9,11 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import chain
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import gevent
 
+from cyme.application.known import KnownApplications
 from cyme.application.last_good import LastGood
 from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_of, told_spec
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
@@ -35,6 +36,7 @@ from cyme.models.records import App, BranchId, Instance, WorkerSpec
 from cyme.models.restart_order import RestartStrategy, restart_strategy
 from cyme.models.trust import CONNECTIONS
 from cyme.peers.remote import remote
+from cyme.supervisor.interfaces import Machine
 
 #: Timeout for the answer of one branch, in seconds.
 ASK_S = 2.0
@@ -51,7 +53,12 @@ T = TypeVar("T")
 OWN_PYTHON = ""
 
 
+@dataclass(eq=False, repr=False)
 class Applications(UseCases):
+    _machine: Machine
+    _known: KnownApplications
+    _default_result_backend: str | None
+
     def get(self, app: str, *, timeout_s: float) -> ApplicationInUse:
         """Return the settings of an app's workers. Reloads the application if its code changed."""
         record = self._find.app(app)
@@ -68,7 +75,7 @@ class Applications(UseCases):
         return ApplicationInUse(
             application=application,
             settings=settings_in_use(
-                record, known, self._default_broker, self._parts.default_result_backend
+                record, known, self._default_broker, self._default_result_backend
             ),
             doubts=() if application is None else doubts(record, application, self._default_broker),
             restarts=restart_strategy(record.spec, known),
@@ -79,8 +86,8 @@ class Applications(UseCases):
     def load_failures(self, app: str | None = None, *, timeout_s: float) -> Sequence[LoadFailure]:
         """Return the applications that fail to load, from all branches that answer."""
         instances = self._records.instances() if app is None else self._records.instances_of(app)
-        others = {each.owner for each in instances}.intersection(self._owners.others())
-        answers = self._owners.gather(sorted(others), self.load_failures_here, timeout_s=timeout_s)
+        others = {each.owner for each in instances}.intersection(self._peers.others())
+        answers = self._peers.ask_all(sorted(others), self.load_failures_here, timeout_s=timeout_s)
         found = chain(self.load_failures_here(), *answers.values())
         return sorted(
             (each for each in found if app in (None, each.app)),
@@ -90,15 +97,13 @@ class Applications(UseCases):
     @remote(writes=False)
     def load_failures_here(self) -> Sequence[LoadFailure]:
         """Return the applications of this branch's instances that fail to load."""
-        return () if self._parts.learning is None else self._parts.learning.failures()
+        return self._known.failures()
 
     @remote(writes=False)
     def last_good_here(self, app: str, instance: str | None = None) -> LastGood | None:
         """Return the code that this branch uses for an app, or for one instance."""
-        if self._parts.learning is None:
-            return None
         its = self._records.instance(instance) if instance is not None else None
-        good = self._parts.learning.last_good(its, self._records.app(app))
+        good = self._known.last_good(its, self._records.app(app))
         return good and replace(good, application=replace(good.application, files=()))
 
     @remote(writes=False)
@@ -106,8 +111,8 @@ class Applications(UseCases):
         """Return the known settings of the application of an app, or of one instance."""
         record = self._records.app(app)
         its = self._records.instance(instance) if instance is not None else None
-        told, learning = told_spec(its, record), self._parts.learning
-        if learning is not None and learning.is_stand_in(told):
+        told, learning = told_spec(its, record), self._known
+        if learning.is_stand_in(told):
             return None  # the caller, an older Cyme, would conclude that the new code loads
         said = self._records.said(told)
         # The modification times of the files are useless on another machine.
@@ -115,8 +120,6 @@ class Applications(UseCases):
 
     def learn(self) -> None:
         """Ask other branches for the application settings that this branch lacks."""
-        if self._parts.learning is None:
-            return
         for app in self._records.apps():
             instances = self._records.instances_of(app.name)
             self._ask_others(app, None, instances)
@@ -148,8 +151,8 @@ class Applications(UseCases):
             WorkerStartFailed: The application cannot be loaded here.
             DeadlineExceeded: The application is still loading.
         """
-        learning = self._parts.learning
-        if learning is None or app.spec.celery_app is None:
+        learning = self._known
+        if app.spec.celery_app is None:
             return
         is_known = self._records.said(app.spec) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
@@ -168,25 +171,21 @@ class Applications(UseCases):
                 self.load_here(app.spec, timeout_s / 2)  # the caller needs time, too
 
     def _is_behind(self, app: App) -> bool:
-        return self._parts.learning is not None and self._parts.learning.is_behind(None, app)
+        return self._known.is_behind(None, app)
 
     def _has_place(self, spec: WorkerSpec) -> bool:
-        machine = self._parts.machine
-        return machine is None or not machine.lacks(spec.python, spec.workdir)
+        return not self._machine.lacks(spec.python, spec.workdir)
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """Return the spec of an instance or app, with the last good code until new code loads."""
-        learning = self._parts.learning
-        return told_spec(instance, app) if learning is None else learning.spec_in_use(instance, app)
+        return self._known.spec_in_use(instance, app)
 
     def load_here(self, told: WorkerSpec, timeout_s: float) -> None:
         """Load an application on this machine if its code changed. Raises like ``insist_on``.
 
         After a timeout, loading continues in the background for the next caller.
         """
-        if self._parts.learning is None:
-            return
-        loading = gevent.spawn(_failure_of, self._parts.learning.load_for, told)
+        loading = gevent.spawn(_failure_of, self._known.load_for, told)
         try:
             failure = loading.get(timeout=timeout_s)
         except gevent.Timeout:
@@ -196,8 +195,7 @@ class Applications(UseCases):
 
     def break_off(self, told: WorkerSpec) -> None:
         """Abort a load in progress, so that the next caller starts a new one."""
-        if self._parts.learning is not None:
-            self._parts.learning.break_off_for(told)
+        self._known.break_off_for(told)
 
     def insist_on_queues(self, app: str, queues: Iterable[str], timeout_s: float) -> None:
         """Call ``insist_on`` if a queue has no record, as the application may declare it."""
@@ -209,9 +207,9 @@ class Applications(UseCases):
         self, app: str, instance: str | None, changes: Collection[str], role: Role
     ) -> None:
         """Learn the applications whose URLs an operator changes, because they may accept pickle."""
-        record, learning = self._records.app(app), self._parts.learning
+        record = self._records.app(app)
         is_needed = role < Role.ADMIN and any(name in changes for name in CONNECTIONS)
-        if record is None or learning is None or not is_needed:
+        if record is None or not is_needed:
             return
         instances = self._records.instances_of(app)
         users = (None, *instances) if instance is None else [self._records.instance(instance)]
@@ -232,9 +230,9 @@ class Applications(UseCases):
         Raises:
             NotFound: The queue has no record, and the application remains unknown.
         """
-        record, learning = self._find.app(app), self._parts.learning
+        record, learning = self._find.app(app), self._known
         is_cymes = name.startswith(DIRECT_QUEUE_PREFIX) or self._records.queue(app, name)
-        if learning is None or is_cymes or self._find.own_queue(record, name) is not None:
+        if is_cymes or self._find.own_queue(record, name) is not None:
             return
         # Code that has failed is loaded in the background, so that a later request sees a repair.
         has_failed = learning.has_failed(learning.source(record.spec))
@@ -250,13 +248,13 @@ class Applications(UseCases):
 
     def _ask_others(self, app: App, instance: Instance | None, known: Iterable[Instance]) -> bool:
         """Ask the owners of the instances; return whether one of them knew the application."""
-        learning = self._parts.learning
+        learning = self._known
         owners = sorted({each.owner for each in known} - {self._records.branch_id})
-        if learning is None or not owners or not learning.is_due(instance, app):
+        if not owners or not learning.is_due(instance, app):
             return False
         is_heard = False
         for owner in owners:
-            good = None if self._owners.is_absent(owner) else self._ask(owner, app, instance)
+            good = None if self._peers.is_absent(owner) else self._ask(owner, app, instance)
             if good is not None:
                 learning.hear(instance, app, good)
                 is_heard = True
@@ -266,13 +264,15 @@ class Applications(UseCases):
 
     def _ask(self, owner: BranchId, app: App, instance: Instance | None) -> LastGood | None:
         names = {"app": app.name, "instance": instance.name if instance is not None else None}
+
+        def ask_old(branch: BranchId, **arguments: Any) -> LastGood | None:
+            """Ask an older Cyme, which reports only the current code."""
+            found = self._peers.ask(branch, self.application_here, **arguments)
+            spec = told_spec(instance, app)
+            return None if found is None else LastGood(spec=spec, application=found)
+
         try:
-            try:
-                return self._owners.at(owner, self.last_good_here, timeout_s=ASK_S, **names)
-            except NotSupported:  # an older Cyme, which reports only the current code
-                said = self._owners.at(owner, self.application_here, timeout_s=ASK_S, **names)
-                spec = told_spec(instance, app)
-                return None if said is None else LastGood(spec=spec, application=said)
+            return self._peers.ask(owner, self.last_good_here, ask_old, timeout_s=ASK_S, **names)
         except CymeError:
             return None  # the owner is unreachable for now
 
@@ -308,26 +308,26 @@ class Applications(UseCases):
         self, app: App, perform: Callable[..., T], /, *, timeout_s: float, **arguments: object
     ) -> T:
         """Call ``perform`` with ``app`` on a branch that has the application, preferably here."""
-        return self._owners.at(
+        return self._peers.ask(
             self._reader_of(app), perform, app=app, timeout_s=timeout_s, **arguments
         )
 
     def _reader_of(self, app: App) -> BranchId:
         here = self._records.branch_id
         source = self.source_of(app)
-        if source is None or self._parts.machine is None:
+        if source is None:
             return here
-        if not self._parts.machine.lacks(source.python or None, source.workdir):
+        if not self._machine.lacks(source.python or None, source.workdir):
             return here
         owners = (instance.owner for instance in self._records.instances_of(app.name))
-        return next((owner for owner in owners if not self._owners.is_absent(owner)), here)
+        return next((owner for owner in owners if not self._peers.is_absent(owner)), here)
 
     def results_of(self, app: App) -> str | None:
         """Return the result backend of an app; None if results go back to the sender."""
         return result_backend_of(
             replace(app.spec, broker=self._find.broker_of(app)),
             self._default_broker,
-            self._parts.default_result_backend,
+            self._default_result_backend,
         )
 
 

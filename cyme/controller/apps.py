@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
+from cyme.controller.applications import Applications
+from cyme.controller.interfaces import ReleaseStarter
+from cyme.controller.proposals import Judge
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
@@ -20,13 +23,18 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.peers.remote import remote
-from cyme.text.words import names_told
+from cyme.text.words import listed
 
 APPS_MAX = 10_000
 
 
+@dataclass(eq=False, repr=False)
 class Apps(UseCases):
     """An app sets the defaults of its instances, and the broker that they share."""
+
+    _applications: Applications
+    _release_starter: ReleaseStarter
+    _judge: Judge
 
     def names(self) -> list[str]:
         return [app.name for app in self.all()]
@@ -51,17 +59,17 @@ class Apps(UseCases):
         """
         require(caller, Role.OPERATOR, "create or change apps")
         deadline = self._deadlines.after(timeout_s)
-        self._controller.applications.learn_serializers(name, None, changes, caller.role)
+        self._applications.learn_serializers(name, None, changes, caller.role)
         with self._writes.holding_app(name, deadline, alone=True):
             before = self._records.app(name)
             check_match("app", before, if_match)
-            proposal = self._controller.judge.app(before or self._new_app(name), changes, caller)
+            proposal = self._judge.app(before or self._new_app(name), changes, caller)
             if proposal.record == before:
                 return Written(proposal.record, created=False, changed=False)
             proposal.allow(caller)
             after = self._writes.next_version(proposal.record) if before else proposal.record
             changed = what_changed(before.spec if before else WorkerSpec(), after.spec)
-            releases = self._controller.releases
+            releases = self._release_starter
             release = None if before is None else releases.of_change(before, after, caller.name)
             if release is None:
                 self._writes.commit([after], deadline)
@@ -113,7 +121,7 @@ class Apps(UseCases):
         deadline = self._deadlines.after(timeout_s)
         check_match("app", self._find.app(name), if_match)
         # No lock is held during calls to other branches, which might be waiting for this one.
-        gone = self._owners.at_all_owners(
+        gone = self._owners.ask_all(
             self._of_present_branches(self._deletable(name, force=force)),
             self.delete_instances_here,
             deadline=deadline,
@@ -178,10 +186,10 @@ class Apps(UseCases):
         if instances and not force:
             remedy = Remedy("force")
             raise Conflict(
-                f"The app {app!r} has instances: {names_told([i.name for i in instances])}. "
+                f"The app {app!r} has instances: {listed([i.name for i in instances])}. "
                 f"Delete them first, or {remedy} to delete them with the app."
             ).suggesting(remedy)
         return instances
 
     def _of_present_branches(self, instances: Sequence[Instance]) -> list[Instance]:
-        return [each for each in instances if not self._owners.is_absent(each.owner)]
+        return [each for each in instances if not self._peers.is_absent(each.owner)]

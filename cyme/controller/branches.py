@@ -2,33 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from typing import Final
 
 from cyme.application.launch import effective_spec
 from cyme.brokers.monitor import BROKERS_MAX
+from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
     Conflict,
-    CymeError,
     DeadlineExceeded,
     NotFound,
-    NotSupported,
     Remedy,
     TooLarge,
     Unavailable,
 )
-from cyme.greenlets.gather import for_all
 from cyme.models.branches import INSTANCES_MAX, BranchInfo, BranchVitals, ClusterView
 from cyme.models.placement import UNKNOWN, Candidate, Needs, Resources, needs_of, place
 from cyme.models.records import App, BranchId, Instance, WorkerSpec
-from cyme.peers.peers import VITALS_TIMEOUT_S
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.supervisor.interfaces import Machine
 
 #: Placement asks at most this many branches for their resources, the emptiest first, and waits this
 #: many seconds.
@@ -39,11 +34,19 @@ ASK_S: Final = 1.0
 SILENT: Final = "it does not answer"
 
 
+@dataclass(eq=False, repr=False)
 class Branches(UseCases):
     """The branches that this branch knows, and their capacity."""
 
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _supervisor: Supervision
+    _machine: Machine
+    _load: Callable[[], float]
+    _hub_lag_s: Callable[[], float]
+    _memory_bytes: Callable[[], int]
+    _takes: Callable[[BranchInfo], bool]  # whether a branch may be given instances
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self.taking: set[str] = set()  # instances on their way to this branch
 
     @property
@@ -69,7 +72,7 @@ class Branches(UseCases):
         """Return the current vitals of a branch; None if it is unreachable."""
         id_ = self.get(branch).id
         try:
-            return self._owners.at(id_, self.vitals_here, timeout_s=VITALS_TIMEOUT_S)
+            return self._peers.ask(id_, self.vitals_here, timeout_s=ASK_S)
         except (Unavailable, DeadlineExceeded):
             return None
 
@@ -77,11 +80,11 @@ class Branches(UseCases):
     def vitals_here(self) -> BranchVitals:
         is_drained = self.get(self.branch_id).drained
         return BranchVitals(
-            load=self._parts.load(),
-            hub_lag_s=self._parts.hub_lag_s(),
+            load=self._load(),
+            hub_lag_s=self._hub_lag_s(),
             instances=self._records.count_owned(self.branch_id),
             as_of=self._clock.wall(),
-            memory_bytes=self._parts.memory_bytes(),
+            memory_bytes=self._memory_bytes(),
             leaving=tuple(self._supervisor.wait_left(0.0)) if is_drained else None,
         )
 
@@ -105,7 +108,7 @@ class Branches(UseCases):
 
         ``wanted`` is the branch that the caller named. None allows any branch not in ``without``.
         """
-        if wanted is not None and not self._parts.takes(info := self.get(wanted)):
+        if wanted is not None and not self._takes(info := self.get(wanted)):
             raise Conflict(
                 f"Branch {wanted!r} is not alive, but {info.state}. Choose another branch, or let "
                 "Cyme choose."
@@ -125,7 +128,6 @@ class Branches(UseCases):
 
     def _candidates(self) -> list[Candidate]:
         """Return the live branches, described only by the records and their profiles."""
-        infos = [info for id_ in self._members.ids() if (info := self._members.info(id_))]
         return [
             Candidate(
                 branch=info.id,
@@ -134,8 +136,8 @@ class Branches(UseCases):
                 labels=info.labels,
                 drained=info.drained,
             )
-            for info in infos
-            if self._parts.takes(info)
+            for info in self._peers.infos()
+            if self._takes(info)
         ]
 
     def candidates_for(self, instances: Iterable[Instance]) -> list[Candidate]:
@@ -152,40 +154,28 @@ class Branches(UseCases):
         open_ = [each for each in candidates if each.free > 0 and not each.drained]
         asked = sorted(open_, key=lambda each: (each.fullness(), each.branch))[:ASKED_MAX]
         wanted = tuple(needs)
-        silent = Resources(missing=(SILENT,) * len(wanted))
-        told = {candidate.branch: silent for candidate in asked}
-
-        def ask(candidate: Candidate) -> None:
-            branch = candidate.branch
-            try:
-                told[branch] = self._owners.at(
-                    branch, self.resources_here, needs=wanted, timeout_s=ASK_S
-                )
-            except NotSupported:
-                del told[branch]  # an older Cyme
-            except CymeError:
-                return
-
-        for_all(asked, ask, at_once_max=ASKED_MAX, timeout_s=ASK_S)
-        known = [each for each in told.values() if each is not silent]
+        branches = [each.branch for each in asked]
+        found = self._peers.ask_all(branches, self.resources_here, needs=wanted, timeout_s=ASK_S)
         # A branch that reports nothing must not look better than the branches that report.
-        worst = min(known, key=lambda each: each.processors / (1 + each.load), default=UNKNOWN)
+        worst = min(
+            found.values(), key=lambda each: each.processors / (1 + each.load), default=UNKNOWN
+        )
         assumed = replace(worst, instances=0, slots=0, missing=())
-        return [_equipped(each, told.get(each.branch, assumed), wanted) for each in candidates]
+        for branch in set(branches) - found.too_old:
+            found.setdefault(branch, Resources(missing=(SILENT,) * len(wanted)))
+        return [_equipped(each, found.get(each.branch, assumed), wanted) for each in candidates]
 
     @remote(writes=False)
     def resources_here(self, needs: tuple[Needs, ...]) -> Resources:
-        if self._parts.machine is None:
-            raise Unavailable(f"Branch {self._records.branch_id!r} runs no workers.")
         instances = self._records.count_owned(self._records.branch_id)
         return Resources(
-            processors=self._parts.machine.processors(),
-            load=round(self._parts.load()),
-            memory_bytes=self._parts.machine.memory_bytes(),
+            processors=self._machine.processors(),
+            load=round(self._load()),
+            memory_bytes=self._machine.memory_bytes(),
             instances=instances,
             # An instance that was just created has no worker yet.
             slots=max(instances, sum(each.slots or 1 for each in self._supervisor.vitals())),
-            missing=tuple(self._parts.machine.lacks(each.python, each.workdir) for each in needs),
+            missing=tuple(self._machine.lacks(each.python, each.workdir) for each in needs),
         )
 
     def _count_bound(self, branch: BranchId) -> int:

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
+from cyme.controller.applications import Applications
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotFound, TooLarge
@@ -12,8 +15,11 @@ from cyme.models.records import App, Instance, Queue
 from cyme.peers.remote import remote
 
 
+@dataclass(eq=False, repr=False)
 class Consumers(UseCases):
     """The queues of instances. Every instance also always consumes from its direct queue."""
+
+    _applications: Applications
 
     def of(self, app: str | None, instance: str) -> list[str]:
         """Return the queues that an instance consumes from, without the direct one, in order."""
@@ -21,7 +27,7 @@ class Consumers(UseCases):
 
     def all(self) -> dict[str, list[str]]:
         """Return the queues of each instance, or those of its application if it names none."""
-        self._controller.applications.learn_unknown()
+        self._applications.learn_unknown()
         return {
             each.name: list(self._find.queues_consumed(each)) for each in self._records.instances()
         }
@@ -32,7 +38,7 @@ class Consumers(UseCases):
         """Make an instance consume from a queue; return whether that is a change."""
         require(caller, Role.OPERATOR, "add consumers")
         record = self._find.instance(instance, app)
-        written = self._owners.at_owner(
+        written = self._owners.ask(
             record,
             self.add_consumer_here,
             app=record.app,
@@ -59,8 +65,8 @@ class Consumers(UseCases):
         deadline = self._deadlines.after(timeout_s)
         self._owners.merge(context)
         if not self._find.owned(instance, app).queues:
-            self._controller.applications.insist_on(self._find.app(app), timeout_s)
-        self._controller.applications.insist_on_queues(app, [queue], timeout_s)
+            self._applications.insist_on(self._find.app(app), timeout_s)
+        self._applications.insist_on_queues(app, [queue], timeout_s)
         with self._writes.holding("instance", app, instance, deadline):
             record = self._find.owned(instance, app)
             if queue in (*record.queues, direct_queue(instance)):
@@ -84,7 +90,7 @@ class Consumers(UseCases):
     ) -> None:
         require(caller, Role.OPERATOR, "cancel consumers")
         record = self._find.instance(instance, app)
-        self._owners.at_owner(
+        self._owners.ask(
             record,
             self.cancel_consumer_here,
             app=record.app,

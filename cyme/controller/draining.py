@@ -5,22 +5,23 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING
+from dataclasses import dataclass, replace
 
 from gevent.event import Event as Signalled
 from gevent.pool import Pool
 
+from cyme.controller.branches import Branches
+from cyme.controller.interfaces import Supervision
+from cyme.controller.moves import Moves
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError
 from cyme.events.event import EventFilter
+from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role, require
 from cyme.models.placement import PlannedMove, evacuate, rebalance
 from cyme.models.records import BranchId, Instance
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
@@ -34,7 +35,7 @@ REBALANCED_MAX = 1000
 MOVE_TIMEOUT_S = 120.0
 #: Delay before a failed move is retried, in seconds: normally, and when the branch is about to
 #: stop.
-DRAIN_RETRY_S = 15.0
+DRAIN_RETRY_S = timer_s(15.0)
 
 LAST_RETRY_S = 1.0
 
@@ -42,9 +43,15 @@ LAST_RETRY_S = 1.0
 TRIES_MAX = 20
 
 
+@dataclass(eq=False, repr=False)
 class Draining(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _branches: Branches
+    _moves: Moves
+    _background: BackgroundPool
+    _supervisor: Supervision
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._drain_changed = Signalled()  # wakes the drain to plan its moves again
         self._is_emptying = False
         self._is_rebalancing = False
@@ -66,10 +73,10 @@ class Draining(UseCases):
         instance, or the reason why it has none.
         """
         require(caller, Role.OPERATOR, "drain branches")
-        id_ = self._controller.branches.get(branch).id
+        id_ = self._branches.get(branch).id
         if dry_run:
             return tuple(self._evacuation(id_))
-        return self._owners.at(id_, self.drain_here, caller=caller, timeout_s=timeout_s)
+        return self._peers.ask(id_, self.drain_here, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)
     def drain_here(self, *, caller: Caller) -> tuple[PlannedMove, ...]:
@@ -82,8 +89,8 @@ class Draining(UseCases):
 
     def undrain(self, branch: str, *, caller: Caller, timeout_s: float) -> None:
         require(caller, Role.OPERATOR, "drain branches")
-        id_ = self._controller.branches.get(branch).id
-        self._owners.at(id_, self.undrain_here, caller=caller, timeout_s=timeout_s)
+        id_ = self._branches.get(branch).id
+        self._peers.ask(id_, self.undrain_here, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)
     def undrain_here(self, *, caller: Caller) -> None:
@@ -121,7 +128,7 @@ class Draining(UseCases):
                 self._members.drain(False, remembered=False)
 
     def _is_drained(self) -> bool:
-        return self._controller.branches.get(self._records.branch_id).drained
+        return self._branches.get(self._records.branch_id).drained
 
     def _left_s(self, deadline: float) -> float:
         return max(0.0, deadline - self._clock.monotonic())
@@ -130,7 +137,7 @@ class Draining(UseCases):
         """Start to empty this branch in the background, or retry the failed moves now."""
         self._drain_changed.set()
         if not self._is_emptying:
-            self._controller.background.run(functools.partial(self._empty_while_drained, caller))
+            self._background.run(functools.partial(self._empty_while_drained, caller))
 
     def _empty_while_drained(self, caller: Caller) -> None:
         if self._is_emptying:
@@ -180,7 +187,7 @@ class Draining(UseCases):
         instances = self._as_run(self._records.instances_owned(branch))
         if with_pinned:
             instances = [replace(instance, pinned=False) for instance in instances]
-        return evacuate(instances, self._controller.branches.candidates_for(instances))
+        return evacuate(instances, self._branches.candidates_for(instances))
 
     def _as_run(self, instances: Sequence[Instance]) -> list[Instance]:
         return [replace(instance, spec=self._find.effective(instance)) for instance in instances]
@@ -200,9 +207,7 @@ class Draining(UseCases):
             if move.target is None or left_s <= 0 or not goes_on():
                 return False
             try:
-                self._controller.moves.move(
-                    move.instance, branch=move.target, caller=caller, timeout_s=left_s
-                )
+                self._moves.move(move.instance, branch=move.target, caller=caller, timeout_s=left_s)
             except CymeError as exc:
                 logger.info("%s was not moved to %s: %s", move.instance, move.target, exc.detail)
                 return False
@@ -220,9 +225,7 @@ class Draining(UseCases):
         """Move instances so that all branches are about equally full; return the moves."""
         require(caller, Role.OPERATOR, "rebalance the cluster")
         instances = self._as_run(self._records.instances())
-        moves = rebalance(
-            instances, self._controller.branches.candidates_for(instances), REBALANCED_MAX
-        )
+        moves = rebalance(instances, self._branches.candidates_for(instances), REBALANCED_MAX)
         if dry_run:
             return moves
         if self._is_rebalancing:  # checked last, as planning waits for other branches
@@ -230,7 +233,7 @@ class Draining(UseCases):
                 "This branch is already rebalancing the cluster. Wait until it has finished."
             )
         if moves:
-            self._controller.background.run(functools.partial(self._rebalance_now, moves, caller))
+            self._background.run(functools.partial(self._rebalance_now, moves, caller))
             self._is_rebalancing = True
         return moves
 
@@ -257,28 +260,26 @@ class Draining(UseCases):
         id_, info = BranchId(branch), self._members.info(branch)
         if info is None and not self._records.instances_owned(branch):
             # If all others restarted after a branch was gone, only its instances still name it.
-            info = self._controller.branches.get(branch)
+            info = self._branches.get(branch)
         if info is not None and not info.is_absent:
             raise Conflict(
                 f"Branch {branch!r} is {info.state}, and only a branch that has failed or left "
                 "can be deleted. Drain it, stop it on its machine, and then delete it."
             )
-        self._controller.branches.check_unfenced()
+        self._branches.check_unfenced()
         moves = self._evacuation(id_, with_pinned=force)
         action = f"deletion of branch {branch!r} requested"
         self._writes.record("branch.delete-asked", caller, action, branch=id_)
         self._members.delete(id_)
         if any(move.target is not None for move in moves):
-            self._controller.background.run(
-                functools.partial(self._run_elsewhere, id_, force, caller)
-            )
+            self._background.run(functools.partial(self._run_elsewhere, id_, force, caller))
         return tuple(moves)
 
     def _run_elsewhere(self, branch: BranchId, with_pinned: bool, caller: Caller) -> None:
         """Move the instances of a deleted branch, and retry the moves that fail."""
 
         def goes_on() -> bool:
-            return self._owners.is_absent(branch) and not self._is_stopping
+            return self._peers.is_absent(branch) and not self._is_stopping
 
         for _ in range(TRIES_MAX):
             planned = self._evacuation(branch, with_pinned=with_pinned)

@@ -5,15 +5,16 @@ Any branch may have earlier workers of an instance, so all branches are asked.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
+from cyme.controller.branches import Branches
+from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId
-from cyme.models.workers import EarlierWorker, TaskHolders
+from cyme.models.workers import EarlierWorker
 from cyme.peers.remote import remote
 
 #: Timeout for the answers of all branches, in seconds.
@@ -24,11 +25,15 @@ WORKERS_MAX: Final = 1_000
 TASKS_MAX: Final = 2_000
 
 
+@dataclass(eq=False, repr=False)
 class EarlierWorkers(UseCases):
+    _branches: Branches
+    _supervisor: Supervision
+
     def list(self, *, app: str | None = None, instance: str | None = None) -> list[EarlierWorker]:
         """Return the earlier workers on the branches that answer, the oldest first."""
-        everyone = [self._records.branch_id, *self._owners.others()]
-        found = self._owners.gather(
+        everyone = self._peers.present()
+        found = self._peers.ask_all(
             everyone, self.earlier_workers_here, app=app, instance=instance, timeout_s=GATHER_S
         )
         workers = [worker for its in found.values() for worker in its]
@@ -57,7 +62,7 @@ class EarlierWorkers(UseCases):
         deadline = self._deadlines.after(timeout_s)
         workers = tuple(each for each in self.list(instance=instance) if pid in (None, each.pid))
         if not workers:  # raises if the list omitted the owner because it is silent or older
-            self._owners.at(
+            self._peers.ask(
                 record.owner,
                 self.earlier_workers_here,
                 app=None,
@@ -69,7 +74,7 @@ class EarlierWorkers(UseCases):
                 "earlier worker", str(pid), f"It is not an earlier worker of {instance!r}."
             )
         for worker in workers:
-            self._owners.at(
+            self._peers.ask(
                 BranchId(worker.branch),
                 self.end_earlier_worker_here,
                 instance=instance,
@@ -82,7 +87,7 @@ class EarlierWorkers(UseCases):
     @remote(writes=True)
     def end_earlier_worker_here(self, instance: str, pid: int, *, caller: Caller) -> None:
         require(caller, Role.OPERATOR, "end workers")
-        self._controller.branches.check_unfenced()
+        self._branches.check_unfenced()
         for worker in self.earlier_workers_here(None, instance):
             if worker.pid == pid:
                 self._supervisor.end_earlier_worker(instance, pid)
@@ -90,8 +95,3 @@ class EarlierWorkers(UseCases):
                 self._writes.record(
                     "instance.stop-limited", caller, action, app=worker.app, instance=instance
                 )
-
-    @remote(writes=False)
-    def task_holders_here(self, instances: tuple[str, ...]) -> Mapping[str, TaskHolders]:
-        """Return which tasks the workers of some instances may have, for finding lost ones."""
-        return self._supervisor.task_holders(instances)

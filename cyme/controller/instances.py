@@ -5,12 +5,15 @@ from __future__ import annotations
 import uuid
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
-from typing import TYPE_CHECKING
 
 from cyme.application.released import next_spec
-from cyme.controller.proposals import queues_after
+from cyme.controller.applications import Applications
+from cyme.controller.apps import Apps
+from cyme.controller.branches import Branches
+from cyme.controller.interfaces import Supervision
+from cyme.controller.proposals import Judge, queues_after
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
@@ -21,6 +24,7 @@ from cyme.errors import (
     NotOwner,
     WorkerStartFailed,
 )
+from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import spec_with, what_changed
 from cyme.models.names import check_name
@@ -37,9 +41,6 @@ from cyme.models.records import (
 from cyme.models.status import NO_SUCCESSOR
 from cyme.peers.remote import remote
 
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
-
 _ANONYMOUS = uuid.UUID("6b8f5b0e-6a0b-4c55-9d51-0c9c53b9a5c4")
 
 
@@ -49,11 +50,19 @@ LOAD_PART = 0.7
 LOADED_S = 660.0
 
 
+@dataclass(eq=False, repr=False)
 class Instances(UseCases):
     """Instances: Celery workers, each run by the branch that owns it."""
 
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _apps: Apps
+    _branches: Branches
+    _judge: Judge
+    _background: BackgroundPool
+    _supervisor: Supervision
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._loading: set[str] = set()  # instances that restart once their application has loaded
 
     def names(self, app: str | None = None) -> list[str]:
@@ -93,14 +102,14 @@ class Instances(UseCases):
         is_retriable = not name and idempotency_key is not None
         name = check_name("instance", name or _anonymous_name(app, idempotency_key))
         check_changes(changes)
-        existing = self._controller.judge.existing_instance(app, name)
+        existing = self._judge.existing_instance(app, name)
         if is_retriable and existing is not None:
             return Written(existing, created=False, changed=False)
         known = self._records.app(app)
-        home = known if known is not None else self._controller.apps.implied(app, changes)
+        home = known if known is not None else self._apps.implied(app, changes)
         if existing is None:
             spec = spec_with(WorkerSpec(), changes).over(home.spec)
-            target: Instance | BranchId = self._controller.branches.place(name, spec, wanted=branch)
+            target: Instance | BranchId = self._branches.place(name, spec, wanted=branch)
         elif branch in (None, existing.owner):
             target = existing
         else:
@@ -108,7 +117,7 @@ class Instances(UseCases):
             raise Conflict(
                 f"The instance {name!r} is on branch {existing.owner!r}. POST {path} moves it."
             )
-        written = self._owners.at_owner(
+        written = self._owners.ask(
             target,
             self.put_instance_here,
             home=home,
@@ -148,27 +157,27 @@ class Instances(UseCases):
         self._owners.merge(context)
         app = home.name
         is_new_app = self._records.app(app) is None
-        self._controller.applications.insist_on_queues(app, queues_after(changes), timeout_s)
-        self._controller.applications.learn_serializers(app, name, changes, caller.role)
+        self._applications.insist_on_queues(app, queues_after(changes), timeout_s)
+        self._applications.learn_serializers(app, name, changes, caller.role)
         with self._writes.holding("instance", app, name, deadline, creates_app=is_new_app):
             known = self._records.app(app)
             if known is None and not is_new_app:
                 raise Conflict(f"The app {app!r} was just deleted. Try again.")
-            before = self._controller.judge.existing_instance(app, name)
+            before = self._judge.existing_instance(app, name)
             if before is not None and before.owner != self._records.branch_id:
                 raise NotOwner(before.owner, before.epoch)
             check_match("instance", before, if_match)
             created = before is None
             belongs_to = known if known is not None else self._not_outdated(home)
             start = self._pinned(before or self.new_instance(app, name), pinned)
-            proposal = self._controller.judge.instance(start, belongs_to, changes, caller)
+            proposal = self._judge.instance(start, belongs_to, changes, caller)
             if proposal.record == before:
                 return Written(proposal.record, created=False, changed=False)
             proposal.allow(caller)
             after = proposal.record if created else self._writes.next_version(proposal.record)
-            self._controller.branches.check_room_for_broker(after, belongs_to)
+            self._branches.check_room_for_broker(after, belongs_to)
             changed = _differences(before, after)
-            with self._controller.branches.room_for(name) if created else nullcontext():
+            with self._branches.room_for(name) if created else nullcontext():
                 self._writes.commit([after] if known is not None else [belongs_to, after], deadline)
             if known is None:
                 action = "created with its first instance"
@@ -181,7 +190,7 @@ class Instances(UseCases):
     def _pinned(self, instance: Instance, pinned: bool | None) -> Instance:
         if pinned and instance.home != instance.owner:
             # A home takes back even a pinned instance, so this branch becomes the home.
-            self._controller.branches.check_unfenced()
+            self._branches.check_unfenced()
             instance = replace(instance, home=instance.owner, epoch=instance.epoch + 1)
         return instance if pinned is None else replace(instance, pinned=pinned)
 
@@ -202,7 +211,7 @@ class Instances(UseCases):
         """Return the app to create here, with a new stamp if it was deleted meanwhile."""
         deleted = self._records.app_or_tombstone(home.name)
         if deleted is not None and deleted.stamp > home.stamp:
-            return replace(self._controller.apps.implied(home.name, {}), spec=home.spec)
+            return replace(self._apps.implied(home.name, {}), spec=home.spec)
         return home
 
     def delete(
@@ -222,10 +231,10 @@ class Instances(UseCases):
         """
         require(caller, Role.OPERATOR, "delete instances")
         instance = self._find.instance(name, app)
-        if force and self._owners.is_absent(instance.owner):
+        if force and self._peers.is_absent(instance.owner):
             self._delete(self._find.instance, name, instance.app, caller, if_match, timeout_s)
             return
-        self._owners.at_owner(
+        self._owners.ask(
             instance,
             self.delete_instance_here,
             name=name,
@@ -269,7 +278,7 @@ class Instances(UseCases):
         """
         require(caller, Role.OPERATOR, "restart instances")
         instance = self._find.instance(name, app)
-        self._owners.at_owner(
+        self._owners.ask(
             instance,
             self.restart_instance_here,
             name=name,
@@ -296,13 +305,13 @@ class Instances(UseCases):
         if self._supervisor.status(name).pids:
             told = next_spec(self._records, instance)
             if name in self._loading:  # that load may hang on code that has since been fixed
-                self._controller.applications.break_off(told)
+                self._applications.break_off(told)
             try:
-                self._controller.applications.load_here(told, LOAD_PART * timeout_s)
+                self._applications.load_here(told, LOAD_PART * timeout_s)
             except DeadlineExceeded:
                 action += ", which waits until its application is loaded,"
                 later = partial(self._restart_once_loaded, instance, told)
-                restart = partial(self._controller.background.run, later)
+                restart = partial(self._background.run, later)
                 self._loading.add(name)
             except WorkerStartFailed as exc:
                 raise Conflict(
@@ -313,7 +322,7 @@ class Instances(UseCases):
 
     def _restart_once_loaded(self, instance: Instance, told: WorkerSpec) -> None:
         try:
-            self._controller.applications.load_here(told, LOADED_S)
+            self._applications.load_here(told, LOADED_S)
         except CymeError as exc:
             why = f"its worker is not restarted and keeps running unchanged: {exc.detail}"
             self._journal.record("instance.withheld", why, app=instance.app, instance=instance.name)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Protocol
 
+from cyme.models.records import App, Record, Release
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.workers import EarlierWorker, TaskHolders, WorkerProgress
 from cyme.monitoring.vitals import InstanceVitals
@@ -29,9 +30,6 @@ class Supervision(Protocol):
     def progress(self, instance: str) -> WorkerProgress:
         """Return a worker's progress towards the revision that the app's release assigns to it."""
 
-    def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
-        """Take or release a restart turn that this branch keeps; return any other holder."""
-
     def limit_stop(self, instance: str, within_s: float) -> bool:
         """Limit the time for a stopping worker's tasks; return whether the instance is known."""
 
@@ -52,3 +50,13 @@ class Supervision(Protocol):
 
     def vitals(self) -> Sequence[InstanceVitals]:
         """Return the vitals of the workers of this branch's instances."""
+
+
+class ReleaseStarter(Protocol):
+    """Starts the release that applies the change of an app to its workers."""
+
+    def of_change(self, before: App, after: App, by: str) -> Release | None:
+        """Return the release for a change; None if the change restarts no worker."""
+
+    def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
+        """Write a new release, and other records with it."""

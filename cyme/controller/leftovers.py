@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from cyme.controller.apps import Apps
+from cyme.controller.queues import Queues
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Overloaded
+from cyme.greenlets.background_pool import BackgroundPool
 from cyme.models.access import Caller, Role
 from cyme.models.records import App, Queue, Record
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 
@@ -21,16 +22,21 @@ logger = logging.getLogger(__name__)
 TIMEOUT_S: Final = 30.0
 
 
+@dataclass(eq=False, repr=False)
 class Leftovers(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _apps: Apps
+    _queues: Queues
+    _background: BackgroundPool
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._records.listen(self._on_records)
 
     def _on_records(self, records: Sequence[Record], here: bool) -> None:
         deleted = [each for each in records if isinstance(each, App | Queue) and each.deleted]
         if deleted and not here:
             try:
-                self._controller.background.run(partial(self._take_away, deleted))
+                self._background.run(partial(self._take_away, deleted))
             except Overloaded as exc:
                 logger.warning("the cleanup after a deletion may be incomplete: %s", exc.detail)
 
@@ -38,6 +44,6 @@ class Leftovers(UseCases):
         for each in deleted:
             by = Caller(Role.OPERATOR, f"branch {each.stamp.origin}")
             if isinstance(each, App):
-                self._controller.apps.delete_left(each.name, by=by, timeout_s=TIMEOUT_S)
+                self._apps.delete_left(each.name, by=by, timeout_s=TIMEOUT_S)
             else:
-                self._controller.queues.cancel_left(each.app, each.name, by=by, timeout_s=TIMEOUT_S)
+                self._queues.cancel_left(each.app, each.name, by=by, timeout_s=TIMEOUT_S)

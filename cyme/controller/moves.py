@@ -10,8 +10,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
 
+from cyme.controller.branches import Branches
+from cyme.controller.interfaces import Supervision
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotOwner
@@ -20,17 +22,18 @@ from cyme.models.records import App, BranchId, Instance, Queue
 from cyme.models.status import InstanceState
 from cyme.peers.remote import remote
 
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
-
 #: How long a move waits for the start of a ``stop-first`` worker, in seconds.
 START_S = 15.0
 _ON_ITS_WAY = frozenset({InstanceState.PENDING, InstanceState.STARTING})
 
 
+@dataclass(eq=False, repr=False)
 class Moves(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _branches: Branches
+    _supervisor: Supervision
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._moving: set[str] = set()  # instances on their way to other branches
 
     def move(
@@ -50,12 +53,12 @@ class Moves(UseCases):
         """
         require(caller, Role.OPERATOR, "move instances")
         instance = self._find.instance(name, app)
-        if instance.owner != self._records.branch_id and self._owners.is_absent(instance.owner):
-            self._controller.branches.check_unfenced()
+        if instance.owner != self._records.branch_id and self._peers.is_absent(instance.owner):
+            self._branches.check_unfenced()
             deadline = self._deadlines.after(timeout_s)
             moved = self._hand_over(instance, self._target(instance, branch), caller, deadline)
             return Written(moved, created=False, changed=True)
-        return self._owners.at_owner(
+        return self._owners.ask(
             instance,
             self.move_instance_here,
             name=name,
@@ -70,7 +73,7 @@ class Moves(UseCases):
         self, name: str, app: str, *, branch: str | None, caller: Caller, timeout_s: float
     ) -> Written[Instance]:
         deadline = self._deadlines.after(timeout_s)
-        self._controller.branches.check_unfenced()
+        self._branches.check_unfenced()
         with _only(self._moving, name, "is being moved"):
             instance = self._find.owned(name, app)
             target = self._target(instance, branch)
@@ -100,7 +103,7 @@ class Moves(UseCases):
     def _hand_over(
         self, instance: Instance, target: BranchId, caller: Caller, deadline: float
     ) -> Instance:
-        return self._owners.at(
+        return self._peers.ask(
             target,
             self.take_here,
             instance=instance,
@@ -120,7 +123,7 @@ class Moves(UseCases):
     ) -> Instance:
         """Become an instance's owner; ``context`` has the caller's app and queue records."""
         deadline = self._deadlines.after(timeout_s)
-        self._controller.branches.check_unfenced()
+        self._branches.check_unfenced()
         self._owners.merge([*context, instance])
         known = self._find.instance(instance.name, instance.app)
         if known.owner == self._records.branch_id:
@@ -128,7 +131,7 @@ class Moves(UseCases):
         if known.owner != instance.owner:
             raise NotOwner(known.owner, known.epoch)
         self._check_fit(known)
-        with _only(self._controller.branches.taking, known.name, "is being taken over"):
+        with _only(self._branches.taking, known.name, "is being taken over"):
             # The cluster records the completed move itself, even if the caller has gone by then.
             self._writes.record(
                 "instance.move-asked",
@@ -155,17 +158,17 @@ class Moves(UseCases):
             )
         spec = self._find.effective(instance)
         without = () if branch is not None else (instance.owner,)
-        return self._controller.branches.place(instance.name, spec, wanted=branch, without=without)
+        return self._branches.place(instance.name, spec, wanted=branch, without=without)
 
     def _check_fit(self, instance: Instance) -> None:
         spec = self._find.effective(instance)
-        self._controller.branches.place(instance.name, spec, wanted=self._records.branch_id)
+        self._branches.place(instance.name, spec, wanted=self._records.branch_id)
         app = self._records.app(instance.app)
         if app is None:
             raise Conflict(
                 f"This branch does not know the app {instance.app!r} of {instance.name!r}."
             )
-        self._controller.branches.check_room_for_broker(instance, app)
+        self._branches.check_room_for_broker(instance, app)
 
 
 @contextmanager

@@ -7,7 +7,8 @@ that. Nothing is deserialized there: Cyme's workers answer, and send events, in 
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass
+from typing import Final
 
 import gevent
 from gevent.pool import Pool
@@ -16,15 +17,13 @@ from gevent.util import wrap_errors
 from cyme.application.launch import broker_of, source_of
 from cyme.brokers.connection.serializers import Serialized, by_stock_serializer
 from cyme.brokers.keys import broker_key
-from cyme.controller.applications import OWN_PYTHON
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import OWN_PYTHON, Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, NotFound, NotSupported
 from cyme.models.prepared_tasks import AppCode
 from cyme.models.records import App, Broker, Instance
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: Timeout for an application to load, and how long a caller waits for that, in seconds.
 LOAD_S: Final = 60.0
@@ -34,9 +33,13 @@ WAIT_S: Final = 15.0
 AT_ONCE_MAX: Final = 256
 
 
+@dataclass(eq=False, repr=False)
 class OwnSerializers(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _gateway: TaskGateway
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._pool = Pool(AT_ONCE_MAX)
 
     def stop(self, timeout_s: float) -> None:
@@ -55,7 +58,7 @@ class OwnSerializers(UseCases):
         with gevent.Timeout(WAIT_S, False):
             # A separate greenlet, so that a caller's timeout does not end the interpreter.
             done = self._pool.spawn(
-                wrap_errors(CymeError, self._controller.applications.at),
+                wrap_errors(CymeError, self._applications.at),
                 app,
                 self.serialize_here,
                 instance=None if instance is None else instance.name,
@@ -74,7 +77,7 @@ class OwnSerializers(UseCases):
         default, said, found = self._default_broker, self._records.said, None
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
-                application = said(self._controller.applications.spec_in_use(instance, app))
+                application = said(self._applications.spec_in_use(instance, app))
                 if application is not None and application.broker_options == broker.options:
                     if broker_key(broker_of(instance, app, default, said)) == broker_key(broker):
                         return app, instance
@@ -86,7 +89,7 @@ class OwnSerializers(UseCases):
         self, app: App, instance: str | None, body: str, *, timeout_s: float
     ) -> Serialized:
         its = None if instance is None else self._records.instance(instance)
-        spec = self._controller.applications.spec_in_use(its, app)
+        spec = self._applications.spec_in_use(its, app)
         source, application = source_of(spec, OWN_PYTHON), self._records.said(spec)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")

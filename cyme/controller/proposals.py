@@ -14,7 +14,6 @@ from typing import Any, Generic, TypeVar, cast
 
 from cyme.application.launch import effective_spec, settings_told, told_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
-from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.models.access import Caller, Role, require
 from cyme.models.application import Application
 from cyme.models.changes import instance_spec_with, spec_with, what_changed
@@ -57,11 +56,20 @@ class Proposal(Generic[R]):
 
 
 class Judge:
-    """Judges changes against the records of this branch."""
+    """Judges changes against the records of this branch.
 
-    def __init__(self, records: RecordStore, default_broker: Broker) -> None:
+    ``changed_schedule`` applies changes to a schedule, and raises their faults.
+    """
+
+    def __init__(
+        self,
+        records: RecordStore,
+        default_broker: Broker,
+        changed_schedule: Callable[..., Schedule],
+    ) -> None:
         self._records = records
         self._default_broker = default_broker
+        self._changed_schedule = changed_schedule
 
     def app(self, before: App, changes: Mapping[str, object], caller: Caller) -> Proposal[App]:
         check_name("app", before.name)
@@ -187,7 +195,7 @@ class Judge:
     ) -> Schedule:
         check_name("schedule", before.name)
         check_followed(before, changes)
-        after = changed_schedule(before, changes, timezone=self.zone_of(app), now=now)
+        after = self._changed_schedule(before, changes, timezone=self.zone_of(app), now=now)
         if not before.task or after.queue != before.queue:
             if after.queue is None and not self._has_application(app):
                 raise queue_missing(app.name)
@@ -249,13 +257,14 @@ class Trial(Judge):
         self,
         records: RecordStore,
         default_broker: Broker,
+        changed_schedule: Callable[..., Schedule],
         find_branch: Callable[[str], object],
         caller: Caller,
         now: float,
         *,
         learn: Callable[[str, str | None, Mapping[str, object], Role], None],
     ) -> None:
-        super().__init__(records, default_broker)
+        super().__init__(records, default_broker, changed_schedule)
         self._find_branch = find_branch
         self._caller = caller if caller.role >= Role.OPERATOR else replace(caller, role=Role.ADMIN)
         self._learn = learn

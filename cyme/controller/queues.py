@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from dataclasses import dataclass
 
+from cyme.controller.applications import Applications
+from cyme.controller.proposals import Judge
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
@@ -11,7 +14,7 @@ from cyme.errors import Conflict, NotFound, Remedy, TooLarge
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, AppName, Instance, Queue, QueueName, Record
 from cyme.peers.remote import remote
-from cyme.text.words import names_told
+from cyme.text.words import listed
 
 QUEUES_PER_APP_MAX = 10_000
 
@@ -19,8 +22,12 @@ QUEUES_PER_APP_MAX = 10_000
 QUEUES_PAUSED_MAX = 1_000
 
 
+@dataclass(eq=False, repr=False)
 class Queues(UseCases):
     """An app declares queues, and its instances refer to them by name."""
+
+    _applications: Applications
+    _judge: Judge
 
     def names(self, app: str) -> list[str]:
         return [queue.name for queue in self.all(app)]
@@ -35,7 +42,7 @@ class Queues(UseCases):
 
         This may ask other branches or load the application, so the caller must hold no lock.
         """
-        self._controller.applications.learn_queue(app, name)
+        self._applications.learn_queue(app, name)
         return self._find.queue(app, name)
 
     def told(self, app: str, name: str) -> Queue:
@@ -66,7 +73,7 @@ class Queues(UseCases):
             before = self._records.queue(app, name)
             check_match("queue", before, if_match)
             start = before or self._new_queue(app, name)
-            after = self._controller.judge.queue(start, changes)
+            after = self._judge.queue(start, changes)
             if after == before:
                 return Written(after, created=False, changed=False)
             created = before is None
@@ -102,7 +109,7 @@ class Queues(UseCases):
         require(caller, Role.OPERATOR, "pause and resume queues")
         deadline = self._deadlines.after(timeout_s)
         if is_paused:
-            self._controller.applications.learn_queue(app, name)
+            self._applications.learn_queue(app, name)
         with self._writes.holding_app(app, deadline, alone=True):
             before = self._find.app(app)
             if is_paused:
@@ -139,7 +146,7 @@ class Queues(UseCases):
                 "from the application's task_queues."
             )
         # No lock is held during calls to other branches, which might be waiting for this one.
-        elsewhere = self._owners.at_all_owners(
+        elsewhere = self._owners.ask_all(
             self._cancellable(app, name, force=force),
             self.cancel_consumers_here,
             deadline=deadline,
@@ -210,7 +217,7 @@ class Queues(UseCases):
             remedy = Remedy("force")
             raise Conflict(
                 f"These instances consume from the queue {name!r}: "
-                f"{names_told([i.name for i in consuming])}. Cancel their consumers first, or "
+                f"{listed([i.name for i in consuming])}. Cancel their consumers first, or "
                 f"{remedy} to cancel them all."
             ).suggesting(remedy)
         return consuming

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
+from cyme.controller.interfaces import Supervision
 from cyme.controller.results import FreshStatus
 from cyme.controller.use_cases import UseCases
 from cyme.errors import (
@@ -19,7 +22,10 @@ SETTLED = frozenset({InstanceState.RUNNING, InstanceState.DISABLED, InstanceStat
 ANSWER_S = 5.0
 
 
+@dataclass(eq=False, repr=False)
 class InstanceStatuses(UseCases):
+    _supervisor: Supervision
+
     def of(self, instance: Instance) -> FreshStatus:
         now = self._clock.wall()
         if instance.owner == self._records.branch_id:
@@ -34,7 +40,7 @@ class InstanceStatuses(UseCases):
         """
         timeout_s = wait_s + ANSWER_S
         try:
-            status = self._owners.at_owner(
+            status = self._owners.ask(
                 instance, self.wait_here, name=instance.name, wait_s=wait_s, timeout_s=timeout_s
             )
         except (Unavailable, DeadlineExceeded):

@@ -6,8 +6,11 @@ creator, and never appears in events or logs.
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
+from cyme.controller.branches import Branches
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, NotSupported, Remedy
+from cyme.errors import Conflict, Remedy
 from cyme.greenlets.threads import in_thread
 from cyme.models.access import Caller, Role, TokenInfo, TokenMade, require
 from cyme.peers.remote import remote
@@ -16,17 +19,21 @@ from cyme.store.interfaces import TokenKeeping
 _ACTION = "manage tokens"
 
 
+@dataclass(eq=False, repr=False)
 class Tokens(UseCases):
+    _branches: Branches
+    _token_store: TokenKeeping
+
     def of(self, branch: str, *, caller: Caller, timeout_s: float) -> tuple[TokenInfo, ...]:
         """Return the tokens of a branch, without their secrets."""
         require(caller, Role.ADMIN, _ACTION)
-        id_ = self._controller.branches.get(branch).id
-        return self._owners.at(id_, self.tokens_here, caller=caller, timeout_s=timeout_s)
+        id_ = self._branches.get(branch).id
+        return self._peers.ask(id_, self.tokens_here, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=False)
     def tokens_here(self, *, caller: Caller) -> tuple[TokenInfo, ...]:
         require(caller, Role.ADMIN, _ACTION)
-        return tuple(in_thread(self._kept_tokens().list))
+        return tuple(in_thread(self._token_store.list))
 
     def put(
         self,
@@ -43,8 +50,8 @@ class Tokens(UseCases):
         ``secret`` is the token itself, if another branch has created it already.
         """
         require(caller, Role.ADMIN, _ACTION)
-        return self._owners.at(
-            self._controller.branches.get(branch).id,
+        return self._peers.ask(
+            self._branches.get(branch).id,
             self.put_token_here,
             name=name,
             role=role,
@@ -59,7 +66,7 @@ class Tokens(UseCases):
     ) -> TokenMade:
         require(caller, Role.ADMIN, _ACTION)
         require(caller, role, f"create a token with the role {role.label}")
-        kept = self._kept_tokens()
+        kept = self._token_store
         made = in_thread(lambda: kept.put(name, role, secret))
         if made.created:
             action = f"token {name!r} with the role {role.label} created"
@@ -71,23 +78,18 @@ class Tokens(UseCases):
     ) -> None:
         """Revoke a token of a branch. Revoking the caller's own token needs ``force``."""
         require(caller, Role.ADMIN, _ACTION)
-        id_ = self._controller.branches.get(branch).id
-        if name == caller.name and id_ == self._controller.branches.branch_id and not force:
+        id_ = self._branches.get(branch).id
+        if name == caller.name and id_ == self._branches.branch_id and not force:
             remedy = Remedy("force")
             raise Conflict(
                 f"This request uses the token {name!r}. Use another token to revoke it, or "
                 f"{remedy}."
             ).suggesting(remedy)
-        self._owners.at(id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s)
+        self._peers.ask(id_, self.revoke_token_here, name=name, caller=caller, timeout_s=timeout_s)
 
     @remote(writes=True)
     def revoke_token_here(self, name: str, *, caller: Caller) -> None:
         require(caller, Role.ADMIN, _ACTION)
-        kept = self._kept_tokens()
+        kept = self._token_store
         in_thread(lambda: kept.revoke(name))
         self._writes.record("token.revoked", caller, f"token {name!r} revoked", name=name)
-
-    def _kept_tokens(self) -> TokenKeeping:
-        if self._parts.tokens is None:
-            raise NotSupported(f"Branch {self._controller.branches.branch_id!r} keeps no tokens.")
-        return self._parts.tokens

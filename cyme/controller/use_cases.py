@@ -1,112 +1,57 @@
-"""The base class of use cases, and the ``remote`` mark for calls between branches.
-
-The names, arguments and results of ``remote`` methods are the wire format, so changing one changes
-the protocol. The caller's remaining time travels beside the arguments; a method that needs it takes
-``timeout_s``.
-"""
+"""The base class of use cases."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
 
-from cyme.application.known import KnownApplications
-from cyme.brokers.interfaces import Inspections, LoadProbe
-from cyme.brokers.monitor import Brokers
-from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
-from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
-from cyme.controller.interfaces import Supervision
+from cyme.controller.lookup import Lookup
+from cyme.controller.owners import Owners
+from cyme.controller.writes import Writes
 from cyme.events.log import Journal
-from cyme.features.adoption.file import AdoptionFile
-from cyme.features.adoption.interfaces import ForeignWorkers
-from cyme.features.alerts.targets import AlertTargets
-from cyme.features.cancelling.file import CancelledTasks
-from cyme.models.alerts import Alert
-from cyme.models.branches import BranchInfo, BranchState
+from cyme.greenlets.deadlines import Deadlines
 from cyme.models.clock import Clock
 from cyme.models.cluster import Members
-from cyme.models.records import AppName, BranchId, Broker, ScheduleName
-from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.queues import QueueMonitor
-from cyme.monitoring.unwatched import UNWATCHED, Unwatched
-from cyme.store.interfaces import TokenKeeping
+from cyme.models.records import Broker
+from cyme.monitoring.event_leaders import EventLeaders
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
-from cyme.supervisor.interfaces import Machine, ReadStacks, WorkerLogs
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 
-def is_alive(branch: BranchInfo) -> bool:
-    return branch.state is BranchState.ALIVE
-
-
-@dataclass(kw_only=True)
-class ControllerParts:
-    """The parts of a branch that its use cases work with."""
+@dataclass(frozen=True, repr=False, kw_only=True)
+class Context:
+    """The records and the cluster, which all use cases read and write. It has no use case."""
 
     records: RecordStore
-    supervisor: Supervision
-    brokers: Brokers
-    tasks: TaskGateway
+    find: Lookup
+    writes: Writes
     journal: Journal
-    members: Members
     clock: Clock
-    event_listeners: ListenerOf
+    deadlines: Deadlines
     default_broker: Broker
-    #: The result backend that goes with the default broker, if it has one.
-    default_result_backend: str | None = None
-    #: Returns the recent load average of this machine.
-    load: Callable[[], float] = lambda: 0.0
-    #: Returns the recent lag of this process's event loop, in seconds.
-    hub_lag_s: Callable[[], float] = lambda: 0.0
-    memory_bytes: Callable[[], int] = lambda: 0
-    watching: QueueMonitor | Unwatched = UNWATCHED
-    logs: WorkerLogs | None = None  # None if worker logs cannot be read
-    tokens: TokenKeeping | None = None  # None if this branch keeps no tokens
-    alerts: Callable[[], tuple[Alert, ...]] = tuple
-    #: Stores the open alerts of another branch, and returns the ids of those that were ended here.
-    keep_alerts: Callable[[BranchId, tuple[Alert, ...]], tuple[str, ...]] = lambda *_: ()
-    alert_targets: AlertTargets | None = None  # None if this branch sends no alerts
-    machine: Machine | None = None  # None if this branch runs no workers
-    cancelled_tasks: CancelledTasks | None = None  # None keeps them in memory only
-    learning: KnownApplications | None = None  # None if no Celery application is ever loaded
-    takes: Callable[[BranchInfo], bool] = is_alive  # whether a branch may be given instances
-    #: Writes the task history; None if no history is kept.
-    task_history: HistoryWriter | None = None
-    inspections: Inspections | None = None  # inspects workers; None if workers are never asked
-    load_probe_of: Callable[[Broker], LoadProbe] | None = None  # None if no app is scaled
-    surveys: WorkerSurveys | None = None  # None if workers are never surveyed
-    foreign_workers: ForeignWorkers | None = None  # None if no worker can be adopted
-    adoptions: AdoptionFile | None = None  # None keeps them in memory only
-    browser: QueueBrowser | None = None  # None if queues are never read
-    limit_reader: LimitReader | None = None  # None if no broker is asked about limits
-    #: Reads the stacks of this branch's workers; None if it runs none.
-    read_stacks: ReadStacks | None = None
-    #: Called on every branch when the task of a schedule was sent by request.
-    on_run_by_hand: Callable[[AppName, ScheduleName], None] = lambda *_: None
+    members: Members
+    peers: Peers
+    owners: Owners
+    leaders: EventLeaders
 
 
+@dataclass(eq=False, repr=False)
 class UseCases:
-    """The use cases of one noun. ``_controller`` has those of the other nouns.
+    """The use cases of one noun. Other branches can call their ``@remote`` methods.
 
-    Other branches can call the methods that are marked ``@remote``.
+    A subclass declares everything else that it uses as fields, and its constructor receives them.
     """
 
-    def __init__(self, controller: Controller) -> None:
-        self._controller = controller
-        self._parts = parts = controller.parts
-        self._records = parts.records
-        self._supervisor = parts.supervisor
-        self._brokers = parts.brokers
-        self._gateway = parts.tasks
-        self._journal = parts.journal
-        self._members = parts.members
-        self._clock = parts.clock
-        self._default_broker = parts.default_broker
-        self._telemetry = controller.telemetry
-        self._deadlines = controller.deadlines
-        self._find = controller.find
-        self._owners = controller.owners
-        self._writes = controller.writes
+    _context: Context
+
+    def __post_init__(self) -> None:
+        context = self._context
+        self._records, self._find, self._writes = context.records, context.find, context.writes
+        self._journal, self._default_broker = context.journal, context.default_broker
+        self._clock, self._deadlines = context.clock, context.deadlines
+        self._members, self._peers = context.members, context.peers
+        self._owners, self._leaders = context.owners, context.leaders
+        context.peers.serve(self)
+
+    def _can_write(self) -> bool:
+        """Return whether this branch has current records, and can store changes of them."""
+        return self._members.is_unfenced() and self._records.storage_fault() is None

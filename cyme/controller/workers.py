@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import dataclass
 
 from cyme.application.launch import pool_of
 from cyme.brokers.interfaces import Control
+from cyme.brokers.monitor import Brokers
+from cyme.controller.instances import Instances
+from cyme.controller.interfaces import Supervision
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, Fault, InvalidRequest, NotFound
@@ -23,7 +27,12 @@ _AUTOSCALE_NAMES = {"max_concurrency": "max", "min_concurrency": "min"}
 TASKS_S = 2.0
 
 
+@dataclass(eq=False, repr=False)
 class WorkerCommands(UseCases):
+    _instances: Instances
+    _supervisor: Supervision
+    _brokers: Brokers
+
     def autoscale(self, app: str | None, instance: str) -> tuple[int, int]:
         """Return the maximum and the minimum concurrency of an instance."""
         spec = self._find.effective(self._find.instance(instance, app))
@@ -49,7 +58,7 @@ class WorkerCommands(UseCases):
         wanted = {"max_concurrency": maximum, "min_concurrency": minimum}
         changes = {name: value for name, value in wanted.items() if value is not None}
         try:
-            return self._controller.instances.put(
+            return self._instances.put(
                 record.app, record.name, changes, caller=caller, timeout_s=timeout_s
             )
         except InvalidRequest as exc:
@@ -61,7 +70,7 @@ class WorkerCommands(UseCases):
 
     def stats(self, app: str | None, instance: str, *, timeout_s: float) -> Mapping[str, object]:
         record = self._find.instance(instance, app)
-        return self._owners.at_owner(
+        return self._owners.ask(
             record, self.stats_here, app=app, instance=instance, timeout_s=timeout_s
         )
 
@@ -83,7 +92,7 @@ class WorkerCommands(UseCases):
         """Return the running tasks of an instance's worker; None if it does not answer."""
         record = self._find.instance(instance, app)
         try:
-            return self._owners.at_owner(
+            return self._owners.ask(
                 record, self.running_tasks_here, name=record.name, app=record.app, timeout_s=TASKS_S
             )
         except NotFound:
@@ -104,14 +113,6 @@ class WorkerCommands(UseCases):
         control = self._brokers.control(self._find.broker_of(record))
         return control, record.node
 
-    @remote(writes=True)
-    def take_turn_here(self, app: str, instance: str, *, leave: bool) -> str:
-        """Take, renew or release an app's restart turn, which this branch keeps.
-
-        Returns the other instance that has the turn, or an empty string.
-        """
-        return self._supervisor.take_turn(app, instance, leave=leave)
-
     def limit_stop(
         self,
         instance: str,
@@ -130,7 +131,7 @@ class WorkerCommands(UseCases):
         record = self._records.instance_or_tombstone(instance)
         if record is None or app not in (None, record.app):
             raise NotFound.of("instance", instance)
-        self._owners.at(
+        self._peers.ask(
             record.owner,
             self.limit_stop_here,
             name=instance,

@@ -19,12 +19,13 @@ from gevent.event import Event as Signalled
 from gevent.pool import Group
 
 from cyme.events.event import Cursor, Event, EventFilter, Page
-from cyme.events.history import History, ask_all
-from cyme.events.log import Journal, page_of
+from cyme.events.history import History, history_of
+from cyme.events.journal_calls import JournalCalls
+from cyme.events.log import Journal
 from cyme.events.remote import EventPulling
 from cyme.events.subscription import Arrival, Subscription
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
+from cyme.peers.peers import Peers
 
 #: The number of recent events that are remembered for listeners that reconnect.
 REMEMBERED_MAX = 4_096
@@ -34,16 +35,20 @@ STOP_S = 1.0
 
 #: The most events in one history.
 HISTORY_MAX = 1_000
+#: The events of a branch that does not answer within this many seconds are left out.
+ANSWER_S_MAX = 3.0
 
 
 class Feed:
     """The events of the cluster, merged at this branch in the order of their arrival."""
 
-    def __init__(self, *, journal: Journal, members: Members, clock: Clock, branch_id: str) -> None:
+    def __init__(self, journal: Journal, peers: Peers, clock: Clock) -> None:
         self._journal = journal
-        self._members = members
+        self._peers = peers
+        self._calls = JournalCalls(journal, clock)
+        peers.serve(self._calls)
         self._clock = clock
-        self.branch_id = branch_id
+        self.branch_id: str = peers.here
         self.position = 0
         self._remembered: deque[Arrival] = deque(maxlen=REMEMBERED_MAX)
         self._subscriptions: list[Subscription] = []
@@ -67,12 +72,7 @@ class Feed:
         self._holds += 1
         if self._pulling is None and not self._is_stopped:
             self._leave_journal = self._journal.subscribe(self._arrive)
-            self._pulling = EventPulling(
-                members=self._members,
-                clock=self._clock,
-                branch_id=self.branch_id,
-                arrive=self._arrive,
-            )
+            self._pulling = EventPulling(self._peers, self._calls, self._clock, self._arrive)
             self._pulling.start()
         return self._release
 
@@ -140,8 +140,15 @@ class Feed:
     def history(self, wanted: EventFilter, limit: int, *, timeout_s: float) -> History:
         """Return the latest matching events of all reachable branches."""
         limit = min(limit, HISTORY_MAX)
-        found = Page(tuple(self._journal.find(wanted, limit)), self._journal.cursor)
-        return ask_all(self._members, self.branch_id, found, wanted, limit, timeout_s=timeout_s)
+        own = Page(tuple(self._journal.find(wanted, limit)), self._journal.cursor)
+        pages = self._peers.ask_all(
+            self._peers.others(),
+            self._calls.find_events_here,
+            wanted=wanted,
+            limit=limit,
+            timeout_s=min(timeout_s, ANSWER_S_MAX),
+        )
+        return history_of({self._peers.here: own, **pages}, wanted, limit)
 
     # --- tasks ----------------------------------------------------------------------------------
 
@@ -179,14 +186,3 @@ class Feed:
         self._remembered.append(arrival)
         for subscription in tuple(self._subscriptions):
             subscription.offer(arrival)
-
-
-def without_views(page: Page) -> Page:
-    """Return a page without its branch's views of other branches."""
-    return Page(tuple(event for event in page.events if not event.is_view), page.cursor)
-
-
-def shortened(events: list[Event], cursor: Cursor) -> Page:
-    """Return the latest events that fit into one answer to another branch."""
-    backwards = page_of(reversed(events), cursor)
-    return Page(backwards.events[::-1], cursor)

@@ -20,12 +20,12 @@ import gevent
 from gevent.lock import BoundedSemaphore
 
 from cyme.errors import CymeError, NotSupported
-from cyme.events.event import Cursor, Event, Page
-from cyme.events.history import others_present
+from cyme.events.event import Cursor, Event
+from cyme.events.journal_calls import JournalCalls
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
+from cyme.peers.peers import Peers
 
 logger = logging.getLogger(__name__)
 
@@ -109,7 +109,7 @@ class EventPulling(PeriodicTask):
     """
 
     def __init__(
-        self, *, members: Members, clock: Clock, branch_id: str, arrive: Callable[[Event], None]
+        self, peers: Peers, calls: JournalCalls, clock: Clock, arrive: Callable[[Event], None]
     ) -> None:
         super().__init__(
             self._poll,
@@ -117,9 +117,9 @@ class EventPulling(PeriodicTask):
             what="choosing the branches to fetch events from",
             is_due=True,
         )
-        self._members = members
+        self._peers = peers
         self._clock = clock
-        self._branch_id = branch_id
+        self._calls = calls
         self._arrive = arrive
         self._places = BoundedSemaphore(WAITING_CALLS_MAX)
         self._pullers = Pullers(self._pull, "events")
@@ -132,23 +132,20 @@ class EventPulling(PeriodicTask):
         self._pullers.stop(timeout_s)
 
     def _poll(self) -> None:
-        self._pullers.pull_from(set(others_present(self._members, self._branch_id)))
+        self._pullers.pull_from(set(self._peers.others()))
 
     def _pull(self, branch: BranchId) -> float:
         are_many = len(self._pullers.branches) > WAITING_CALLS_MAX
         wait_s = 0.0 if are_many else WAIT_S
         with self._places:
-            page = self._members.forward(
+            page = self._peers.ask(
                 branch,
-                "events_here",
-                {
-                    "after": self.cursors.get(branch),
-                    "age_s": self._clock.monotonic() - self._since + MARGIN_S,
-                    "wait_s": wait_s,
-                },
+                self._calls.events_here,
+                after=self.cursors.get(branch),
+                age_s=self._clock.monotonic() - self._since + MARGIN_S,
+                wait_s=wait_s,
                 timeout_s=wait_s + ANSWER_S,
             )
-        assert isinstance(page, Page)
         self.cursors[branch] = page.cursor
         for event in page.events:
             if event.branch == branch and self.is_wanted:

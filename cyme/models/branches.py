@@ -54,6 +54,10 @@ class BranchInfo:
     def is_absent(self) -> bool:
         return self.state in ABSENT
 
+    @property
+    def is_alive(self) -> bool:
+        return self.state is BranchState.ALIVE
+
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BranchVitals:

@@ -21,13 +21,12 @@ from cyme.greenlets.part import Part
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.application import Application
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import PLAIN, BranchId, Broker, Record
 from cyme.models.task_events import TaskEvent, WorkerEvent
-from cyme.monitoring.leader import brokers_in_use
+from cyme.monitoring.leader import brokers_in_use, leader_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
-from cyme.peers.ranking import leader_of
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.text.masking import masked_text
 from cyme.timers import timer_s
@@ -160,7 +159,7 @@ class Collecting(PeriodicTask):
         *,
         listener_of: ListenerOf,
         records: RecordStore,
-        members: Members,
+        peers: Peers,
         clock: Clock,
         default_broker: Broker,
         followers: Sequence[TaskFollower],
@@ -176,7 +175,7 @@ class Collecting(PeriodicTask):
         )
         self._listener_of = listener_of
         self._records = records
-        self._members = members
+        self._peers = peers
         self._clock = clock
         self._default_broker = default_broker
         self._followers = followers
@@ -234,9 +233,7 @@ class Collecting(PeriodicTask):
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
         key = self._records.place_of(key)
-        found = (self._members.info(branch) for branch in self._members.ids())
-        branches = [info for info in found if info is not None]
-        return leader_of(key, branches, self._owners.get(key, frozenset()))
+        return leader_of(key, self._peers.infos(), self._owners.get(key, frozenset()))
 
     def _refresh(self) -> None:
         if self._is_outdated:

@@ -4,9 +4,6 @@ One branch per broker is enough, and it can be any branch that reaches the broke
 computes the leader from its own view of the cluster, so branches agree without asking each other.
 While their views differ, there may briefly be two leaders, which is harmless, or none, which only
 loses events.
-
-The choice is a rendezvous hash (Thaler and Ravishankar, "Using name-based mappings to increase hit
-rates", 1998). So a branch that joins or leaves affects only the brokers that it leads.
 """
 
 from __future__ import annotations
@@ -18,7 +15,9 @@ from functools import cache
 from cyme.application.launch import broker_of
 from cyme.brokers.keys import Access, broker_key
 from cyme.models.application import Said, nothing_said
+from cyme.models.branches import BranchInfo
 from cyme.models.records import App, BranchId, Broker, Instance
+from cyme.peers.ranking import ranking
 
 
 def brokers_in_use(
@@ -60,3 +59,17 @@ def brokers_in_use(
         },
         {key: frozenset(branches) for key, branches in owners.items()},
     )
+
+
+def leader_of(
+    key: str, branches: Iterable[BranchInfo], owners: frozenset[BranchId] = frozenset()
+) -> BranchId | None:
+    """Return the event leader of a broker; None if no branch is present.
+
+    Args:
+        key: The broker's key, from ``broker_key``.
+        owners: The branches that own an instance on the broker, and therefore reach it. If none of
+            them is present, any branch may lead.
+    """
+    ranked = ranking(key, branches)
+    return next(iter([branch for branch in ranked if branch in owners] or ranked), None)

@@ -6,12 +6,12 @@ that have had no event for a while, and most tasks end before that.
 
 from __future__ import annotations
 
-import logging
 from collections import defaultdict
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
-from cyme.errors import CymeError, NotSupported
+from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
@@ -20,13 +20,13 @@ from cyme.models.records import BranchId, Instance
 from cyme.models.task_events import TaskEventKind
 from cyme.models.workers import TaskHolders
 from cyme.monitoring.collector import Collecting
+from cyme.monitoring.local_workers import LocalWorkers
 from cyme.monitoring.lost_tasks import end_of, is_left
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
-
-logger = logging.getLogger(__name__)
 
 PERIOD_S: Final = timer_s(5.0)
 
@@ -34,9 +34,6 @@ PERIOD_S: Final = timer_s(5.0)
 QUIET_S: Final = 3.0
 
 CALL_TIMEOUT_S: Final = 2.0
-
-#: Returns the tasks that the workers of instances may have. Instances without workers are left out.
-HoldersOf = Callable[[tuple[str, ...]], Mapping[str, TaskHolders]]
 
 _NOBODY: Final = TaskHolders(uptime_s=None)
 
@@ -53,8 +50,9 @@ class LostTasks(PeriodicTask):
         collecting: Collecting,
         records: RecordStore,
         members: Members,
+        peers: Peers,
         clock: Clock,
-        holders_of: HoldersOf,
+        workers: LocalWorkers,
         late_tasks: LateTasks,
     ) -> None:
         super().__init__(self.poll, period_s=PERIOD_S, what="looking for lost tasks")
@@ -62,8 +60,10 @@ class LostTasks(PeriodicTask):
         self._records = records
         self._members = members
         self._clock = clock
-        self._holders_of = holders_of
+        self._peers = peers
+        self._workers = workers
         self._late_tasks = late_tasks
+        peers.serve(workers)
 
     def poll(self) -> None:
         """Check once, and record the outcome of the tasks whose worker has ended."""
@@ -137,25 +137,17 @@ class LostTasks(PeriodicTask):
                 # Another branch took it over, as its worker did not answer on its broker.
                 found[node] = _NOBODY
         for branch, names in by_branch.items():
-            holders = self._ask(branch, tuple(sorted(names)))
-            if holders is not None:
+            with suppress(CymeError):  # the next round asks again
+                holders = self._peers.ask(
+                    branch,
+                    self._workers.task_holders_here,
+                    self._ask_old_branch,
+                    instances=tuple(sorted(names)),
+                    timeout_s=CALL_TIMEOUT_S,
+                )
                 found |= {f"{name}@{branch}": holders.get(name, _NOBODY) for name in names}
         return found
 
-    def _ask(self, branch: BranchId, names: tuple[str, ...]) -> Mapping[str, TaskHolders] | None:
-        if branch == self._records.branch_id:
-            return self._holders_of(names)
-        try:
-            try:
-                return self._call(branch, "task_holders_here", names)
-            except NotSupported:  # an older branch knows only how long its workers have run
-                uptimes = self._call(branch, "uptimes_here", names)
-                return {name: TaskHolders(uptime_s) for name, uptime_s in uptimes.items()}
-        except CymeError as exc:
-            logger.debug("branch %s does not report its workers: %s", branch, exc.detail)
-            return None
-
-    def _call(self, branch: BranchId, call: str, names: tuple[str, ...]) -> Mapping[str, Any]:
-        told = self._members.forward(branch, call, {"instances": names}, timeout_s=CALL_TIMEOUT_S)
-        assert isinstance(told, Mapping)
-        return told
+    def _ask_old_branch(self, branch: BranchId, **arguments: Any) -> Mapping[str, TaskHolders]:
+        uptimes = self._peers.ask(branch, self._workers.uptimes_here, **arguments)
+        return {name: TaskHolders(uptime_s) for name, uptime_s in uptimes.items()}

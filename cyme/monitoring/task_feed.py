@@ -20,12 +20,13 @@ from cyme.events.remote import Pullers
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
 from cyme.models.task_events import TaskEvent, TaskEventKind
 from cyme.monitoring.collector import Collecting
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_filter import WorkerPlace
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 
 #: Maximum number of events that are passed on per second. Further events are counted and dropped.
 PER_S_MAX: Final = 200
@@ -164,25 +165,17 @@ class TaskPulling(PeriodicTask):
         here: The events that this branch collects itself.
     """
 
-    def __init__(
-        self,
-        *,
-        collecting: Collecting,
-        here: TaskFeed,
-        members: Members,
-        branch_id: str,
-        feed: Feed,
-    ) -> None:
+    def __init__(self, collecting: Collecting, here: TaskFeed, peers: Peers, feed: Feed) -> None:
         super().__init__(
             self._poll, period_s=POLL_S, what="checking for clients that watch tasks", is_due=True
         )
         self._collecting = collecting
         self._here = here
-        self._members = members
-        self._branch_id = branch_id
+        self._peers = peers
         self._feed = feed
         self._pullers = Pullers(self._pull, "events of tasks")
         self._cursors: dict[BranchId, Cursor] = {}
+        peers.serve(self)
 
     def stop(self, timeout_s: float) -> None:
         super().stop(timeout_s)
@@ -195,17 +188,18 @@ class TaskPulling(PeriodicTask):
         self._cursors = {each: at for each, at in self._cursors.items() if each in leaders}
         self._pullers.pull_from(set(leaders))
 
+    @remote(writes=False)
+    def task_events_here(
+        self, after: tuple[int, int] | None, *, wait_s: float, timeout_s: float
+    ) -> TaskPage:
+        """Return the task events that this branch collected after a cursor; see ``TaskFeed``."""
+        return self._here.page(after, wait_s=min(wait_s, timeout_s))
+
     def _pull(self, branch: BranchId) -> float:
-        after = self._cursors.get(branch)
-        if branch == self._branch_id:
-            page = self._here.page(after, wait_s=WAIT_S)
-        else:
-            arguments = {"after": after, "wait_s": WAIT_S}
-            answer = self._members.forward(
-                branch, "task_events_here", arguments, timeout_s=WAIT_S + ANSWER_S
-            )
-            assert isinstance(answer, TaskPage)
-            page = answer
+        call, after = self.task_events_here, self._cursors.get(branch)
+        page = self._peers.ask(
+            branch, call, after=after, wait_s=WAIT_S, timeout_s=WAIT_S + ANSWER_S
+        )
         self._cursors[branch] = page.cursor
         self._feed.put_task_events(page.events, left_out=page.left_out)
         return 0.0

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import logging
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence, Set
+from contextlib import suppress
 from dataclasses import replace
 from heapq import nlargest
 from itertools import chain
@@ -23,21 +23,22 @@ from cyme.models.task_events import SentTask
 from cyme.monitoring.collector import Collecting, TaskFollower
 from cyme.monitoring.history.history import TaskHistory
 from cyme.monitoring.history.writer import HistoryWriter
-from cyme.monitoring.lost_task_finder import HoldersOf, LateTasks, LostTasks
+from cyme.monitoring.local_workers import LocalWorkers
+from cyme.monitoring.lost_task_finder import LateTasks, LostTasks
 from cyme.monitoring.positions import first_position, position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_feed import TaskFeed, TaskPulling
 from cyme.monitoring.task_filter import NOWHERE, TaskCount, TaskFilter, WorkerPlace, matcher
 from cyme.monitoring.vitals import QueueVitals, TaskSighting
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 from cyme.store.records import RecordStore
-
-logger = logging.getLogger(__name__)
 
 #: Maximum number of sent tasks that wait to be reported. The oldest are dropped first.
 WAITING_MAX: Final = 2_000
 
 #: Maximum number of sent tasks that one call reports.
-TOLD_MAX: Final = 500
+BATCH_MAX: Final = 500
 
 CALL_TIMEOUT_S: Final = 2.0
 
@@ -57,35 +58,34 @@ class SentTasks(PeriodicTask):
     It sends no event through the broker, because that would cost a second message for each task.
     """
 
-    def __init__(
-        self, enter: Callable[[SentTask, str], None], members: Members, branch_id: str
-    ) -> None:
-        super().__init__(self._tell_all, period_s=None, what="reporting sent tasks")
+    def __init__(self, enter: Callable[[SentTask, str], None], peers: Peers) -> None:
+        super().__init__(self._report, period_s=None, what="reporting sent tasks")
         self._enter = enter
-        self._members = members
-        self._branch_id = branch_id
+        self._peers = peers
         self._waiting: deque[tuple[BranchId, SentTask]] = deque(maxlen=WAITING_MAX)
+        peers.serve(self)
 
     def note(self, sent: SentTask, leader: BranchId | None) -> None:
         """Queue a task for reporting, or record it at once if this branch leads. Never waits."""
-        if leader == self._branch_id:
-            self._enter(sent, self._branch_id)
+        if leader == self._peers.here:
+            self._enter(sent, leader)
         elif leader is not None and self.is_running:
             self._waiting.append((leader, sent))
             self.wake()
 
-    def _tell_all(self) -> None:
+    @remote(writes=False)
+    def note_sent_here(self, sent: tuple[SentTask, ...], *, by: str) -> None:
+        for each in sent:
+            self._enter(each, by)
+
+    def _report(self) -> None:
+        call, here = self.note_sent_here, self._peers.here
         while self._waiting:
-            several = [self._waiting.popleft() for _ in range(min(TOLD_MAX, len(self._waiting)))]
-            for branch in {branch for branch, _ in several}:
-                told = tuple(sent for to, sent in several if to == branch)
-                try:
-                    arguments = {"sent": told, "by": self._branch_id}
-                    self._members.forward(
-                        branch, "note_sent_here", arguments, timeout_s=CALL_TIMEOUT_S
-                    )
-                except CymeError as exc:
-                    logger.debug("cannot report sent tasks to branch %s: %s", branch, exc.detail)
+            batch = [self._waiting.popleft() for _ in range(min(BATCH_MAX, len(self._waiting)))]
+            for leader in {leader for leader, _ in batch}:
+                sent = tuple(task for to, task in batch if to == leader)
+                with suppress(CymeError):  # the events of workers show the tasks later
+                    self._peers.ask(leader, call, sent=sent, by=here, timeout_s=CALL_TIMEOUT_S)
 
 
 class TaskMonitor:
@@ -102,46 +102,41 @@ class TaskMonitor:
         listener_of: ListenerOf,
         records: RecordStore,
         members: Members,
+        peers: Peers,
         clock: Clock,
         default_broker: Broker,
         feed: Feed,
-        holders_of: HoldersOf,
+        workers: LocalWorkers,
         late_tasks: LateTasks,
         history: HistoryWriter | None = None,
         queues: Callable[[], Sequence[QueueVitals]] = tuple,
     ) -> None:
         self._records = records
         self._clock = clock
-        branch_id = records.branch_id
         self.history = TaskHistory(history, clock=clock, told=self.told, queues=queues)
-        self.task_feed = TaskFeed(clock, self.place_of, branch_id)
+        self.task_feed = TaskFeed(clock, self.place_of, records.branch_id)
         self._followers: list[TaskFollower] = [self.task_feed.put, self.history.note]
         self.collecting = Collecting(
             listener_of=listener_of,
             records=records,
-            members=members,
+            peers=peers,
             clock=clock,
             default_broker=default_broker,
             followers=self._followers,
             shows_arguments=self._shows_arguments,
             secrets_of=self._secrets_of,
         )
-        self._sent = SentTasks(self.enter_sent, members, branch_id)
+        self._sent = SentTasks(self.enter_sent, peers)
         self.lost_tasks = LostTasks(
             collecting=self.collecting,
             records=records,
             members=members,
+            peers=peers,
             clock=clock,
-            holders_of=holders_of,
+            workers=workers,
             late_tasks=late_tasks,
         )
-        self._pulling = TaskPulling(
-            collecting=self.collecting,
-            here=self.task_feed,
-            members=members,
-            branch_id=branch_id,
-            feed=feed,
-        )
+        self._pulling = TaskPulling(self.collecting, self.task_feed, peers, feed)
         self._parts: Sequence[Part] = (
             self.history,
             self.collecting,

@@ -1,44 +1,49 @@
-"""Remote calls."""
+"""The ``remote`` decorator, for the methods that other branches can call.
+
+The names, arguments and results of these methods are the wire format, so changing one changes the
+protocol. The caller's remaining time travels beside the arguments; a method that needs it takes
+``timeout_s``.
+"""
 
 from __future__ import annotations
 
 import functools
 import inspect
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar, cast, get_type_hints
+from dataclasses import dataclass
+from typing import Any, Final, TypeVar, cast, get_type_hints
 
-TIMEOUT = "timeout_s"
+_TIMEOUT: Final = "timeout_s"
 
-_MARK = "__remote_writes__"
-
-UseCase = TypeVar("UseCase", bound=Callable[..., object])
+Method = TypeVar("Method", bound=Callable[..., object])
 
 
+@dataclass(frozen=True)
 class RemoteCall:
-    """A use case that a branch performs for another. Its annotations are read at first use.
+    """The signature of a remote method. Its annotations may name classes that follow it.
 
     Attributes:
         writes: Whether it changes something, so that its outcome is kept for a retry.
+        is_idempotent: Whether it may run a second time when the outcome of the first is unknown.
     """
 
-    def __init__(self, name: str, method: Callable[..., object]) -> None:
-        self.name = name
-        self.writes: bool = getattr(method, _MARK)
-        self._method = method
+    method: Callable[..., object]
+    writes: bool
+    is_idempotent: bool
 
     @functools.cached_property
     def _hints(self) -> Mapping[str, Any]:
-        return get_type_hints(self._method)
+        return get_type_hints(self.method)
 
     @functools.cached_property
     def arguments(self) -> Mapping[str, Any]:
         """The types of the arguments by name, without ``timeout_s``."""
-        return {name: of for name, of in self._hints.items() if name not in {"return", TIMEOUT}}
+        return {name: of for name, of in self._hints.items() if name not in {"return", _TIMEOUT}}
 
     @functools.cached_property
     def required(self) -> frozenset[str]:
         """The names of the arguments that must be given."""
-        parameters = inspect.signature(self._method).parameters
+        parameters = inspect.signature(self.method).parameters
         return frozenset(
             name for name in self.arguments if parameters[name].default is inspect.Parameter.empty
         )
@@ -48,30 +53,24 @@ class RemoteCall:
         return self._hints["return"]
 
 
-def remote(*, writes: bool) -> Callable[[UseCase], UseCase]:
-    """Mark a method as callable by other branches."""
-
-    def mark(use_case: UseCase) -> UseCase:
-        takes_time = TIMEOUT in inspect.signature(use_case).parameters
-        marked = use_case if takes_time else _without_time(use_case)
-        setattr(marked, _MARK, writes)
-        return marked
-
-    return mark
+#: Every remote method by name. A branch imports all its modules before it asks or answers.
+CALLS: Final[dict[str, RemoteCall]] = {}
 
 
-def _without_time(use_case: UseCase) -> UseCase:
-    @functools.wraps(use_case)
-    def performed(*args: object, timeout_s: float = 0.0, **arguments: object) -> object:
-        del timeout_s
-        return use_case(*args, **arguments)
+def remote(*, writes: bool, is_idempotent: bool = False) -> Callable[[Method], Method]:
+    """Declare a method as callable by other branches. ``Peers.serve`` names its object."""
 
-    return cast(UseCase, performed)
+    def declare(method: Method) -> Method:
+        assert method.__name__ not in CALLS, f"two remote methods are named {method.__name__}"
+        CALLS[method.__name__] = RemoteCall(method, writes, is_idempotent or not writes)
+        if _TIMEOUT in inspect.signature(method).parameters:
+            return method
 
+        @functools.wraps(method)
+        def without_timeout(*args: object, **arguments: object) -> object:
+            arguments.pop(_TIMEOUT, None)
+            return method(*args, **arguments)
 
-def calls_of(service: type) -> dict[str, RemoteCall]:
-    """Return the marked methods of a class, by name."""
-    methods = {name: getattr(service, name) for name in dir(service)}
-    return {
-        name: RemoteCall(name, method) for name, method in methods.items() if hasattr(method, _MARK)
-    }
+        return cast(Method, without_timeout)
+
+    return declare

@@ -11,27 +11,24 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING
 
 import gevent
 
-from cyme.controller.use_cases import UseCases
+from cyme.controller.use_cases import Context, UseCases
 from cyme.errors import (
     CymeError,
     DeadlineExceeded,
     NotFound,
     NotOwner,
-    NotSupported,
     Overloaded,
     Unavailable,
 )
 from cyme.models.records import BranchId
 from cyme.models.worker_log import LogChunk, LogCursor, LogPiece, LogPosition
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.supervisor.interfaces import WorkerLogs
 
 #: Maximum number of clients that follow logs through this branch.
 FOLLOWERS_MAX = 100
@@ -62,9 +59,12 @@ _MOVE_OVERLAP_S = 60.0
 _RETRY_AFTER_S = 10.0
 
 
+@dataclass(eq=False, repr=False)
 class Logs(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _log_files: WorkerLogs
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._followers = 0  # readers that follow a log
         self._log_waits = 0  # calls that wait for more of a log
 
@@ -94,9 +94,7 @@ class Logs(UseCases):
             self._find.instance(name)
         else:
             self._find.owned(name)
-        logs = self._parts.logs
-        if logs is None:
-            raise NotSupported(f"Branch {self._records.branch_id!r} cannot read logs.")
+        logs = self._log_files
         if position is None:
             piece = logs.begin(name, lines=lines, since=since, whole=whole)
         else:
@@ -143,7 +141,7 @@ class Logs(UseCases):
                 "branch, or try again.",
                 retry_after_s=_RETRY_AFTER_S,
             )
-        reading = LogReading(self._controller, name, lines=lines, since=since, follow=follow)
+        reading = LogReading(self._context, self, name, lines=lines, since=since, follow=follow)
         self._followers += follow
         try:
             reading.begin()
@@ -157,7 +155,7 @@ class Logs(UseCases):
     ) -> LogChunk:
         """Return the lines after a cursor, or the first lines as for ``open``. Never waits."""
         self._find.instance(name)
-        reading = LogReading(self._controller, name, lines=lines, since=since, follow=True)
+        reading = LogReading(self._context, self, name, lines=lines, since=since, follow=True)
         return reading.chunk(cursor)
 
     def leave(self) -> None:
@@ -173,17 +171,18 @@ class LogReading:
 
     def __init__(
         self,
-        controller: Controller,
+        context: Context,
+        logs: Logs,
         name: str,
         *,
         lines: int | None,
         since: float | None,
         follow: bool,
     ) -> None:
-        self._records = controller.parts.records
-        self._owners, self._logs = controller.owners, controller.logs
+        self._records = context.records
+        self._peers, self._logs = context.peers, logs
         self._name = name
-        self._opened_at = controller.parts.clock.wall()
+        self._opened_at = context.clock.wall()
         self._lines, self._since = lines, since
         self._follow = follow
         self._branch = BranchId("")
@@ -242,7 +241,7 @@ class LogReading:
 
     def _read(self, branch: BranchId, *, wait_s: float, left: bool = False) -> LogPiece:
         is_known = branch in self._positions
-        piece = self._owners.at(
+        piece = self._peers.ask(
             branch,
             self._logs.log_here,
             name=self._name,

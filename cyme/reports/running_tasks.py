@@ -5,9 +5,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
+from cyme.brokers.interfaces import Inspections
+from cyme.controller.interfaces import Supervision
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
-from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Remedy
+from cyme.errors import Conflict, CymeError, NotFound, Remedy
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
 from cyme.models.inspection import HeldTask
@@ -15,8 +18,11 @@ from cyme.models.pools import pool_named
 from cyme.models.records import Broker, Instance
 from cyme.models.stacks import Thread
 from cyme.monitoring.seen_workers import WorkerSeen, workers_seen
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.worker_tasks import WorkerTasks, worker_tasks
 from cyme.peers.remote import remote
+from cyme.reports.tasks import TaskReports
+from cyme.supervisor.interfaces import ReadStacks
 
 #: Timeout for the workers' answers, its largest share of the total, and the total, in seconds.
 INSPECT_S: Final = 1.2
@@ -44,7 +50,15 @@ class TaskStack:
     threads: tuple[Thread, ...]  # the threads of that process; those that run tasks come first
 
 
+@dataclass(eq=False, repr=False)
 class RunningTasks(UseCases):
+    _statuses: InstanceStatuses
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+    _supervisor: Supervision
+    _inspections: Inspections
+    _read_stacks: ReadStacks
+
     def running(
         self, *, app: str | None = None, instance: str | None = None, timeout_s: float = TIMEOUT_S
     ) -> list[WorkerTasks]:
@@ -61,7 +75,7 @@ class RunningTasks(UseCases):
         def ask(some: tuple[Broker, tuple[str, ...]]) -> None:
             broker, names = some
             try:
-                found = self._owners.at_leader(
+                found = self._leaders.ask(
                     broker, self.running_here, instances=names, timeout_s=timeout_s
                 )
             except CymeError:
@@ -86,15 +100,13 @@ class RunningTasks(UseCases):
         """Return the tasks of workers on one broker whose event leader is this branch."""
         records = [each for name in instances if (each := self._records.instance(name))]
         asked = {
-            each.node: each
-            for each in records
-            if self._controller.statuses.of(each).status.state in ASKABLE
+            each.node: each for each in records if self._statuses.of(each).status.state in ASKABLE
         }
-        if not asked or self._parts.inspections is None:
+        if not asked:
             return ()
         broker = self._find.broker_of(next(iter(asked.values())))
         answer_s = min(INSPECT_S, INSPECT_PART * timeout_s)
-        answers = self._parts.inspections.inspect(broker, list(asked), timeout_s=answer_s).workers
+        answers = self._inspections.inspect(broker, list(asked), timeout_s=answer_s).workers
         now = self._clock.wall()
         tasks = [
             task
@@ -103,7 +115,7 @@ class RunningTasks(UseCases):
         ]
         seen = workers_seen(tasks, now)
         names = {task.name for answer in answers.values() for task in answer.active}
-        usual = self._controller.task_reports.usual_s(tasks, names)
+        usual = self._task_reports.usual_s(tasks, names)
         return tuple(
             worker_tasks(
                 each.name,
@@ -125,7 +137,7 @@ class RunningTasks(UseCases):
         record = self._records.instance(uuid) or self._records.instance(self._instance_of(uuid))
         if record is None:
             raise NotFound.of("running task", uuid, Remedy("list-running"))
-        return self._owners.at_owner(
+        return self._owners.ask(
             record,
             self.stack_here,
             uuid=uuid,
@@ -139,14 +151,10 @@ class RunningTasks(UseCases):
         self, uuid: str, instance: str, *, caller: Caller, timeout_s: float
     ) -> TaskStack:
         require(caller, Role.OPERATOR, "read stacks")
-        if self._parts.read_stacks is None or self._parts.inspections is None:
-            raise NotSupported("Only a running branch reads the stacks of its workers.")
         record = self._find.owned(instance)
         node = record.node
         broker = self._find.broker_of(record)
-        answer = self._parts.inspections.inspect(broker, [node], timeout_s=ANSWER_S).workers.get(
-            node
-        )
+        answer = self._inspections.inspect(broker, [node], timeout_s=ANSWER_S).workers.get(node)
         pids = self._supervisor.status(instance).pids
         active = answer.active if answer is not None else ()
         task = next((each for each in active if uuid in {each.uuid, instance}), None)
@@ -157,7 +165,7 @@ class RunningTasks(UseCases):
         # the worker's own processes are read, whichever pid it reports.
         pid = task.pid if task is not None and task.pid in pids else pids[0]
         threads = self._greenlets(record, broker, node, task)
-        threads = threads or self._parts.read_stacks(pid, timeout_s)
+        threads = threads or self._read_stacks(pid, timeout_s)
         return TaskStack(
             uuid=task.uuid if task is not None else "" if uuid == instance else uuid,
             name="" if task is None else task.name,
@@ -171,15 +179,15 @@ class RunningTasks(UseCases):
     ) -> tuple[Thread, ...]:
         """Return the stack of a task in a greenlet pool, as the worker itself reports it."""
         runs_greenlets = pool_named(self._find.effective(instance).pool).runs_greenlets
-        if task is None or not runs_greenlets or self._parts.inspections is None:
+        if task is None or not runs_greenlets:
             return ()
-        frames = self._parts.inspections.stack(broker, node, task.uuid, timeout_s=ANSWER_S)
+        frames = self._inspections.stack(broker, node, task.uuid, timeout_s=ANSWER_S)
         return (Thread(name="greenlet", frames=tuple(frames)),) if frames else ()
 
     def _instance_of(self, uuid: str) -> str:
         """Return the instance that has a task, from its events or else from the workers."""
         try:
-            sighting = self._controller.task_reports.find(uuid)
+            sighting = self._task_reports.find(uuid)
         except NotFound:
             sighting = None
         if sighting is not None and sighting.instance:

@@ -8,7 +8,7 @@ branch that does not answer in time is left out.
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import reduce
 from itertools import chain, islice
 from statistics import median
@@ -19,8 +19,8 @@ import gevent
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.events.event import Event, EventFilter
+from cyme.events.feed import Feed
 from cyme.models.records import App, BranchId, Instance
-from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
 from cyme.monitoring.failure_groups import failure_id
 from cyme.monitoring.periods import Minutes, PeriodFigures, together
@@ -28,7 +28,6 @@ from cyme.monitoring.positions import position_of
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.seen_workers import usual_runtimes
 from cyme.monitoring.task_charts import ChartFilter, ChartPoint, NameFigures, added_up, by_name
-from cyme.monitoring.task_feed import TaskPage
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskCount, TaskFilter, matcher
 from cyme.monitoring.task_lists import (
     PAGE_MAX,
@@ -38,6 +37,7 @@ from cyme.monitoring.task_lists import (
     found_tasks,
     task_list,
 )
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import TaskSighting, TaskTotals
 from cyme.monitoring.workflows import Relatives, relatives_of
@@ -72,7 +72,11 @@ def _age(task: TaskSighting) -> float:
     return task.at
 
 
+@dataclass(eq=False, repr=False)
 class TaskReports(UseCases):
+    _feed: Feed
+    _telemetry: TaskMonitor
+
     @remote(writes=False)
     def task_totals_here(self) -> TaskTotals:
         """Return the recent task totals that this branch collected; empty if it collected none."""
@@ -93,7 +97,7 @@ class TaskReports(UseCases):
             tasks = tuple(matches[: wanted.limit])
             cursor = position_of(tasks[-1].at, tasks[-1].uuid) if matches[wanted.limit :] else None
             return TaskList(tasks=tasks, cursor=cursor)
-        parts = self._owners.gather(
+        parts = self._peers.ask_all(
             self._members.ids(),
             self.find_tasks_here,
             self._find_at_old_branch,
@@ -125,7 +129,7 @@ class TaskReports(UseCases):
     def count(self, wanted: TaskFilter) -> TaskCount:
         """Count the matching tasks. A task that two branches collected counts twice."""
         parts = list(self._ask_all(self.count_tasks_here, wanted=wanted))
-        is_exact = len(parts) > len(self._owners.others()) and all(each.is_exact for each in parts)
+        is_exact = len(parts) > len(self._peers.others()) and all(each.is_exact for each in parts)
         return TaskCount(sum(each.count for each in parts), is_exact)
 
     @remote(writes=False)
@@ -171,7 +175,7 @@ class TaskReports(UseCases):
     ) -> FoundTasks:
         """Ask an earlier Cyme, and filter again here, as it ignores filters that it lacks."""
         most = replace(wanted, limit=LIMIT_MAX)
-        seen = self._owners.at(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
+        seen = self._peers.ask(branch, self.recent_tasks_here, wanted=most, timeout_s=timeout_s)
         matches = matcher(wanted, self._telemetry.place_of)
         return found_tasks([task for task in seen if matches(task)][:limit], is_whole=True)
 
@@ -193,7 +197,7 @@ class TaskReports(UseCases):
         sources = self._telemetry.collecting.sources()
         others = [branch for branch in self._members.ids() if branch not in sources]
         for branches in (sorted(sources), others):  # most requests are for a task of the last hour
-            told = self._owners.gather(
+            told = self._peers.ask_all(
                 branches, self.task_sighting_here, timeout_s=timeout_s / 2, uuid=uuid
             )
             if seen := [each for each in told.values() if each is not None]:
@@ -282,7 +286,7 @@ class TaskReports(UseCases):
     def period(self, minutes: Minutes) -> tuple[PeriodFigures, list[BranchId]]:
         """Return the figures of a period, and the branches whose part is missing."""
         everyone = self._members.ids()
-        parts = self._owners.gather(everyone, self.period_here, timeout_s=PERIOD_S, minutes=minutes)
+        parts = self._peers.ask_all(everyone, self.period_here, timeout_s=PERIOD_S, minutes=minutes)
         return together(parts.values()), [each for each in everyone if each not in parts]
 
     @remote(writes=False)
@@ -294,38 +298,11 @@ class TaskReports(UseCases):
         wanted = EventFilter(
             apps=apps or (), kinds=RESTARTS, since=self._clock.wall() - hours * HOUR_S
         )
-        return self._controller.feed.history(wanted, RESTARTS_MAX, timeout_s=ASK_S).events
-
-    # --- calls between branches -----------------------------------------------------------------
-
-    @remote(writes=False)
-    def task_events_here(
-        self, after: tuple[int, int] | None, *, wait_s: float, timeout_s: float
-    ) -> TaskPage:
-        """Return the task events that this branch collected after a position.
-
-        The branch buffers events only while another branch polls, and drops some if there are many.
-        ``after`` is None to start now. ``wait_s`` is how long to wait for an event.
-        """
-        return self._telemetry.task_feed.page(after, wait_s=min(wait_s, timeout_s))
-
-    @remote(writes=False)
-    def uptimes_here(self, instances: tuple[str, ...]) -> Mapping[str, float]:
-        """Return the uptime of the workers of instances on this branch, in seconds.
-
-        Instances without a worker are left out. The event leader uses this to find lost tasks,
-        because a task ends with the process that had it.
-        """
-        return self._supervisor.uptimes(instances)
-
-    @remote(writes=False)
-    def note_sent_here(self, sent: tuple[SentTask, ...], *, by: str) -> None:
-        for each in sent:
-            self._telemetry.enter_sent(each, by)
+        return self._feed.history(wanted, RESTARTS_MAX, timeout_s=ASK_S).events
 
     def _ask_all(
         self, perform: Callable[..., T], /, *, timeout_s: float = ASK_S, **arguments: object
     ) -> Iterable[T]:
         """Return the answers of all branches, as any of them may once have collected events."""
         everyone = self._members.ids()
-        return self._owners.gather(everyone, perform, timeout_s=timeout_s, **arguments).values()
+        return self._peers.ask_all(everyone, perform, timeout_s=timeout_s, **arguments).values()

@@ -12,9 +12,10 @@ from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cyme.brokers.keys import broker_key
+from cyme.brokers.surveys import WorkerSurveys
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.greenlets.gather import for_all
@@ -22,11 +23,9 @@ from cyme.models.records import Broker
 from cyme.models.task_events import TaskEventKind
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker, WorkerProfile
 from cyme.monitoring.task_stats import HeardWorker, TaskLedger
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 
@@ -53,26 +52,36 @@ class _Survey:
     profiles: Mapping[str, WorkerProfile]
 
 
+@dataclass(eq=False, repr=False)
 class UnmanagedWorkers(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
-        self._surveys: dict[Broker, _Survey] = {}
+    _telemetry: TaskMonitor
+    _surveys: WorkerSurveys
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._latest: dict[Broker, _Survey] = {}
 
     def list(self, *, timeout_s: float = TIMEOUT_S) -> Sequence[UnmanagedWorker]:
         """Survey all brokers now, and return their unmanaged workers by name."""
-        leaders = sorted({self._owners.leader_of(plan.broker) for plan in self._plans()})
-        found = self._owners.gather(leaders, self.unmanaged_workers_here, timeout_s=timeout_s)
-        return sorted(chain(*found.values()), key=lambda each: (each.node, each.broker))
+        leaders = self._leaders.of(plan.broker for plan in self._plans())
+        found = self._peers.ask_all(leaders, self.unmanaged_workers_here, timeout_s=timeout_s)
+        workers = {(each.node, each.broker): each for each in chain(*found.values())}
+        return [workers[key] for key in sorted(workers)]
 
     @remote(writes=False)
     def unmanaged_workers_here(self, *, timeout_s: float) -> tuple[UnmanagedWorker, ...]:
         """Survey the brokers that this branch leads, and return their unmanaged workers."""
-        for_all(self._led(), self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
-        return self.known_here()
+        plans = self._plans()
+        asked = self._leaders.asked_about(plan.broker for plan in plans)
+        plans = [plan for plan in plans if plan.broker in asked]
+        for_all(plans, self.survey, at_once_max=AT_A_TIME, timeout_s=0.9 * timeout_s)
+        return self._known(plans)
 
-    def known_here(self, broker: Broker | None = None) -> tuple[UnmanagedWorker, ...]:
-        """Return the unmanaged workers from the latest surveys and events, without waiting."""
-        plans = [plan for plan in self._led() if broker is None or plan.is_of(broker)]
+    def known_here(self, broker: Broker) -> tuple[UnmanagedWorker, ...]:
+        """Return the unmanaged workers from the latest survey and events, without waiting."""
+        return self._known([plan for plan in self._plans() if plan.is_of(broker)])
+
+    def _known(self, plans: Sequence[BrokerPlan]) -> tuple[UnmanagedWorker, ...]:
         found = {(each.node, each.broker): each for plan in plans for each in self.known_on(plan)}
         return tuple(found.values())[:WORKERS_MAX]
 
@@ -80,7 +89,7 @@ class UnmanagedWorkers(UseCases):
         """Survey the brokers whose survey is old, or on which a worker has come or gone."""
         plans = self._led()
         brokers = {plan.broker for plan in plans}
-        self._surveys = {each: its for each, its in self._surveys.items() if each in brokers}
+        self._latest = {each: its for each, its in self._latest.items() if each in brokers}
         due = [plan for plan in plans if self._is_due(plan)]
         for_all(due, self.survey, at_once_max=AT_A_TIME, timeout_s=TIMEOUT_S)
 
@@ -93,7 +102,7 @@ class UnmanagedWorkers(UseCases):
     # --- surveys ---------------------------------------------------------------------------------
 
     def _is_due(self, plan: BrokerPlan) -> bool:
-        survey = self._surveys.get(plan.broker)
+        survey = self._latest.get(plan.broker)
         if survey is None or not 0 <= self._clock.wall() - survey.at < SURVEY_S:
             return True
         return any(
@@ -104,26 +113,23 @@ class UnmanagedWorkers(UseCases):
 
     def survey(self, plan: BrokerPlan) -> None:
         """Survey the workers on a broker now. An unreachable broker yields no answers."""
-        surveys = self._parts.surveys
-        if surveys is None:
-            return
         began_at = self._clock.wall()
         nodes = {node for node, each in self._heard(plan).items() if each.is_up}
         profiles: Mapping[str, WorkerProfile] = {}
         try:
-            answered = surveys.nodes(plan.broker, wait_s=PING_S)
+            answered = self._surveys.nodes(plan.broker, wait_s=PING_S)
             nodes |= {node for node in answered if not self.is_managed(node)}
             if nodes:
                 asked = sorted(nodes)[:WORKERS_MAX]
-                profiles = surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
+                profiles = self._surveys.profiles(plan.broker, asked, timeout_s=PROFILE_S)
         except CymeError as exc:
             logger.debug("cannot list the workers on a broker: %s", exc.detail)
-        self._surveys[plan.broker] = _Survey(began_at, frozenset(nodes), profiles)
+        self._latest[plan.broker] = _Survey(began_at, frozenset(nodes), profiles)
 
     # --- descriptions ----------------------------------------------------------------------------
 
     def known_on(self, plan: BrokerPlan) -> Sequence[UnmanagedWorker]:
-        survey = self._surveys.get(plan.broker, _Survey(0.0, frozenset(), {}))
+        survey = self._latest.get(plan.broker, _Survey(0.0, frozenset(), {}))
         heard = self._heard(plan)
         nodes = sorted(heard.keys() | survey.profiles.keys())
         if not nodes:
@@ -190,5 +196,4 @@ class UnmanagedWorkers(UseCases):
         return broker_plans(self._records, self._default_broker)
 
     def _led(self) -> Sequence[BrokerPlan]:
-        here = self._records.branch_id
-        return [plan for plan in self._plans() if self._owners.leader_of(plan.broker) == here]
+        return [plan for plan in self._plans() if self._leaders.is_here(plan.broker)]

@@ -4,20 +4,26 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator
-from dataclasses import replace
-from typing import TYPE_CHECKING, TypeVar
+from dataclasses import dataclass, replace
+from typing import TypeVar
 
 from gevent.lock import BoundedSemaphore
 
 from cyme.brokers.keys import broker_key
+from cyme.controller.applications import Applications
+from cyme.controller.branches import Branches
+from cyme.controller.interfaces import Supervision
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import NotFound
 from cyme.models.access import Caller, Role, require
 from cyme.models.alerts import NEWER_KINDS, Alert, gravest_first
 from cyme.models.names import node_name
-from cyme.models.records import BranchId, Broker
+from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.tasks import WaitingTask
+from cyme.monitoring.queues import QueueMonitor
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.throughput import merged_totals
 from cyme.monitoring.vitals import (
     BranchFigures,
@@ -30,9 +36,6 @@ from cyme.monitoring.vitals import (
 from cyme.peers.remote import remote
 from cyme.text.words import counted
 from cyme.timers import timer_s
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: Timeout for the answers of all branches, in seconds.
 GATHER_S = 1.0
@@ -48,9 +51,18 @@ PURGED_MORE = 100
 T = TypeVar("T")
 
 
+@dataclass(eq=False, repr=False)
 class Vitals(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _branches: Branches
+    _statuses: InstanceStatuses
+    _telemetry: TaskMonitor
+    _supervisor: Supervision
+    _watching: QueueMonitor
+    _alerts: Callable[[], tuple[Alert, ...]]
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._gathering = BoundedSemaphore(1)
         self._gathered: tuple[float, ClusterVitals] | None = None
 
@@ -68,7 +80,7 @@ class Vitals(UseCases):
 
     def _gather(self) -> ClusterVitals:
         asked = [each.id for each in self._members.view().branches if not each.is_absent]
-        found = self._owners.gather(asked, self.vitals_share_here, timeout_s=GATHER_S)
+        found = self._peers.ask_all(asked, self.vitals_share_here, timeout_s=GATHER_S)
         shares = {branch: found[branch] for branch in asked if branch in found}
         told = shares.values()
         busy = {node: count for share in told for node, count in share.busy.items()}
@@ -98,11 +110,11 @@ class Vitals(UseCases):
         now = self._clock.wall()
         collecting = self._telemetry.collecting
         ledgers, listening = collecting.ledgers(), collecting.listening()
-        alerts = self._parts.alerts()
+        alerts = self._alerts()
         return BranchShare(
-            branch=self._controller.branches.vitals_here(),
+            branch=self._branches.vitals_here(),
             instances=tuple(map(self._with_slots, self._supervisor.vitals())),
-            queues=self._parts.watching.rows(),
+            queues=self._watching.rows(),
             tasks=merged_totals(each.totals(now) for each in ledgers.values()),
             busy={
                 worker.node: worker.active
@@ -117,10 +129,6 @@ class Vitals(UseCases):
                 replace(each, tasks=()) for each in self._supervisor.earlier_workers()
             ),
         )
-
-    @remote(writes=False)
-    def keep_alerts_here(self, branch: BranchId, alerts: tuple[Alert, ...]) -> tuple[str, ...]:
-        return self._parts.keep_alerts(branch, alerts)
 
     def _with_slots(self, vitals: InstanceVitals) -> InstanceVitals:
         """Fill in the configured slots if the worker has not reported its own."""
@@ -140,7 +148,7 @@ class Vitals(UseCases):
         self, broker: Broker, app: str, queue: str, *, timeout_s: float
     ) -> QueueVitals:
         broker = self._reached(broker, app, queue, timeout_s)
-        return self._parts.watching.ask(broker, app, queue, timeout_s=timeout_s)
+        return self._watching.ask(broker, app, queue, timeout_s=timeout_s)
 
     def purge_queue(
         self, app: str, queue: str, *, expect: int, caller: Caller, timeout_s: float
@@ -168,7 +176,7 @@ class Vitals(UseCases):
     ) -> int:
         require(caller, Role.OPERATOR, "purge queues")
         broker = self._reached(broker, app, queue, timeout_s)
-        count = self._parts.watching.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
+        count = self._watching.purge(broker, queue, count_max=count_max, timeout_s=timeout_s)
         action = f"{counted(count, 'message')} of queue {queue!r} removed"
         self._writes.record("queue.purged", caller, action, app=app, queue=queue, count=count)
         return count
@@ -192,7 +200,7 @@ class Vitals(UseCases):
         self, broker: Broker, app: str, queue: str, count: int, *, timeout_s: float
     ) -> tuple[WaitingTask, ...]:
         broker = self._reached(broker, app, queue, timeout_s)
-        return tuple(self._parts.watching.waiting(broker, queue, count=count, timeout_s=timeout_s))
+        return tuple(self._watching.waiting(broker, queue, count=count, timeout_s=timeout_s))
 
     def _reached(self, broker: Broker, app: str, queue: str, timeout_s: float) -> Broker:
         """Return the broker that another branch named, with the application's options for it."""
@@ -205,7 +213,7 @@ class Vitals(UseCases):
     def _known_broker(self, app: str, queue: str, timeout_s: float) -> Broker:
         """Return the broker of a queue that an app declares, or of an instance's direct queue."""
         record = self._find.app(app)
-        self._controller.applications.insist_on(record, timeout_s)
+        self._applications.insist_on(record, timeout_s)
         _, instance = self._find.direct_or_declared(app, queue)
         return self._find.broker_of(record if instance is None else instance)
 
@@ -220,14 +228,8 @@ class Vitals(UseCases):
     ) -> T:
         """Perform a call on the event leader of a queue's broker, which watches its queues."""
         broker = self._known_broker(app, queue, timeout_s)
-        return self._owners.at(
-            self._owners.leader_of(broker),
-            perform,
-            broker=broker,
-            app=app,
-            queue=queue,
-            timeout_s=timeout_s,
-            **arguments,
+        return self._leaders.ask(
+            broker, perform, broker=broker, app=app, queue=queue, timeout_s=timeout_s, **arguments
         )
 
     # --- local figures --------------------------------------------------------------------------
@@ -236,18 +238,17 @@ class Vitals(UseCases):
         """Return figures for metrics; no branch is asked."""
         owned = {str(each.name): each for each in self._records.instances_owned()}
         states = Counter(str(self._supervisor.status(name).state) for name in owned)
-        infos = (self._members.info(branch) for branch in self._members.ids())
         workers = with_earlier_workers(
             self._supervisor.vitals(), self._supervisor.earlier_workers()
         )
         return BranchFigures(
-            branch=self._controller.branches.vitals_here(),
+            branch=self._branches.vitals_here(),
             states=states,
             workers=tuple((owned[name].app, workers[name]) for name in workers if name in owned),
-            queues=self._parts.watching.known(),
-            members=Counter(str(info.state) for info in infos if info is not None),
-            fenced=self._controller.branches.is_fenced(),
-            alerts=Counter(str(alert.kind) for alert in self._parts.alerts()),
+            queues=self._watching.known(),
+            members=Counter(str(info.state) for info in self._peers.infos()),
+            fenced=self._branches.is_fenced(),
+            alerts=Counter(str(alert.kind) for alert in self._alerts()),
         )
 
     def nodes_running(self, brokers: Collection[str]) -> Iterator[str]:
@@ -256,9 +257,7 @@ class Vitals(UseCases):
         for instance in self._records.instances() if brokers else ():
             broker = self._find.broker_of(instance)
             key = keys.get(broker) or keys.setdefault(broker, broker_key(broker))
-            is_running = (
-                self._controller.statuses.of(instance).status.state is InstanceState.RUNNING
-            )
+            is_running = self._statuses.of(instance).status.state is InstanceState.RUNNING
             if self._records.place_of(key) in brokers and is_running:
                 yield instance.node
 

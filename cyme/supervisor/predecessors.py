@@ -7,36 +7,26 @@ answer comes from the branches themselves, so it survives a restart of either on
 
 from __future__ import annotations
 
-import logging
 from collections import Counter
-from collections.abc import Mapping
 
-from cyme.errors import CymeError
-from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-
-logger = logging.getLogger(__name__)
+from cyme.monitoring.local_workers import LocalWorkers
+from cyme.peers.peers import Peers
 
 PERIOD_S = 1.0
 ASK_S = 2.0
-ASKED_AT_A_TIME = 16
 
 #: A branch that fails to answer this many times in a row is not waited for.
 FAILURES_MAX = 5
-
-#: The call by which another branch is asked: ``cyme.reports.tasks``.
-_CALL = "uptimes_here"
 
 
 class Predecessors(PeriodicTask):
     """Asks the other branches for workers of the instances that wait to start here."""
 
-    def __init__(self, members: Members, branch_id: str) -> None:
+    def __init__(self, peers: Peers) -> None:
         super().__init__(self.ask, period_s=self._pause_s, what="asking for earlier workers")
-        self._members = members
-        self._branch_id = branch_id
+        self._peers = peers
         #: For each instance that waits, the branches that run a worker of it, or may.
         self._suspects: dict[str, set[BranchId]] = {}
         self._failures: Counter[BranchId] = Counter()
@@ -44,7 +34,7 @@ class Predecessors(PeriodicTask):
     def branch_of(self, instance: str) -> str:
         """Return at once a branch that may still run a worker of an instance, or nothing."""
         if instance not in self._suspects:
-            self._suspects[instance] = self._others()
+            self._suspects[instance] = set(self._peers.others())
             self.wake()
         return min(self._suspects[instance], default="")
 
@@ -54,31 +44,21 @@ class Predecessors(PeriodicTask):
 
     def ask(self) -> None:
         asked = dict(self._suspects)
-        present = self._others()
-        branches = {branch for suspects in asked.values() for branch in suspects}
-        running: dict[BranchId, Mapping[str, float]] = dict.fromkeys(branches - present, {})  # noqa: RUF024 - only read
-
-        def ask_one(branch: BranchId) -> None:
-            names = tuple(name for name, suspects in asked.items() if branch in suspects)
-            try:
-                told = self._members.forward(branch, _CALL, {"instances": names}, timeout_s=ASK_S)
-            except CymeError as exc:
-                logger.debug("branch %s does not report its workers: %s", branch, exc.detail)
-                self._failures[branch] += 1
-                if self._failures[branch] < FAILURES_MAX:
-                    return
-                told = {}
-            assert isinstance(told, Mapping)
-            del self._failures[branch]
-            running[branch] = told
-
-        for_all(branches & present, ask_one, at_once_max=ASKED_AT_A_TIME, timeout_s=2 * ASK_S)
+        present = set(self._peers.others())
+        branches = present & {branch for suspects in asked.values() for branch in suspects}
+        names = tuple(name for name, suspects in asked.items() if suspects)
+        # This branch is never asked, so the call needs no object.
+        running = self._peers.ask_all(
+            branches, LocalWorkers.uptimes_here, instances=names, timeout_s=ASK_S
+        )
+        for branch in branches:
+            self._failures[branch] += 1
+            if branch in running or self._failures[branch] >= FAILURES_MAX:
+                del self._failures[branch]
+                running.setdefault(branch, {})
         for name, suspects in asked.items():
-            suspects -= {branch for branch, names in running.items() if name not in names}
+            ended = {branch for branch, uptimes in running.items() if name not in uptimes}
+            suspects.intersection_update(present - ended)
 
     def _pause_s(self) -> float | None:
         return PERIOD_S if any(self._suspects.values()) else None
-
-    def _others(self) -> set[BranchId]:
-        infos = (self._members.info(name) for name in self._members.ids())
-        return {info.id for info in infos if info and not info.is_absent} - {self._branch_id}

@@ -323,9 +323,6 @@ class Supervisor:
             return ""  # it does no work that could be lost
         return self._instances.workers.obstacle(managed.launch)
 
-    def take_turn(self, app: str, instance: str, *, leave: bool) -> str:
-        return self._turns.take_here(app, instance, leave=leave)
-
     def prepare(self, instance: Instance) -> None:
         """Run the worker of an instance that another branch owns as if this one owned it.
 

@@ -7,26 +7,17 @@ the worst result is that two instances restart at the same time.
 
 from __future__ import annotations
 
-import logging
-
-from cyme.errors import CymeError
 from cyme.greenlets.periodic_task import PeriodicTask
-from cyme.models.branches import BranchState
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-from cyme.peers.ranking import leader_of
-
-logger = logging.getLogger(__name__)
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 
 PERIOD_S = 1.0
 ASK_S = 3.0
 
 #: A turn that is not renewed expires after this many seconds.
 LEASE_S = 15.0
-
-#: The call by which another branch is asked: ``cyme.controller.workers``.
-_CALL = "take_turn_here"
 
 #: The placeholder for the turn's holder until the first answer arrives.
 _SOMEBODY = "another instance"
@@ -35,29 +26,30 @@ _SOMEBODY = "another instance"
 class RestartTurns(PeriodicTask):
     """Decides which instance of an app may restart, across the cluster."""
 
-    def __init__(self, members: Members, clock: Clock, branch_id: str) -> None:
+    def __init__(self, peers: Peers, clock: Clock) -> None:
         super().__init__(self.ask, period_s=PERIOD_S, what="asking for turns to restart")
-        self._members = members
+        self._peers = peers
         self._clock = clock
-        self._branch_id = branch_id
         self._kept: dict[str, tuple[str, float]] = {}  # by app: the turn's holder, and its expiry
         self._told: dict[tuple[str, str], str] = {}  # the last answer for each local instance
         self._left: set[tuple[str, str]] = set()  # whose turns are to be given back
+        peers.serve(self)
 
     def take(self, app: str, instance: str) -> str:
         """Ask for the turn; return which other instance has it, or nothing. It never waits."""
-        if self._branch_with_turns(app, set()) == self._branch_id:
-            self._told[app, instance] = self.take_here(app, instance)
+        if self._peers.is_first(f"turns of {app}", lambda info: info.is_alive):
+            self._told[app, instance] = self.take_turn_here(app, instance, leave=False)
         return self._told.setdefault((app, instance), _SOMEBODY)
 
     def leave(self, app: str, instance: str) -> None:
         """Release the turn. It expires if its branch cannot be reached."""
         if self._told.pop((app, instance), None) is not None:
-            self.take_here(app, instance, leave=True)
+            self.take_turn_here(app, instance, leave=True)
             self._left.add((app, instance))
 
-    def take_here(self, app: str, instance: str, *, leave: bool = False) -> str:
-        """Take a turn that this branch keeps, for an instance of any branch, or give it back."""
+    @remote(writes=True)
+    def take_turn_here(self, app: str, instance: str, *, leave: bool) -> str:
+        """Take, renew or release a turn that this branch keeps; return any other holder."""
         now = self._clock.monotonic()
         holder, until = self._kept.get(app, (instance, now))
         if leave:
@@ -80,20 +72,12 @@ class RestartTurns(PeriodicTask):
 
     def _ask(self, app: str, instance: str, *, leave: bool) -> str:
         """Ask the branch that keeps the turns; try the next if it is silent or too old."""
-        silent: set[BranchId] = set()
-        while (branch := self._branch_with_turns(app, silent)) not in (None, self._branch_id):
-            assert branch is not None
-            try:
-                arguments = {"app": app, "instance": instance, "leave": leave}
-                return str(self._members.forward(branch, _CALL, arguments, timeout_s=ASK_S))
-            except CymeError as exc:
-                logger.debug("cannot get a turn to restart from branch %s: %s", branch, exc.detail)
-                silent.add(branch)
-        return self.take_here(app, instance, leave=leave)
+        holders: list[str] = []
 
-    def _branch_with_turns(self, app: str, silent: set[BranchId]) -> BranchId | None:
-        infos = [info for name in self._members.ids() if (info := self._members.info(name))]
-        there = [
-            info for info in infos if info.state is BranchState.ALIVE and info.id not in silent
-        ]
-        return leader_of(f"turns of {app}", there)
+        def ask(branch: BranchId) -> None:
+            arguments = {"app": app, "instance": instance, "leave": leave}
+            call = self.take_turn_here
+            holders.append(self._peers.ask(branch, call, timeout_s=ASK_S, **arguments))
+
+        self._peers.in_charge(f"turns of {app}", ask)
+        return holders[0] if holders else self.take_turn_here(app, instance, leave=leave)

@@ -15,11 +15,11 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 from urllib.parse import unquote_to_bytes
 
-from cyme import __version__
 from cyme.tasks.connections import Wire, connected
 from cyme.tasks.failures import WebhookFailed, WebhookInvalid
 from cyme.tasks.reach import Reach
 from cyme.tasks.urls import Url
+from cyme.version import __version__
 
 REDIRECTS_MAX = 5
 REDIRECTS = frozenset({301, 302, 303, 307, 308})

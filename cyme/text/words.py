@@ -41,14 +41,3 @@ def does(names: Sequence[str], verb: str) -> str:
     if len(names) == 1:
         verb = "has" if verb == "have" else f"{verb}s"
     return f"{listed(names)} {verb}"
-
-
-#: Maximum number of names that an error message lists.
-NAMES_TOLD_MAX = 10
-
-
-def names_told(names: Sequence[str]) -> str:
-    """Join names for a message, and shorten a long list."""
-    told = ", ".join(names[:NAMES_TOLD_MAX])
-    more = len(names) - NAMES_TOLD_MAX
-    return f"{told} and {more} more" if more > 0 else told

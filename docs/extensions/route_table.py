@@ -13,7 +13,7 @@ from wording import marked_up
 from cyme.api.app import routes
 from cyme.api.operations import Operation, Route
 from cyme.api.parameters import Parameters
-from cyme.branch.use_cases import Controller
+from cyme.service.service import Service
 
 if TYPE_CHECKING:
     from docutils import nodes
@@ -30,7 +30,7 @@ def route_lines() -> Iterator[str]:
     """Yield the routes as a table in reStructuredText."""
     yield from _header("Request", "What it does", "Role", widths="50 35 15")
     # Nothing is asked of the service while routes are only listed.
-    for route in routes(cast("Controller", None), cast("Broadcaster", None)):
+    for route in routes(cast("Service", None), cast("Broadcaster", None)):
         for operation, verbs in () if route.is_async else _by_operation(route):
             role = operation.role.label if operation.role else "anybody"
             summary = operation.summary + (" (may be ``!``)" if operation.may_be_async else "")

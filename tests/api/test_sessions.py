@@ -65,7 +65,7 @@ def test_a_token_opens_a_session_that_reads_and_writes(branch, closed):
     assert closed.get("/", headers=cookie).status_code == 200
     assert closed.get(SESSION, headers=cookie).json == told, "the same second secret"
     assert closed.put("/foo/", headers=FROM_PAGE | with_csrf).status_code == 201
-    began, created = branch.service._journal.recent(10)
+    began, created = branch.service.parts.journal.recent(10)
     assert (began.kind, began.data["by"], created.kind) == ("session.began", "otto", "app.created")
     assert OPERATOR_TOKEN not in str(began)
     _, as_viewer, _ = log_in(closed, "cyme_v_viewer")
@@ -115,7 +115,7 @@ def test_logging_out_ends_the_session(branch, closed):
     reply = closed.delete(SESSION, headers=with_csrf)
     assert (reply.status_code, "Max-Age=0" in reply.headers["set-cookie"]) == (200, True)
     assert closed.get("/", headers=cookie).status_code == 401
-    assert branch.service._journal.recent(1)[0].kind == "session.ended"
+    assert branch.service.parts.journal.recent(1)[0].kind == "session.ended"
     assert closed.delete(SESSION, headers=cookie).status_code == 200
     replaced, _, _ = log_in(closed)
     log_in(closed, ADMIN_TOKEN, **replaced)
@@ -126,9 +126,9 @@ def test_who_logs_in_and_out_all_the_time_pushes_nothing_out_of_the_journal(bran
     for _ in range(50):
         _, with_csrf, _ = log_in(closed, "cyme_v_viewer")
         closed.delete(SESSION, headers=with_csrf)
-    assert len(branch.service._journal.recent(1000)) == 20
+    assert len(branch.service.parts.journal.recent(1000)) == 20
     log_in(closed)
-    assert branch.service._journal.recent(1)[0].data["by"] == "otto"
+    assert branch.service.parts.journal.recent(1)[0].data["by"] == "otto"
 
 
 def env_of(header):
@@ -213,5 +213,5 @@ def test_failed_logins_delay_themselves_and_lock_nobody_out(branch, closed, monk
     eventually(lambda: [each.value for each in failing].count(429) == 7)
     log_in(closed)
     gevent.killall(failing)
-    journal = [event.kind for event in branch.service._journal.recent(100)]
+    journal = [event.kind for event in branch.service.parts.journal.recent(100)]
     assert journal == ["session.began"], "who guesses pushes nothing out of the journal"

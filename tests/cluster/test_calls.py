@@ -12,7 +12,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.branch.use_cases import CALLS
+import cyme.branch.wiring  # noqa: F401 - it declares all remote calls
 from cyme.cluster.codec.calls import VALUE_BYTES_MAX, decode, decode_arguments, encode
 from cyme.cluster.codec.rows import DEPTH_MAX, ELEMENTS_MAX, MEMBERS_MAX
 from cyme.cluster.codec.wire import packed
@@ -33,6 +33,7 @@ from cyme.models.records import (
 )
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.tasks import TaskOutcome, TaskState
+from cyme.peers.remote import CALLS
 from tests.cluster import messages
 from tests.cluster.messages import durations, many, moments, names, texts, tuples_of
 from tests.rules import records

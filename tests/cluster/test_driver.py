@@ -8,7 +8,6 @@ import gevent
 import pytest
 from gevent.event import Event
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.clock_differences import AGE_S_MAX
 from cyme.cluster.codec import wire
 from cyme.cluster.codec.calls import decode_error, encode
@@ -23,6 +22,7 @@ from cyme.errors import Overloaded
 from cyme.events.log import Journal
 from cyme.greenlets.rate_limit import RateLimit
 from cyme.models.branches import BranchVitals
+from cyme.peers.remote import CALLS
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
 from tests.rules.cluster import known

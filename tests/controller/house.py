@@ -2,20 +2,23 @@
 
 import functools
 import inspect
-from dataclasses import replace
+from dataclasses import fields, replace
 
 import pytest
 
 from cyme.application.known import KnownApplications
-from cyme.branch.use_cases import Controller
-from cyme.controller.use_cases import ControllerParts
+from cyme.branch.offline.stand_ins import NoApplications, unsupported
 from cyme.errors import WorkerStartFailed
 from cyme.events.log import Journal
+from cyme.features.adoption.file import AdoptionFile
 from cyme.features.alerts.targets import AlertTargets
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId, Broker
+from cyme.peers.peers import Peers
+from cyme.service.parts import Parts
+from cyme.service.service import Service
 from cyme.store.records import RecordStore
 from cyme.testing import (
     FakeClock,
@@ -92,12 +95,30 @@ class Code:
         self.hangs = None
 
 
+def idle_parts(**given):
+    """Return the parts of a branch that loads no application, and refuses what it is not given."""
+    refusing = {each.name: unsupported(f"has {each.name}") for each in fields(Parts)}
+    idle = {
+        "default_result_backend": None,
+        "takes": lambda info: info.is_alive,
+        "known_applications": NoApplications(),
+        "machine": FakeMachine(),
+        "adoption_file": AdoptionFile(),
+        "task_history": None,
+        "alerts": tuple,
+        "load": float,
+        "hub_lag_s": float,
+        "memory_bytes": int,
+    }
+    return Parts(**refusing | idle | given)
+
+
 class House:
     """The parts of a branch ``b1`` that knows a branch ``b2``, or of one of others.
 
     Args:
         *infos: The branches that it knows; the first is this one.
-        **options: What its ``Controller`` is given in place of the fakes.
+        **options: What its ``Service`` is given in place of the fakes.
     """
 
     def __init__(self, *infos, **options):
@@ -125,43 +146,48 @@ class House:
         self.stacks = FakeStacks()
         self.kept_tokens = FakeTokenKeeping()
         self.members = FakeMembers(*infos)
+        self.peers = Peers(self.members, infos[0].id)
+        self.load_average = 1.5
+        self.alerts = ()
+        self.run_by_hand = []
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
         self.known = self.records.said = KnownApplications(
             self.code, "/python", self.clock, self.records
         )
         self.known.follow_records()
-        self.alert_targets = AlertTargets(
-            None, members=self.members, here=infos[0].id, cluster="test", clock=self.clock
-        )
-        parts = ControllerParts(
+        self.alert_targets = AlertTargets(None, peers=self.peers, cluster="test", clock=self.clock)
+        parts = idle_parts(
             alert_targets=self.alert_targets,
             records=self.records,
             supervisor=self.supervisor,
             brokers=self.controls,
-            tasks=self.tasks,
+            gateway=self.tasks,
             journal=self.journal,
             members=self.members,
+            peers=self.peers,
             clock=self.clock,
             default_broker=BROKER,
             default_result_backend=RESULTS,
-            load=lambda: 1.5,
+            load=lambda: self.load_average,
             hub_lag_s=lambda: 0.25,
             event_listeners=self.listeners.listener,
             memory_bytes=lambda: 90_000_000,
             watching=self.watching,
-            logs=self.logs,
-            tokens=self.kept_tokens,
+            log_files=self.logs,
+            token_store=self.kept_tokens,
             machine=self.machine,
-            cancelled_tasks=self.cancelled,
-            learning=self.known,
+            cancelled=self.cancelled,
+            known_applications=self.known,
             inspections=self.inspections,
             load_probe_of=lambda _broker: self.load,
             surveys=self.surveys,
             browser=self.browser,
             read_stacks=self.stacks.read,
+            alerts=lambda: self.alerts,
+            on_run_by_hand=lambda *schedule: self.run_by_hand.append(schedule),
         )
-        self.service = Controller(replace(parts, **options))
+        self.service = Service(replace(parts, **options))
         self.viewer, self.operator, self.admin = (
             Acting(self.service, caller=caller, timeout_s=5.0)
             for caller in (VIEWER, OPERATOR, ADMIN)

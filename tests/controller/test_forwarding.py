@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls as encoding
 from cyme.errors import (
     NotFound,
@@ -19,7 +18,8 @@ from cyme.models.records import Broker
 from cyme.models.status import InstanceState
 from cyme.models.task_ids import CHANCE_BYTES, task_id
 from cyme.models.tasks import TaskOutcome, TaskState
-from tests.controller.house import OPERATOR
+from cyme.peers.remote import CALLS
+from tests.controller.house import OPERATOR, Acting
 from tests.controller.town import TIMEOUT_S, Town, put
 from tests.waiting import eventually
 
@@ -27,8 +27,8 @@ from tests.waiting import eventually
 
 
 def test_every_call_says_what_it_is_made_of():
-    for call in CALLS.values():
-        assert call.name.endswith("_here")
+    for name, call in CALLS.items():
+        assert name.endswith("_here")
         assert call.required <= call.arguments.keys()
         assert object not in call.arguments.values()
         assert "timeout_s" not in call.arguments
@@ -39,7 +39,7 @@ def test_every_call_says_what_it_is_made_of():
 
 
 def test_only_what_is_in_the_table_is_performed(town):
-    perform = town["b1"].operator.perform
+    perform = Acting(town["b1"].peers, timeout_s=5.0).perform
     for method in ("stop", "later", "put_app", "_commit", "nothing"):
         with pytest.raises(NotSupported, match="Branch 'b1' does not know the call"):
             perform(method, {})
@@ -54,7 +54,7 @@ def test_who_asks_hears_why_before_it_gives_up(town, monkeypatch):
         service.branches, "vitals_here", lambda *, timeout_s: given.append(timeout_s)
     )
     for timeout_s in (1.0, 5.0, 60.0):
-        service.perform("vitals_here", {}, timeout_s=timeout_s)
+        town["b1"].peers.perform("vitals_here", {}, timeout_s=timeout_s)
     assert given == [0.9, 4.5, 59.5]
 
 
@@ -196,7 +196,7 @@ def test_every_call_about_an_instance_is_refused_by_who_does_not_own_it(town):
     for method, arguments in calls.items():
         caller = {"caller": OPERATOR} if CALLS[method].writes else {}
         with pytest.raises(NotOwner) as refused:
-            town["b1"].operator.perform(method, {**arguments, **caller})
+            town["b1"].peers.perform(method, {**arguments, **caller}, timeout_s=5.0)
         assert (refused.value.owner, refused.value.epoch) == ("b2", 1), method
 
 

@@ -28,7 +28,7 @@ def test_a_branch_that_does_not_answer_gets_no_new_instance(three):
 
 def test_a_branch_of_an_earlier_version_is_no_better_than_the_others(three, monkeypatch):
     for branch in ("b1", "b2"):
-        three[branch].service.parts.load = lambda: 30.0
+        three[branch].load_average = 30.0
 
     def refuse(**_):
         raise NotSupported("'resources_here' is no call that branch 'b3' performs.")

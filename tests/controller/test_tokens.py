@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.errors import Conflict, Forbidden, NotFound, NotSupported, OwnerUnreachable
+from cyme.errors import Conflict, Forbidden, NotFound, OwnerUnreachable
 from cyme.models.access import Caller, Role
 from tests.controller.house import Acting
 
@@ -71,7 +71,4 @@ def test_what_cannot_be_done_is_said_to_the_caller_alone(town, capfd):
     town.cut.add("b2")
     with pytest.raises(OwnerUnreachable):
         make(house, "b2")
-    house.service.parts.tokens = None
-    with pytest.raises(NotSupported):
-        make(house, "b1")
     assert capfd.readouterr().err == ""

@@ -3,11 +3,11 @@
 import functools
 from contextlib import contextmanager
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.errors import CymeError, DeadlineExceeded, OwnerUnreachable
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
+from cyme.peers.remote import CALLS
 from tests.controller.house import House
 
 TIMEOUT_S = 5.0
@@ -58,7 +58,7 @@ class Town:
             calls.encode(dict(arguments)), described.arguments, described.required
         )
         try:
-            result = self[branch].service.perform(call, given, timeout_s=TIMEOUT_S)
+            result = self[branch].peers.perform(call, given, timeout_s=TIMEOUT_S)
         except CymeError as exc:
             raise calls.decode_error(calls.encode_error(exc)) from None
         return calls.decode(calls.encode(result), described.returns)

@@ -260,14 +260,14 @@ def retry_unheard(town, *, ago_s=60.0):
     kept = keep(town, "unheard")
     kept.described = {"unheard": KeptDetails(name="shop.charge", queue="orders")}
     failed_ago(kept, ago_s)
-    leader = town[town["b1"].service.owners.leader_of(BROKER)]
+    leader = town[town["b1"].service.context.leaders.of([BROKER])[0]]
     return retry_all(leader, limit=SELECTED_MAX)
 
 
 @pytest.mark.parametrize("doubt", ["silent", "too old", "full", "unreadable"])
 def test_a_task_that_may_have_run_again_is_not_sent_on_a_guess(remembering, doubt, monkeypatch):
     town = remembering
-    leader = town["b1"].service.owners.leader_of(BROKER)
+    leader = town["b1"].service.context.leaders.of([BROKER])[0]
     (other,) = (house for house in town if house.records.branch_id != leader)
     history = other.service.telemetry.history
     history.write(whole=True)

@@ -5,6 +5,7 @@ import time
 import gevent
 import pytest
 
+from cyme.branch.offline.stand_ins import unsupported
 from cyme.errors import NotFound, NotSupported, Overloaded, OwnerUnreachable
 from cyme.reports import logs
 from cyme.reports.logs import LogReading
@@ -147,10 +148,10 @@ def test_what_cannot_be_read_is_said(town):
     assert "-- cyme: the rest cannot be read: Branch 'b1' cannot be asked. --" in reader.rest()
     with pytest.raises(OwnerUnreachable):
         read(town["b2"])
-    town["b1"].service.parts.logs = None
+    town["b1"].logs.read = town["b1"].logs.begin = unsupported("reads logs")
     town.cut.clear()
     follower.next()
-    assert "the log cannot be read: Branch 'b1' cannot read logs" in follower.rest()
+    assert "the log cannot be read: Only a running branch reads logs" in follower.rest()
     with pytest.raises(NotSupported):
         read(town["b1"])
 

@@ -1,7 +1,5 @@
 """How everything does, gathered from all branches."""
 
-import functools
-
 import gevent
 import pytest
 
@@ -142,6 +140,6 @@ def test_what_somebody_should_look_at_is_told_once_the_newest_first(town):
         "b2": (alert("both", 4.0, "b2"), alert("old", 1.0, "b2")),
     }
     for branch, alerts in told.items():
-        town[branch].service.parts.alerts = functools.partial(tuple, alerts)
+        town[branch].alerts = tuple(alerts)
     seen = town["b1"].service.vitals.cluster().alerts
     assert [each.id for each in seen] == ["b1 new", "b2 both", "b2 old"]

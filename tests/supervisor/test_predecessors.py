@@ -4,6 +4,7 @@ import pytest
 
 from cyme.errors import OwnerUnreachable
 from cyme.models.branches import BranchInfo, BranchState
+from cyme.peers.peers import Peers
 from cyme.supervisor.predecessors import FAILURES_MAX, Predecessors
 from cyme.testing import FakeMembers
 
@@ -22,7 +23,7 @@ def asked(predecessors, instance="w1"):
 def test_an_instance_waits_until_every_branch_has_denied_to_run_it(members):
     running = {"b2": {}, "b3": {"w1": 5.0}}
     members.answer = lambda branch, *_: running[branch]
-    predecessors = Predecessors(members, "b1")
+    predecessors = Predecessors(Peers(members, "b1"))
     assert predecessors.branch_of("w1") == "b2"
     assert (asked(predecessors), asked(predecessors, "w2")) == ("b3", "")
     running["b3"] = {}
@@ -31,7 +32,7 @@ def test_an_instance_waits_until_every_branch_has_denied_to_run_it(members):
 
 def test_a_branch_that_has_failed_is_not_waited_for(members):
     members.answer = lambda *_: {"w1": 5.0}
-    predecessors = Predecessors(members, "b1")
+    predecessors = Predecessors(Peers(members, "b1"))
     assert asked(predecessors) == "b2"
     for branch in ("b2", "b3"):
         members.change(branch, state=BranchState.FAILED)
@@ -43,5 +44,5 @@ def test_a_branch_that_does_not_answer_is_waited_for_a_few_times(members):
         raise OwnerUnreachable("It does not answer.")
 
     members.answer = fail
-    predecessors = Predecessors(members, "b1")
+    predecessors = Predecessors(Peers(members, "b1"))
     assert [asked(predecessors) for _ in range(FAILURES_MAX)][-2:] == ["b2", ""]

@@ -6,6 +6,7 @@ from cyme.errors import NotSupported
 from cyme.models.branches import BranchInfo
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState
+from cyme.peers.peers import Peers
 from cyme.supervisor.turns import RestartTurns
 from cyme.testing import FakeClock, FakeMembers
 from tests.supervisor.world import ADMIN, running
@@ -26,13 +27,13 @@ class Cluster:
             infos.sort(key=lambda info: info.id != name)
             members = FakeMembers(*infos)
             members.answer = self.perform
-            self.turns[name] = RestartTurns(members, self.clock, name)
+            self.turns[name] = RestartTurns(Peers(members, name), self.clock)
 
     def perform(self, branch, call, arguments):
         assert call == "take_turn_here"
         if branch in self.old:
             raise NotSupported("There is no such call.")
-        return self.turns[branch].take_here(**arguments)
+        return self.turns[branch].take_turn_here(**arguments)
 
     def take(self, branch, app, instance):
         self.turns[branch].take(app, instance)

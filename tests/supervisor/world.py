@@ -6,9 +6,7 @@ from dataclasses import replace
 import gevent
 
 from cyme.application.launch import WorkerDefaults
-from cyme.branch.use_cases import Controller
 from cyme.brokers.monitor import Brokers
-from cyme.controller.use_cases import ControllerParts
 from cyme.events.log import Journal
 from cyme.models.access import Caller, Role
 from cyme.models.application import Application
@@ -24,6 +22,8 @@ from cyme.models.records import (
     WorkerSpec,
 )
 from cyme.models.status import InstanceState
+from cyme.peers.peers import Peers
+from cyme.service.service import Service
 from cyme.store.records import RecordStore
 from cyme.supervisor.managed_instances import ManagedInstances
 from cyme.supervisor.memory_monitor import MemoryMonitor
@@ -40,6 +40,7 @@ from cyme.testing import (
     FakeWorkers,
     MemoryStore,
 )
+from tests.controller.house import idle_parts
 
 BROKER = Broker("redis://:secret@127.0.0.1:6379/0")
 OTHER_BROKER = Broker("amqp://guest:guest@127.0.0.1:5672//")
@@ -119,29 +120,31 @@ class World:
                 (instance.name, running, why)
             ),
         )
+        peers = Peers(members, BRANCH)
         self.supervisor = Supervisor(
             instances,
             brokers=self.brokers,
-            turns=RestartTurns(members, self.clock, BRANCH),
+            turns=RestartTurns(peers, self.clock),
             applications=self,
             policy=POLICY,
             parallel_starts=2,
             on_status=lambda name, status: self.told.append((name, status)),
         )
         self.memory_monitor = MemoryMonitor(instances)
-        parts = ControllerParts(
+        parts = idle_parts(
             records=self.records,
             supervisor=self.supervisor,
             brokers=self.brokers,
-            tasks=FakeTaskGateway(),
+            gateway=FakeTaskGateway(),
             event_listeners=FakeEventListeners().listener,
             journal=self.journal,
             members=members,
+            peers=peers,
             clock=self.clock,
             default_broker=BROKER,
             watching=FakeWatching(),
         )
-        self.service = Controller(parts)
+        self.service = Service(parts)
         self.supervisor.start()
         self.opened.append(self)
 

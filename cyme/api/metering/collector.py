@@ -19,7 +19,6 @@ from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
 from cyme.api.replies import in_turns
 from cyme.api.streaming.broadcaster import Broadcaster
-from cyme.branch.use_cases import Controller
 from cyme.brokers.keys import broker_key
 from cyme.build import build_version
 from cyme.greenlets.late_import import late_import
@@ -32,6 +31,7 @@ from cyme.models.task_events import CONCLUDED, TaskEventKind
 from cyme.monitoring.measures import BranchMeasures
 from cyme.monitoring.task_stats import TaskLedger
 from cyme.monitoring.vitals import BranchFigures, QueueVitals
+from cyme.service.service import Service
 
 if TYPE_CHECKING:
     from prometheus_client.core import Metric as Family
@@ -83,7 +83,7 @@ class MetricsCollector:
 
     def __init__(
         self,
-        service: Controller,
+        service: Service,
         meter: Meter,
         authenticator: Authenticator,
         streams: Broadcaster,
@@ -198,7 +198,7 @@ def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) ->
     yield _family("cyme_queue_oldest_seconds", ages.items())
 
 
-def _of_scaling(service: Controller) -> Iterator[Family]:
+def _of_scaling(service: Service) -> Iterator[Family]:
     apps = {(app,): each.groups for app, each in service.scaler.statuses_here() if each.groups}
     for metric, figure in (
         ("cyme_scaling_workers", "workers"),
@@ -215,7 +215,7 @@ def _of_scaling(service: Controller) -> Iterator[Family]:
     )
 
 
-def _of_limits(service: Controller) -> Iterator[Family]:
+def _of_limits(service: Service) -> Iterator[Family]:
     """Yield the limits of the apps whose broker this branch leads, so each is reported once."""
     limits = service.limits
     apps = [app for app in limits.limited_apps() if service.leads_events_of(service.find.app(app))]
@@ -244,7 +244,7 @@ def _of_schedules(measures: BranchMeasures) -> Iterator[Family]:
 
 
 def _of_tasks(
-    ledgers: Mapping[str, TaskLedger], listening: Collection[str], now: float, service: Controller
+    ledgers: Mapping[str, TaskLedger], listening: Collection[str], now: float, service: Service
 ) -> Iterator[Family]:
     counts = [row for ledger in ledgers.values() for row in ledger.counts()]
     together = len(counts) > TASK_ROWS_MAX

@@ -15,7 +15,6 @@ from typing import Any
 from cyme.api.replies import in_turns
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
-from cyme.branch.use_cases import Controller
 from cyme.errors import Overloaded
 from cyme.events.event import Cursor, EventFilter
 from cyme.events.subscription import Arrival, Subscription
@@ -23,6 +22,7 @@ from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.server import open_files_max
 from cyme.http.stream_client import SocketHandoff, StreamClient
 from cyme.models.access import Clearance
+from cyme.service.service import Service
 
 #: Events within this many seconds are sent together.
 GATHER_S = 0.03
@@ -100,7 +100,7 @@ class StreamListener:
 class Broadcaster:
     """Sends events to listeners."""
 
-    def __init__(self, service: Controller, *, limits: StreamLimits | None = None) -> None:
+    def __init__(self, service: Service, *, limits: StreamLimits | None = None) -> None:
         self._feed = service.feed
         self._rows = RowCaster(service)
         self._limits = limits or StreamLimits()

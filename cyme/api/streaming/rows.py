@@ -26,13 +26,13 @@ from cyme.api.replies import in_turns, reply
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
-from cyme.branch.use_cases import Controller
 from cyme.controller.results import FreshStatus
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.http.stream_client import StreamClient
 from cyme.models.access import Clearance
 from cyme.models.branches import BranchInfo
 from cyme.models.records import Instance, Queue
+from cyme.service.service import Service
 
 #: Interval between comparisons of the rows, in seconds.
 ROWS_S = 1.0
@@ -50,7 +50,7 @@ _Row = tuple[str, str, object, Callable[[Clearance], object]]
 class RowCaster:
     """Sends changed rows to clients."""
 
-    def __init__(self, service: Controller) -> None:
+    def __init__(self, service: Service) -> None:
         self._service = service
         #: The inputs of each row at the last comparison; empty before the first.
         self._seen: dict[str, dict[tuple[str, str], object]] = {}

@@ -18,7 +18,7 @@ import sqlite3
 import tempfile
 from contextlib import ExitStack, closing
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from cyme.api.app import create_app
 from cyme.branch.default_broker import LAST_RESORT
@@ -32,28 +32,34 @@ from cyme.branch.directory import (
     database_url,
 )
 from cyme.branch.offline.stand_ins import (
+    NoApplications,
     OfflineMembers,
+    OfflineQueues,
     OfflineSupervisor,
     OnlyOnline,
+    unsupported,
 )
 from cyme.branch.offline.transport import InProcess
 from cyme.branch.registry import running
 from cyme.branch.system_clock import SystemClock
-from cyme.branch.use_cases import Controller
 from cyme.brokers.embedded.broker import EmbeddedBroker
 from cyme.client import Client
-from cyme.controller.use_cases import ControllerParts
 from cyme.errors import DatabaseUnusable, DirectoryLocked, DirectoryUnusable
 from cyme.events.log import Journal
+from cyme.features.adoption.file import AdoptionFile
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.interpreter.programs import Interpreter
 from cyme.models.access import Caller, Role
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId, Broker
+from cyme.peers.peers import Peers
+from cyme.service.parts import Parts
+from cyme.service.service import Service
 from cyme.settings import Settings, read_settings, shared_dir
 from cyme.store.database.store import Database
 from cyme.store.records import RecordStore
 from cyme.supervisor.celery_multi.logs import WorkerLogFiles
+from cyme.supervisor.celery_multi.machine import LocalMachine
 from cyme.supervisor.celery_multi.workers import CeleryMulti
 from cyme.text.decoding import decoded
 
@@ -170,28 +176,50 @@ def _served(
     cancelled_tasks.load()
     nobody: Any = OnlyOnline()
     state = BranchState.LEFT if may_write else BranchState.ALIVE
-    parts = ControllerParts(
+    members = OfflineMembers(BranchId(branch), settings, state)
+    parts = Parts(
         records=records,
-        supervisor=supervisor,
-        brokers=nobody,
-        tasks=nobody,
-        event_listeners=nobody,
         journal=Journal(clock, branch),
-        members=OfflineMembers(BranchId(branch), settings, state),
         clock=clock,
+        members=members,
+        peers=Peers(members, branch),
         default_broker=default,
         default_result_backend=settings.result_backend,
-        logs=WorkerLogFiles(path / WORKERS_DIR),
-        cancelled_tasks=cancelled_tasks,
         # New instances go to this branch, although it has left.
         takes=lambda each: each.id == branch,
+        supervisor=supervisor,
+        known_applications=cast(Any, NoApplications()),
+        machine=LocalMachine(),
+        log_files=WorkerLogFiles(path / WORKERS_DIR),
+        read_stacks=unsupported("reads the stacks of its workers"),
+        foreign_workers=unsupported("adopts workers"),
+        load=float,
+        hub_lag_s=float,
+        memory_bytes=int,
+        brokers=nobody,
+        gateway=nobody,
+        event_listeners=nobody,
+        watching=cast(Any, OfflineQueues()),
+        inspections=unsupported("asks workers"),
+        surveys=unsupported("asks workers"),
+        browser=unsupported("reads the tasks in queues"),
+        limit_reader=unsupported("reads the figures of limits"),
+        load_probe_of=unsupported("measures the load of an app"),
+        token_store=unsupported("manages tokens"),
+        cancelled=cancelled_tasks,
+        adoption_file=AdoptionFile(),
+        alert_targets=unsupported("sends alerts"),
+        task_history=None,
+        alerts=tuple,
+        on_run_by_hand=lambda *_: None,
     )
-    controller = Controller(parts)
-    opened.callback(controller.stop, CLOSE_TIMEOUT_S)
+    service = Service(parts)
+    service.diagnoses = unsupported("can find out why tasks are stuck")
+    opened.callback(service.stop, CLOSE_TIMEOUT_S)
     # A user who can read and write the directory could also read its administrator's token.
     owner = Caller(Role.ADMIN, "local")
     return InProcess(
-        create_app(controller, authenticate=lambda _token: owner, open_access=False),
+        create_app(service, authenticate=lambda _token: owner, open_access=False),
         token=owner.name,
         name=f"the directory of branch {branch!r}",
         may_write=may_write,

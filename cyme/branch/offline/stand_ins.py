@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from typing import NoReturn
+from typing import Any, NoReturn
 
-from cyme.errors import OwnerUnreachable, Unavailable
+from cyme.application.launch import told_spec
+from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
 from cyme.models.records import BranchId, Instance, Record
@@ -35,6 +36,40 @@ class OnlyOnline:
         raise Unavailable(
             "This needs a branch that answers. Start it with cyme-branch, with HTTP enabled."
         )
+
+
+class _Unsupported:
+    def __init__(self, action: str) -> None:
+        self._action = action
+
+    def __getattr__(self, name: str) -> _Unsupported:
+        return self
+
+    def __call__(self, *_: object, **__: object) -> NoReturn:
+        raise NotSupported(f"Only a running branch {self._action}. Start the branch and ask again.")
+
+
+def unsupported(action: str) -> Any:
+    """Return a stand-in for a function or a part. Every call raises ``NotSupported``."""
+    return _Unsupported(action)
+
+
+class OfflineQueues(OnlyOnline):
+    """Watches no queue."""
+
+    rows = known = tuple
+
+
+class NoApplications:
+    """Loads no application, so none is known, outdated or failing."""
+
+    def _nothing(self, *_: object) -> None:
+        return None
+
+    last_good = is_behind = is_stand_in = is_here = is_due = has_failed = source = _nothing
+    load_for = check_for = break_off_for = _nothing
+    failures = tuple
+    spec_in_use = staticmethod(told_spec)
 
 
 class OfflineSupervisor(OnlyOnline):
@@ -92,9 +127,6 @@ class OfflineSupervisor(OnlyOnline):
 
     def progress(self, instance: str) -> WorkerProgress:
         return WorkerProgress(instance=instance)
-
-    def take_turn(self, *_: object, **__: object) -> str:
-        return ""
 
     def limit_stop(self, *_: object, **__: object) -> bool:
         return False

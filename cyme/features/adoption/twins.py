@@ -10,6 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final
 
+from cyme.brokers.surveys import WorkerSurveys
+from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, NotSupported
 from cyme.features.adoption.rules.steps import (
@@ -29,8 +31,9 @@ from cyme.models.records import App, Broker, WorkerSpec
 from cyme.models.unmanaged_workers import WorkerProfile
 from cyme.models.variables import unset_for
 from cyme.models.worker_options import own_without_beat
+from cyme.supervisor.interfaces import Machine
 from cyme.text.masking import masked_text, secrets_of
-from cyme.text.words import names_told
+from cyme.text.words import listed
 
 #: Timeout for the old worker's answer, in seconds. A solo worker answers only between tasks.
 ANSWER_S: Final = 15.0
@@ -57,7 +60,12 @@ class Twin:
     instance_changes: Mapping[str, Any] = field(repr=False)
 
 
+@dataclass(eq=False, repr=False)
 class Twins(UseCases):
+    _applications: Applications
+    _machine: Machine
+    _surveys: WorkerSurveys
+
     def plan(
         self, worker: ForeignWorker, workers: Sequence[ForeignWorker], wish: Wish, timeout_s: float
     ) -> Twin:
@@ -73,7 +81,7 @@ class Twins(UseCases):
         given = _parameters(worker, wish, app, notes)
         check_changes(given)
         told = spec_with(WorkerSpec(), given).over(base)
-        self._controller.applications.load_here(told, timeout_s - ANSWER_S)
+        self._applications.load_here(told, timeout_s - ANSWER_S)
         application = self._records.said(told) or Application()
         broker = told.broker or application.broker or self._default_broker
         spec = replace(told, broker=replace(broker, options=application.broker_options))
@@ -86,7 +94,7 @@ class Twins(UseCases):
         if paused := sorted(
             {*(queues or application.consumed)} & {*(app.paused_queues if app else ())}
         ):
-            raise _refusal(worker, f"The app has paused {names_told(paused)}; resume that first.")
+            raise _refusal(worker, f"The app has paused {listed(paused)}; resume that first.")
         given |= self._concurrency(worker, application, profile.slots if is_own else None)
         if application.is_direct:
             notes.append("Tasks for the old worker's own queue (worker_direct) will not be run.")
@@ -131,9 +139,9 @@ class Twins(UseCases):
         self, worker: ForeignWorker, workers: Sequence[ForeignWorker], spec: WorkerSpec
     ) -> WorkerProfile:
         """Return the answer of the old worker, or of another one here that has the same name."""
-        if self._parts.surveys is None or spec.broker is None:
+        if spec.broker is None:
             raise NotSupported("This branch cannot ask workers.")
-        answers = self._parts.surveys.profiles(spec.broker, [worker.node], timeout_s=ANSWER_S)
+        answers = self._surveys.profiles(spec.broker, [worker.node], timeout_s=ANSWER_S)
         profile = answers.get(worker.node)
         # Many workers have the default name. A namesake that may use another broker proves nothing.
         namesakes = {
@@ -157,11 +165,11 @@ class Twins(UseCases):
         self, worker: ForeignWorker, application: Application, slots: int | None
     ) -> Mapping[str, int]:
         """Return the limits that the twin needs, because Cyme's default is not Celery's."""
-        given, machine = worker.command.parameters, self._parts.machine
+        given, machine = worker.command.parameters, self._machine
         pool = pool_named(given.get("pool") or application.pool)
         if "max_concurrency" in given or application.autoscale or pool.name == "solo":
             return {}
-        count = slots or application.concurrency or (machine.processors() if machine else 1)
+        count = slots or application.concurrency or machine.processors()
         return {"min_concurrency": count, "max_concurrency": count}
 
     def _adoption(
@@ -254,7 +262,7 @@ def _check_tasks(worker: ForeignWorker, profile: WorkerProfile, application: App
     if missing := sorted(own - set(application.tasks)):
         raise _refusal(
             worker,
-            f"Its twin would discard the tasks {names_told(missing)}, which the code on disk does "
+            f"Its twin would discard the tasks {listed(missing)}, which the code on disk does "
             "not register. Restart the old worker first if the code has changed on purpose.",
         )
 

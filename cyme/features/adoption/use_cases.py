@@ -10,15 +10,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from gevent.lock import Semaphore
 
+from cyme.controller.apps import Apps
+from cyme.controller.instances import Instances
+from cyme.controller.queues import Queues
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
-from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, NotSupported, Overloaded
+from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Overloaded
 from cyme.features.adoption.file import AdoptionFile
+from cyme.features.adoption.interfaces import ForeignWorkers
 from cyme.features.adoption.rules.steps import (
     Adoption,
     AdoptionState,
@@ -27,7 +32,7 @@ from cyme.features.adoption.rules.steps import (
     after_end,
     after_start,
 )
-from cyme.features.adoption.twins import Twin, Wish
+from cyme.features.adoption.twins import Twin, Twins, Wish
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.access import Caller, Role, require
 from cyme.models.command_lines import arguments_of
@@ -35,10 +40,8 @@ from cyme.models.records import BranchId, Instance
 from cyme.models.worker_options import BEAT, own_without_beat, read_arguments, runs_beat
 from cyme.models.workers import Process
 from cyme.peers.remote import remote
-from cyme.text.words import names_told
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import listed
 
 logger = logging.getLogger(__name__)
 
@@ -57,11 +60,19 @@ _ACTION: Final = "adopt workers, which reads their environment and chooses what 
 _UNDER_WAY: Final = frozenset({AdoptionState.STARTING, AdoptionState.STOPPING})
 
 
+@dataclass(eq=False, repr=False)
 class Adoptions(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
-        self._file = controller.parts.adoptions or AdoptionFile()
-        self._foreign = controller.parts.foreign_workers
+    _apps: Apps
+    _instances: Instances
+    _queues: Queues
+    _statuses: InstanceStatuses
+    _twins: Twins
+    _unmanaged_workers: UnmanagedWorkers
+    _foreign_workers: ForeignWorkers
+    _adoption_file: AdoptionFile
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._planning = Semaphore()  # two twins must not share a worker or a name
         self._writing = Semaphore()
         self._signalled: set[Process] = set()
@@ -73,7 +84,7 @@ class Adoptions(UseCases):
 
     def list(self) -> Sequence[Adoption]:
         """Return the adoptions of the last week, of all branches that answer."""
-        found = self._owners.gather(self._everyone(), self.adoptions_here, timeout_s=ASK_S)
+        found = self._peers.ask_all(self._peers.present(), self.adoptions_here, timeout_s=ASK_S)
         return sorted(chain(*found.values()), key=lambda each: (each.node, each.since))
 
     def candidates(self, *, caller: Caller) -> Sequence[Candidate]:
@@ -101,7 +112,7 @@ class Adoptions(UseCases):
             raise InvalidRequest.of("node", "is missing; name the worker by its node name or pid")
         seen = self.candidates(caller=caller) if branch is None else self._seen(caller)
         chosen = _only([each for each in seen if _is_meant(each, node, pid, branch)], node or pid)
-        return self._owners.at(
+        return self._peers.ask(
             BranchId(chosen.branch),
             self.adopt_here,
             process=chosen.process,
@@ -115,18 +126,17 @@ class Adoptions(UseCases):
         ask = self.candidates_here
         return [
             *chain(
-                *self._owners.gather(self._everyone(), ask, caller=caller, timeout_s=ASK_S).values()
+                *self._peers.ask_all(
+                    self._peers.present(), ask, caller=caller, timeout_s=ASK_S
+                ).values()
             )
         ]
-
-    def _everyone(self) -> Sequence[BranchId]:
-        return [self._records.branch_id, *self._owners.others()]
 
     # --- on the branch of the worker's machine ---------------------------------------------------
 
     @remote(writes=False)
     def adoptions_here(self) -> Sequence[Adoption]:
-        return self._file.all()
+        return self._adoption_file.all()
 
     @remote(writes=False)
     def candidates_here(self, *, caller: Caller) -> Sequence[Candidate]:
@@ -151,8 +161,6 @@ class Adoptions(UseCases):
         self, process: Process, wish: Wish, dry_run: bool, *, caller: Caller, timeout_s: float
     ) -> Adoption:
         require(caller, Role.ADMIN, _ACTION)
-        if self._foreign is None:
-            raise NotSupported("This branch runs no workers.")
         deadline = self._deadlines.after(timeout_s)
         if not self._planning.acquire(timeout=timeout_s / 2):
             raise Overloaded("Another worker is being adopted. Try again.", retry_after_s=5.0)
@@ -165,25 +173,23 @@ class Adoptions(UseCases):
                 raise NotFound(f"The worker with the pid {process.pid} has ended.")
             if why := worker.obstacle or ("" if wish.name else self._replaced(worker)):
                 raise Conflict(f"The worker {worker.node} is not adopted. {why}")
-            twin = self._controller.twins.plan(
-                worker, workers, wish, self._deadlines.left_s(deadline)
-            )
+            twin = self._twins.plan(worker, workers, wish, self._deadlines.left_s(deadline))
             return twin.adoption if dry_run else self._start(twin, caller)
         finally:
             self._planning.release()
 
     def _workers(self) -> Sequence[ForeignWorker]:
-        is_managed = self._controller.unmanaged_workers.is_managed
-        found = () if self._foreign is None else self._foreign.find()
+        is_managed = self._unmanaged_workers.is_managed
+        found = self._foreign_workers.find()
         return [each for each in found if not is_managed(each.node)]
 
     def _open(self, process: Process) -> Adoption | None:
-        found = (each for each in self._file.all() if each.state in _UNDER_WAY)
+        found = (each for each in self._adoption_file.all() if each.state in _UNDER_WAY)
         return next((each for each in found if each.process == process), None)
 
     def _replaced(self, worker: ForeignWorker) -> str:
         """Return why a worker that came back needs no second twin; empty for any other worker."""
-        for each in self._file.all():
+        for each in self._adoption_file.all():
             has_ended = each.state not in {*_UNDER_WAY, AdoptionState.FAILED}
             if has_ended and self._twin(each) is not None and each.is_return(worker):
                 how = f"with: {each.manager.line}" if each.manager.line else "yourself."
@@ -192,9 +198,9 @@ class Adoptions(UseCases):
 
     def _start(self, twin: Twin, caller: Caller) -> Adoption:
         adoption = twin.adoption.at(AdoptionState.STARTING, "the twin starts", self._clock.wall())
-        controller, app = self._controller, adoption.app
+        app = adoption.app
         with self._writing:
-            self._file.put(adoption)
+            self._adoption_file.put(adoption)
             try:
                 if adoption.is_new_app:
                     if self._records.app(app) is not None:
@@ -202,10 +208,10 @@ class Adoptions(UseCases):
                         raise Conflict(
                             f"The app {app!r} was just created by another request. Try again."
                         )
-                    controller.apps.put(app, twin.app_changes, caller=caller, timeout_s=WRITE_S)
+                    self._apps.put(app, twin.app_changes, caller=caller, timeout_s=WRITE_S)
                 for queue in adoption.new_queues:
-                    controller.queues.put(app, queue, caller=caller, timeout_s=WRITE_S)
-                controller.instances.put(
+                    self._queues.put(app, queue, caller=caller, timeout_s=WRITE_S)
+                self._instances.put(
                     app,
                     adoption.instance,
                     twin.instance_changes,
@@ -215,7 +221,7 @@ class Adoptions(UseCases):
                 )
             except CymeError:
                 self._undo(adoption)
-                self._file.remove(adoption)
+                self._adoption_file.remove(adoption)
                 raise
         self._record(adoption, caller)
         self.watch.wake()
@@ -226,7 +232,7 @@ class Adoptions(UseCases):
     def look(self) -> None:
         """Take the next step of each adoption."""
         with self._writing:
-            adoptions = self._file.all()
+            adoptions = self._adoption_file.all()
             is_needed = any(each.state is not AdoptionState.FAILED for each in adoptions)
             workers = self._workers() if is_needed else ()
             for adoption in adoptions:
@@ -237,20 +243,19 @@ class Adoptions(UseCases):
 
     def _step(self, before: Adoption, workers: Sequence[ForeignWorker]) -> None:
         now, twin = self._clock.wall(), self._twin(before)
-        assert self._foreign is not None, "only a branch with workers has adoptions"
-        is_alive = self._foreign.is_alive(before.process)
+        is_alive = self._foreign_workers.is_alive(before.process)
         # To roll back, a user stops or deletes the twin and starts the old worker on purpose.
         is_off = twin is None or not self._find.effective(twin).is_enabled
         is_given_up = is_off and before.state is not AdoptionState.FAILED
         if before.state is AdoptionState.STARTING:
-            status = None if twin is None else self._controller.statuses.of(twin).status
+            status = None if twin is None else self._statuses.of(twin).status
             after = after_start(before, status, now)
             if is_alive:  # only a worker that appears after it ends can be its successor
                 after = replace(after, others=tuple(each.process for each in workers))
         elif before.state is AdoptionState.STOPPING and is_alive:
             after = before
         elif now - before.since > KEPT_S or is_given_up:
-            self._file.remove(before)
+            self._adoption_file.remove(before)
             return
         elif before.state is AdoptionState.FAILED:
             return
@@ -260,21 +265,20 @@ class Adoptions(UseCases):
 
     def _act(self, before: Adoption, after: Adoption, twin: Instance | None) -> None:
         """Make a step durable. Idempotent actions come before the write, and the signal after."""
-        assert self._foreign is not None
         is_new = after.state is not before.state
         if is_new and after.state is AdoptionState.FAILED:
             self._undo(after)
         elif is_new and twin is not None and after.beat_arguments:
             self._hand_beat_over(after, twin)
         if after != before:
-            self._file.put(after)
+            self._adoption_file.put(after)
         if is_new:
             self._record(after, ADOPTING)
         # The branch may have died before its signal. A second TERM is harmless, and a second INT
         # would drop the tasks.
         is_due = is_new or not (after.is_term_cold or after.process in self._signalled)
         if after.state is AdoptionState.STOPPING and is_due:
-            self._foreign.shut_down(after.process, by_interrupt=after.is_term_cold)
+            self._foreign_workers.shut_down(after.process, by_interrupt=after.is_term_cold)
             self._signalled.add(after.process)
         elif after.state is not AdoptionState.STOPPING:
             self._signalled.discard(after.process)
@@ -293,22 +297,20 @@ class Adoptions(UseCases):
         else:
             return
         changes = {"arguments": arguments}
-        self._controller.instances.put(
-            twin.app, twin.name, changes, caller=ADOPTING, timeout_s=WRITE_S
-        )
+        self._instances.put(twin.app, twin.name, changes, caller=ADOPTING, timeout_s=WRITE_S)
 
     def _undo(self, adoption: Adoption) -> None:
         """Delete the twin, and its new app and queues unless another instance uses them."""
-        controller, app = self._controller, adoption.app
+        app = adoption.app
         if self._twin(adoption) is not None:
-            controller.instances.delete(adoption.instance, app, caller=ADOPTING, timeout_s=WRITE_S)
+            self._instances.delete(adoption.instance, app, caller=ADOPTING, timeout_s=WRITE_S)
         others = self._records.instances_of(app)
         with suppress(NotFound, Conflict):
             if adoption.is_new_app and not others:
-                controller.apps.delete(app, caller=ADOPTING, timeout_s=WRITE_S)
+                self._apps.delete(app, caller=ADOPTING, timeout_s=WRITE_S)
         for queue in {*adoption.new_queues}.difference(*(each.queues for each in others)):
             with suppress(NotFound, Conflict):
-                controller.queues.delete(app, queue, caller=ADOPTING, timeout_s=WRITE_S)
+                self._queues.delete(app, queue, caller=ADOPTING, timeout_s=WRITE_S)
 
     def _twin(self, adoption: Adoption) -> Instance | None:
         instance = self._records.instance(adoption.instance)
@@ -331,7 +333,7 @@ class Adoptions(UseCases):
             next((period_s for age_s, period_s in LOOKS_S if now - each.since < age_s), LOOK_S_MAX)
             if each.state not in _UNDER_WAY
             else LOOKS_S[0][1]
-            for each in self._file.all()
+            for each in self._adoption_file.all()
         ]
         return min(periods, default=None)
 
@@ -374,6 +376,6 @@ def _only(candidates: Sequence[Candidate], name: object) -> Candidate:
             "instance with the same queues, and then stop the old worker."
         )
     if len(candidates) > 1:
-        found = names_told([f"{it.node} ({it.process.pid} on {it.branch})" for it in candidates])
+        found = listed([f"{it.node} ({it.process.pid} on {it.branch})" for it in candidates])
         raise Conflict(f"Several workers match {name}: {found}. Name one by its pid and branch.")
     return candidates[0]

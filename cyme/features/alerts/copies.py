@@ -10,21 +10,18 @@ Laws:
 
 from __future__ import annotations
 
-import logging
-from collections.abc import Iterator, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import Final
 
-from cyme.errors import CymeError, ProtocolError
-from cyme.greenlets.gather import for_all
+from cyme.errors import ProtocolError
 from cyme.models.alerts import NEWER_KINDS, Alert
-from cyme.models.branches import BranchInfo, BranchState
+from cyme.models.branches import BranchState
 from cyme.models.cluster import Members
 from cyme.models.records import BranchId
-from cyme.peers.ranking import leader_of
-
-logger = logging.getLogger(__name__)
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 
 #: Seconds that a branch must be away before its alerts are resolved. Most restarts are quicker.
 AWAY_S: Final = 300.0
@@ -34,8 +31,7 @@ AWAY_S: Final = 300.0
 COPIED_MAX: Final = 1_000
 REASON_CHARS_MAX: Final = 200
 
-#: Maximum number of concurrent calls that send copies, and the seconds that all of them may take.
-AT_ONCE_MAX: Final = 16
+#: Timeout for the other branches to store the copies, in seconds.
 GIVE_S: Final = 2.0
 
 #: A branch from one start to the next.
@@ -47,11 +43,19 @@ _Given = tuple[frozenset[str], int]
 
 
 class AlertCopies:
-    """Keeps other branches' open alerts, and tracks which branches have this branch's alerts."""
+    """Keeps other branches' open alerts, and tracks which branches have this branch's alerts.
 
-    def __init__(self, members: Members, here: BranchId) -> None:
+    ``resolved`` returns the ids of the alerts that this branch has resolved.
+    """
+
+    def __init__(
+        self, members: Members, peers: Peers, resolved: Callable[[], Collection[object]]
+    ) -> None:
         self._members = members
-        self._here = here
+        self._peers = peers
+        self._here = peers.here
+        self._resolved = resolved
+        peers.serve(self)
         self._given: dict[_Life, _Given] = {}
         self._kept: dict[BranchId, tuple[Sequence[Alert], frozenset[_Life]]] = {}
 
@@ -63,47 +67,34 @@ class AlertCopies:
         me = self._members.info(self._here)
         incarnation = me.incarnation if me is not None else 0
         given = frozenset(alert.id for alert in copied), incarnation
-        ended: set[str] = set()
-
-        def give_to(life: _Life) -> None:
-            try:
-                answer = self._send(life[0], copied)
-            except CymeError as exc:  # it may run an older Cyme
-                logger.debug("cannot copy alerts to branch %s: %s", life[0], exc.detail)
-                return
-            assert isinstance(answer, tuple)
-            ended.update(answer)
-            self._given[life] = given
-
         others = {life for life in self._present() if life[0] != self._here}
         nothing = frozenset[str](), incarnation
         self._given = {life: self._given.get(life, nothing) for life in others}
         lacking = [life for life, before in self._given.items() if before != given]
-        for_all(lacking, give_to, at_once_max=AT_ONCE_MAX, timeout_s=GIVE_S)
-        return ended
+        ask = partial(self._peers.ask_all, branch=self._here, timeout_s=GIVE_S)
+        answers = ask([branch for branch, _ in lacking], self.keep_alerts_here, alerts=copied)
+        if older := answers.failed_with(ProtocolError):  # they refuse the newer kinds
+            known = tuple(each for each in copied if each.kind not in NEWER_KINDS)
+            answers |= ask(older, self.keep_alerts_here, alerts=known)
+        self._given |= {life: given for life in lacking if life[0] in answers}
+        return set().union(*answers.values())
 
-    def _send(self, branch: BranchId, alerts: tuple[Alert, ...]) -> object:
-        """Send alerts to a branch; an older release gets the kinds that it knows."""
-
-        def send(some: tuple[Alert, ...]) -> object:
-            arguments = {"branch": self._here, "alerts": some}
-            return self._members.forward(branch, "keep_alerts_here", arguments, timeout_s=GIVE_S)
-
-        with suppress(ProtocolError):
-            return send(alerts)
-        return send(tuple(each for each in alerts if each.kind not in NEWER_KINDS))
-
-    def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> None:
-        """Store the open alerts of another branch, replacing its earlier ones."""
+    @remote(writes=False)
+    def keep_alerts_here(self, branch: BranchId, alerts: tuple[Alert, ...]) -> tuple[str, ...]:
+        """Replace the copies of a branch's alerts; return the ids of those resolved here."""
         self._kept[branch] = (alerts, self._present())
+        resolved = self._resolved() if alerts else ()
+        return tuple(alert.id for alert in alerts if alert.id in resolved)
 
     def left_behind(self) -> Iterator[Alert]:
         """Yield, once each, the alerts of absent branches that this branch must resolve."""
         for branch in [each for each in self._kept if self._is_away(each)]:
             alerts, holders = self._kept.pop(branch)
-            able = [info for info in self._branches() if (info.id, info.boot) in holders]
-            if leader_of(f"branch {branch}", able) == self._here:
+            if self._is_first_of(holders, f"branch {branch}"):
                 yield from (alert for alert in alerts if not self._is_told_elsewhere(alert))
+
+    def _is_first_of(self, holders: Collection[_Life], key: str) -> bool:
+        return self._peers.is_first(key, lambda info: (info.id, info.boot) in holders)
 
     def _is_away(self, branch: BranchId) -> bool:
         info = self._members.info(branch)
@@ -115,8 +106,4 @@ class AlertCopies:
         return info is not None and info.state is BranchState.FAILED
 
     def _present(self) -> frozenset[_Life]:
-        return frozenset((info.id, info.boot) for info in self._branches() if not info.is_absent)
-
-    def _branches(self) -> list[BranchInfo]:
-        found = map(self._members.info, self._members.ids())
-        return [info for info in found if info is not None]
+        return frozenset((info.id, info.boot) for info in self._peers.infos() if not info.is_absent)

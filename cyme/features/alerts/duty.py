@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator
 from datetime import UTC, datetime
 from typing import Final
 
@@ -14,7 +14,6 @@ from cyme.features.alerts.rules.firing import ALERTS_MAX, AlertBook, AlertState,
 from cyme.features.alerts.targets import AlertTargets
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import Alert, AlertKey, AlertKind, Condition
-from cyme.models.records import BranchId
 from cyme.timers import timer_s
 
 PERIOD_S: Final = timer_s(5.0)
@@ -38,7 +37,7 @@ class AlertMonitor(PeriodicTask):
         self._targets = targets
         self._me = sources.records.branch_id
         self._book = AlertBook(cluster, self._me)
-        self._copies = AlertCopies(sources.members, self._me)
+        self._copies = AlertCopies(sources.members, sources.peers, self._resolved)
 
     def start(self) -> None:
         self._targets.start()
@@ -73,14 +72,9 @@ class AlertMonitor(PeriodicTask):
         """Return this branch's open alerts, the most severe first."""
         return self._book.firing()
 
-    def keep(self, branch: BranchId, alerts: Sequence[Alert]) -> tuple[str, ...]:
-        """Store another branch's open alerts; return the ids of those that were resolved here."""
-        self._copies.keep(branch, alerts)
-        if not alerts:
-            return ()
+    def _resolved(self) -> set[object]:
         resolved = EventFilter(kinds=(f"alert.{AlertState.RESOLVED}",))
-        ended = {event.data.get("id") for event in self._journal.find(resolved, ALERTS_MAX)}
-        return tuple(alert.id for alert in alerts if alert.id in ended)
+        return {event.data.get("id") for event in self._journal.find(resolved, ALERTS_MAX)}
 
     def poll(self) -> None:
         self._share()  # first, so that alerts resolved during an absence are not sent again

@@ -25,7 +25,8 @@ from cyme.models.releases import OPEN, has_gone_wrong
 from cyme.models.status import InstanceState, InstanceStatus
 from cyme.models.worker_options import runs_beat
 from cyme.monitoring.vitals import QueueVitals
-from cyme.peers.ranking import LEADING, leader_of
+from cyme.peers.peers import Peers
+from cyme.peers.ranking import RANKED
 from cyme.store.records import RecordStore
 
 #: A queue stops being deep when its depth falls to this fraction of its threshold.
@@ -75,6 +76,7 @@ class AlertSources:
 
     records: RecordStore
     members: Members
+    peers: Peers
     status_of: Callable[[str], InstanceStatus]
     trouble_of: Callable[[str], str]
     brokers: Brokers
@@ -179,9 +181,9 @@ class Observed:
     def _reports(self, release: Release) -> bool:
         """Return whether this branch wrote a release last, or stands in for the one that did."""
         writer = self._branches.get(BranchId(release.stamp.origin))
-        if writer is not None and writer.state in LEADING:
+        if writer is not None and writer.state in RANKED:
             return writer.id == self._me
-        return leader_of(f"releases of {release.app}", self._branches.values()) == self._me
+        return self._sources.peers.is_first(f"releases of {release.app}")
 
     def _of_instances(self) -> Iterator[Condition]:
         for instance in self._records.instances_owned():
@@ -228,8 +230,7 @@ class Observed:
 
         That branch is not a candidate, because it does not know of its failure.
         """
-        others = [info for info in self._branches.values() if info.id != branch]
-        return leader_of(f"branch {branch}", others) == self._me
+        return self._sources.peers.is_first(f"branch {branch}", lambda info: info.id != branch)
 
     def _of_queues(self) -> Iterator[Condition]:
         for row in self._rows.values():

@@ -10,6 +10,7 @@ import logging
 import time
 import uuid
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -18,7 +19,7 @@ import gevent
 import msgspec
 from gevent.lock import RLock
 
-from cyme.errors import Conflict, CymeError, NotFound, NotSupported, Unavailable
+from cyme.errors import Conflict, CymeError, NotFound, Unavailable
 from cyme.features.alerts.formats import body_of, format_of
 from cyme.features.alerts.rules.targets import (
     TARGETS_MAX,
@@ -27,21 +28,20 @@ from cyme.features.alerts.rules.targets import (
     TargetStatus,
     merged,
 )
-from cyme.greenlets.gather import for_all
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.greenlets.threads import in_thread
 from cyme.models.clock import Clock
-from cyme.models.cluster import Members
 from cyme.models.records import BranchId
 from cyme.monitoring.deliveries.http_sender import HttpSender, NotTaken
 from cyme.monitoring.deliveries.outbox import Outbox
+from cyme.peers.peers import Peers
+from cyme.peers.remote import remote
 from cyme.store.files import replace_file
 
 logger = logging.getLogger(__name__)
 
 SHARE_PERIOD_S: Final = 5.0
 SHARE_S: Final = 2.0
-SHARE_AT_ONCE_MAX: Final = 16
 
 #: A test times out after this many seconds.
 TEST_S: Final = 10.0
@@ -78,16 +78,15 @@ class AlertTargets(PeriodicTask):
         *,
         urls: Sequence[str] = (),
         sender_of: Callable[[str], HttpSender] = lambda url: HttpSender(url, secret=None),
-        members: Members,
-        here: BranchId,
+        peers: Peers,
         cluster: str,
         clock: Clock,
     ) -> None:
         super().__init__(self.share, period_s=SHARE_PERIOD_S, what="sharing the alert targets")
         self._path = path
         self._sender_of = sender_of
-        self._members = members
-        self._here = here
+        self._peers = peers
+        self._here = peers.here
         self._cluster = cluster
         self._clock = clock
         self._fixed = tuple(
@@ -98,6 +97,7 @@ class AlertTargets(PeriodicTask):
         self._routes: dict[str, _Route] = {}
         self._sent: dict[tuple[BranchId, int], tuple[AlertTarget, ...]] = {}
         self._writing = RLock()
+        peers.serve(self)
         self._is_loaded = False
 
     def start(self) -> None:
@@ -204,28 +204,26 @@ class AlertTargets(PeriodicTask):
                 self._route()
             return after
 
+    @remote(writes=False)  # merging twice changes nothing
+    def merge_alert_targets_here(self, targets: tuple[AlertTarget, ...]) -> tuple[AlertTarget, ...]:
+        return self.merge(targets)
+
     def share(self) -> None:
         """Exchange the shared targets with the branches that have not had them."""
-        infos = (self._members.info(each) for each in self._members.ids() if each != self._here)
-        present = [(info.id, info.boot) for info in infos if info and not info.is_absent]
-        self._sent = {life: self._sent.get(life, ()) for life in present}
-        lacking = [life for life, sent in self._sent.items() if sent != self._shared]
-        for_all(lacking, self._exchange, at_once_max=SHARE_AT_ONCE_MAX, timeout_s=SHARE_S)
-
-    def _exchange(self, life: tuple[BranchId, int]) -> None:
-        ours = self._shared
-        try:
-            theirs = self._members.forward(
-                life[0], "merge_alert_targets_here", {"targets": ours}, timeout_s=SHARE_S
-            )
-            assert isinstance(theirs, tuple)
-            self.merge(theirs)
-            self._sent[life] = theirs
-        except NotSupported:
-            logger.warning("branch %s is too old to use the alert targets of the cluster", life[0])
-            self._sent[life] = ours
-        except CymeError as exc:
-            logger.debug("cannot send the alert targets to branch %s: %s", life[0], exc.detail)
+        ours, others = self._shared, set(self._peers.others())
+        lives = {each.id: (each.id, each.boot) for each in self._peers.infos() if each.id in others}
+        self._sent = {life: self._sent.get(life, ()) for life in lives.values()}
+        lacking = [branch for (branch, _), sent in self._sent.items() if sent != ours]
+        answers = self._peers.ask_all(
+            lacking, self.merge_alert_targets_here, targets=ours, timeout_s=SHARE_S
+        )
+        for branch in answers.too_old:
+            logger.warning("branch %s is too old to use the alert targets of the cluster", branch)
+            self._sent[lives[branch]] = ours
+        for branch, theirs in answers.items():
+            with suppress(CymeError):  # the file cannot be written; the next round tries again
+                self.merge(theirs)
+                self._sent[lives[branch]] = theirs
 
     def _stamp(self) -> float:
         """Return a time after all known changes, also if another branch's clock is ahead."""

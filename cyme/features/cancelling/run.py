@@ -12,18 +12,23 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final, TypeVar
+from dataclasses import dataclass, replace
+from typing import Final, TypeVar
 
 import gevent
 
 from cyme.application.launch import told_spec
+from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError
 from cyme.features.cancelling import file as cancelled_tasks
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
 from cyme.features.cancelling.search import CancelRequest, CancelSearch, Match, timeless
 from cyme.features.cancelling.tally import caveats, tally
+from cyme.features.limits.use_cases import AppLimits
 from cyme.features.sending.use_cases import TASK_ID_CHARS_MAX
 from cyme.greenlets.gather import for_all
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
@@ -31,13 +36,13 @@ from cyme.models.records import Broker
 from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.reports.broker_plans import BrokerPlan
-from cyme.text.words import names_told
+from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.text.words import listed
 from cyme.worker_protocol.commands import GRACE_S
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 T = TypeVar("T")
 
@@ -64,7 +69,8 @@ PREFETCH_MULTIPLIER: Final = 4
 RECENT_S: Final = 24 * 3600.0
 
 
-class CancelRun:
+@dataclass(eq=False, repr=False)
+class CancelRun(UseCases):
     """One cancel on one broker.
 
     Args:
@@ -72,19 +78,22 @@ class CancelRun:
             Its second argument lists ids that were cancelled earlier and must be kept.
     """
 
-    def __init__(
-        self,
-        controller: Controller,
-        plan: BrokerPlan,
-        request: CancelRequest,
-        publish: Callable[[Sequence[str], Sequence[str]], Cancelled],
-    ) -> None:
-        self._controller = controller
-        self._parts = controller.parts
-        self._plan = plan
-        self._request = request
-        self._publish = publish
-        self._began_at = self._parts.clock.monotonic()
+    _limits: AppLimits
+    _statuses: InstanceStatuses
+    _task_reports: TaskReports
+    _unmanaged_workers: UnmanagedWorkers
+    _telemetry: TaskMonitor
+    _cancelled: CancelledTasks
+    _surveys: WorkerSurveys
+    _browser: QueueBrowser
+    _limit_reader: LimitReader
+    _plan: BrokerPlan
+    _request: CancelRequest
+    _publish: Callable[[Sequence[str], Sequence[str]], Cancelled]
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._began_at = self._clock.monotonic()
         self._reports: list[Cancelled] = []
         #: The workers that are expected to answer, and the answers of those that did.
         self._nodes: dict[str, Broker] = {}
@@ -121,37 +130,37 @@ class CancelRun:
     # --- finding ---------------------------------------------------------------------------------
 
     def _new_search(self) -> CancelSearch:
-        controller, wanted = self._controller, self._request.wanted
+        wanted = self._request.wanted
         if self._request.uuid is None:
             states = tuple(each for each in wanted.states or UNDER_WAY if each in UNDER_WAY)
-            known = list(controller.task_reports.matching(replace(timeless(wanted), states=states)))
+            known = list(self._task_reports.matching(replace(timeless(wanted), states=states)))
         else:
-            known = list(controller.task_reports.sightings([self._request.uuid]).values())
+            known = list(self._task_reports.sightings([self._request.uuid]).values())
 
         def heard_of(uuid: str) -> TaskSighting | None:
-            seen = controller.telemetry.seen(uuid)
-            return None if seen is None else controller.telemetry.told(seen)
+            seen = self._telemetry.seen(uuid)
+            return None if seen is None else self._telemetry.told(seen)
 
         return CancelSearch(
             self._request,
             self._plan,
             known={each.uuid: each for each in known if each.state in UNDER_WAY},
-            cancelled=controller.cancelled,
+            cancelled=self._cancelled,
             heard_of=heard_of,
-            place_of=controller.telemetry.place_of,
+            place_of=self._telemetry.place_of,
         )
 
     def _find_workers(self, with_matches: Container[str]) -> None:
         """Find the workers to ask: those on the queues, and those whose events match."""
-        controller, plan, apps = self._controller, self._plan, self._request.wanted.apps
+        plan, apps = self._plan, self._request.wanted.apps
         for node, instance in plan.instances.items():
-            if controller.statuses.of(instance).status.state in ASKABLE:
-                consumed = controller.find.queues_consumed(instance)
+            if self._statuses.of(instance).status.state in ASKABLE:
+                consumed = self._find.queues_consumed(instance)
                 if apps is None or instance.app in apps or self._includes_any(consumed):
-                    self._nodes[node] = controller.find.broker_of(instance)
+                    self._nodes[node] = self._find.broker_of(instance)
         if self._request.uuid is None:
-            controller.unmanaged_workers.survey(plan)
-        for worker in controller.unmanaged_workers.known_on(plan):
+            self._unmanaged_workers.survey(plan)
+        for worker in self._unmanaged_workers.known_on(plan):
             is_on_queues = not worker.answers or self._includes_any(worker.queues)
             if worker.state is not Presence.GONE and (is_on_queues or worker.node in with_matches):
                 self._nodes[worker.node] = plan.broker
@@ -169,14 +178,11 @@ class CancelRun:
         return wanted.apps is None or not apps.isdisjoint(wanted.apps)
 
     def _read_queues(self, search: CancelSearch, passes: ExitStack, timeout_s: float) -> None:
-        request, browser = self._request, self._parts.browser
-        if request.uuid is not None and (browser is None or search.unseen()):
+        request = self._request
+        if request.uuid is not None and search.unseen():
             return  # the id is enough for workers, and the events show that it is no group
-        if browser is None:
-            self._reports.append(shortfall("Only a running branch reads the tasks in queues."))
-            return
         reading_s = READING_PART * timeout_s if request.uuid is None else READING_FOR_ID_S
-        deadline = self._parts.clock.monotonic() + reading_s
+        deadline = self._clock.monotonic() + reading_s
         may_take = not request.dry_run and request.uuid is None
         left = set(filter(self._includes, {*self._plan.queues, *(request.wanted.queues or ())}))
         try:
@@ -185,8 +191,8 @@ class CancelRun:
             for broker, its_queues in reversed(self._plan.variants.items()):
                 queues = left if broker == self._plan.broker else left & its_queues
                 left = left - queues
-                left_s = deadline - self._parts.clock.monotonic()
-                browsing = browser.browse(broker, queues, may_take=may_take, timeout_s=left_s)
+                left_s = deadline - self._clock.monotonic()
+                browsing = self._browser.browse(broker, queues, may_take=may_take, timeout_s=left_s)
                 waiting = passes.enter_context(browsing)
                 search.add_waiting(waiting)
                 self._unread.update(waiting.unread)
@@ -204,20 +210,20 @@ class CancelRun:
         self, search: CancelSearch, passes: ExitStack, deadline: float, *, may_take: bool
     ) -> Counter[str]:
         """Read the tasks that wait for a limit; return how many of each queue stay unread."""
-        controller, parts, unread = self._controller, self._parts, Counter[str]()
-        for app in controller.limits.limited_apps():
-            broker = controller.find.broker_of(controller.find.app(app))
-            if parts.limit_reader is None or parts.browser is None or not self._plan.is_of(broker):
+        unread = Counter[str]()
+        for app in self._limits.limited_apps():
+            broker = self._find.broker_of(self._find.app(app))
+            if not self._plan.is_of(broker):
                 continue
-            limits = controller.limits.all(app, removed=True)
-            listing_s = max(ANSWER_S, (deadline - parts.clock.monotonic()) / 2)
-            found = parts.limit_reader.lines(broker, app, limits, timeout_s=listing_s)
+            limits = self._limits.all(app, removed=True)
+            listing_s = max(ANSWER_S, (deadline - self._clock.monotonic()) / 2)
+            found = self._limit_reader.lines(broker, app, limits, timeout_s=listing_s)
             lines = {
                 name: at for name, at in passes.enter_context(found).items() if self._includes(at)
             }
             if lines:
-                left_s = deadline - parts.clock.monotonic()
-                browsing = parts.browser.browse(broker, lines, may_take=may_take, timeout_s=left_s)
+                left_s = deadline - self._clock.monotonic()
+                browsing = self._browser.browse(broker, lines, may_take=may_take, timeout_s=left_s)
                 waiting = passes.enter_context(browsing)
                 search.add_waiting(
                     each._replace(queue=lines[each.queue])
@@ -229,11 +235,10 @@ class CancelRun:
         return unread
 
     def _ask_workers(self, search: CancelSearch) -> None:
-        if (surveys := self._parts.surveys) is not None:
-            self._holdings = self._ask(
-                list(self._nodes),
-                lambda broker, nodes: surveys.holdings(broker, nodes, timeout_s=ANSWER_S),
-            )
+        self._holdings = self._ask(
+            list(self._nodes),
+            lambda broker, nodes: self._surveys.holdings(broker, nodes, timeout_s=ANSWER_S),
+        )
         for node, holdings in self._holdings.items():
             search.add_held(node, holdings)
 
@@ -260,13 +265,13 @@ class CancelRun:
         ):
             # Such a task has just ended, or an earlier worker of the same name still runs it.
             gevent.sleep(EVENT_S)
-            now = self._controller.task_reports.sightings([each.uuid for each in unseen])
+            now = self._task_reports.sightings([each.uuid for each in unseen])
             unseen = [each for each in now.values() if each.state in UNDER_WAY]
         for each in unseen:
             runs = each.state == TaskState.STARTED
             is_held = each.state == TaskState.RECEIVED and each.worker in self._nodes
             may_wait = each.worker not in self._holdings if is_held else not self._has_read_all
-            if runs or (may_wait and each.uuid not in self._controller.cancelled):
+            if runs or (may_wait and each.uuid not in self._cancelled):
                 task = OpenTask(each.uuid, each.name, each.queue or "", runs=runs)
                 matches[each.uuid] = Match(task, each.worker if runs or is_held else "")
                 self._unread[task.queue] -= not (runs or is_held)
@@ -304,14 +309,14 @@ class CancelRun:
 
     def _to_renew(self, search: CancelSearch, ids: Sequence[str]) -> Sequence[str]:
         """Return the ids cancelled earlier that must not be evicted for the new ones."""
-        cancelled = self._controller.cancelled
+        cancelled = self._cancelled
         excess = cancelled.count + len(ids) - cancelled_tasks.COUNT_MAX
         if excess <= 0:
             return ()
         waiting = [each for each in search.still_waiting if each in cancelled]
         oldest = cancelled.page((0.0, ""), excess + len(waiting))
         forgotten = [at for at, uuid in oldest if uuid not in search.still_waiting][:excess]
-        if recent := sum(at > self._parts.clock.wall() - RECENT_S for at in forgotten):
+        if recent := sum(at > self._clock.wall() - RECENT_S for at in forgotten):
             self._reports.append(
                 remark(
                     f"To make room, branches forget {counted(recent, 'task')} cancelled within the "
@@ -336,21 +341,19 @@ class CancelRun:
         return forecast
 
     def _ask_outcomes(self, nodes: Sequence[str]) -> dict[str, CancelOutcome]:
-        surveys = self._parts.surveys
-        since_s = self._parts.clock.monotonic() - self._began_at + EVENT_S
-        if surveys is None:
-            return {}
+        since_s = self._clock.monotonic() - self._began_at + EVENT_S
         return self._ask(
-            nodes, lambda broker, its: surveys.outcomes(broker, its, since_s, timeout_s=ANSWER_S)
+            nodes,
+            lambda broker, its: self._surveys.outcomes(broker, its, since_s, timeout_s=ANSWER_S),
         )
 
     def _await_terminations(
         self, matches: Mapping[str, Match], outcomes: dict[str, CancelOutcome]
     ) -> dict[str, CancelOutcome]:
-        deadline = self._parts.clock.monotonic() + ENDING_S
+        deadline = self._clock.monotonic() + ENDING_S
         for _ in range(round(ENDING_S / ENDING_POLL_S)):
             ending = [node for node, its in outcomes.items() if not its.ending.isdisjoint(matches)]
-            if not ending or self._parts.clock.monotonic() > deadline:
+            if not ending or self._clock.monotonic() > deadline:
                 break
             gevent.sleep(ENDING_POLL_S)
             outcomes = outcomes | self._ask_outcomes(ending)
@@ -369,7 +372,7 @@ class CancelRun:
             self._report_unreadable()
         if not (unread := self._unread.total()):
             return Cancelled()
-        where = f"{counted(unread, 'message')} in {names_told(sorted(self._unread))}"
+        where = f"{counted(unread, 'message')} in {listed(sorted(self._unread))}"
         if request.dry_run and not self._shows_taken:
             if self._matches_every_message():
                 return Cancelled(count=unread)
@@ -386,7 +389,7 @@ class CancelRun:
             if count := sum(self._unread.pop(each) for each in queues):
                 warning = (
                     f"Not read, and not cancelled: {counted(count, 'message')} in "
-                    f"{names_told(queues)}. {why} Cancel such tasks by their id or their group's "
+                    f"{listed(queues)}. {why} Cancel such tasks by their id or their group's "
                     "id, or purge the queue."
                 )
                 self._reports.append(shortfall(warning, count))
@@ -402,7 +405,7 @@ class CancelRun:
             and all(its and its <= set(wanted.apps or its) for its in apps)
             and self._unread.total() < min(wanted.limit, cancelled_tasks.COUNT_MAX) // 2
             # Some of the messages may be those of tasks that are cancelled already.
-            and not self._controller.cancelled.has_since(self._parts.clock.wall() - RECENT_S)
+            and not self._cancelled.has_since(self._clock.wall() - RECENT_S)
         )
 
     def _of_workers(self) -> Iterator[Cancelled]:
@@ -417,10 +420,10 @@ class CancelRun:
             )
 
     def _prefetch(self, node: str) -> int:
-        instance, records = self._plan.instances[node], self._parts.records
+        instance, records = self._plan.instances[node], self._records
         application = records.said(told_spec(instance, records.app(instance.app)))
         multiplier = application.prefetch_multiplier if application is not None else None
-        slots = self._controller.find.effective(instance).max_concurrency or 1
+        slots = self._find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)
 
 

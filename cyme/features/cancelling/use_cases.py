@@ -8,14 +8,17 @@ from __future__ import annotations
 
 import logging
 import random
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
+from cyme.brokers.monitor import Brokers
+from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.cancelling.report import Cancelled, combined, counted, remark, shortfall
 from cyme.features.cancelling.run import UNDER_WAY, CancelRun, is_task_id
 from cyme.features.cancelling.search import CancelRequest
@@ -27,8 +30,8 @@ from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.reports.tasks import SELECTED_MAX
-from cyme.text.words import names_told
+from cyme.reports.tasks import SELECTED_MAX, TaskReports
+from cyme.text.words import listed
 from cyme.worker_protocol.commands import FROM_BRANCH
 
 logger = logging.getLogger(__name__)
@@ -56,7 +59,14 @@ COMMAND_S: Final = 2.0
 _UNSTOPPABLE: Final = frozenset({"threads", "solo"})
 
 
+@dataclass(eq=False, repr=False)
 class TaskCancelling(UseCases):
+    _applications: Applications
+    _task_reports: TaskReports
+    _brokers: Brokers
+    _cancelled: CancelledTasks
+    _new_run: Callable[..., CancelRun]  # takes the plan, the request and ``publish``
+
     def cancel(
         self, uuid: str, *, terminate: bool = False, caller: Caller, timeout_s: float
     ) -> Cancelled:
@@ -68,7 +78,7 @@ class TaskCancelling(UseCases):
         _check_id("uuid", uuid)
         request = CancelRequest(uuid=uuid, terminate=terminate)
         try:
-            seen = self._controller.task_reports.find(uuid)
+            seen = self._task_reports.find(uuid)
         except NotFound:
             members = TaskFilter(group=uuid, limit=SELECTED_MAX)
             if self._is_group(members, caller, timeout_s):
@@ -103,7 +113,7 @@ class TaskCancelling(UseCases):
 
     def _is_group(self, members: TaskFilter, caller: Caller, timeout_s: float) -> bool:
         """Return whether the events or a worker know tasks of a group; no queue is read."""
-        if self._controller.task_reports.recent(replace(members, limit=1)):
+        if self._task_reports.recent(replace(members, limit=1)):
             return True
         held = replace(members, states=(TaskState.RECEIVED,))
         return self._cancel(CancelRequest(wanted=held, dry_run=True), caller, timeout_s).count > 0
@@ -120,7 +130,7 @@ class TaskCancelling(UseCases):
 
         def cancel_on(broker: Broker) -> None:
             try:
-                results[broker] = self._owners.at_leader(
+                results[broker] = self._leaders.ask(
                     broker,
                     self.cancel_on_broker_here,
                     broker=broker,
@@ -143,7 +153,7 @@ class TaskCancelling(UseCases):
         parts.append(unknown)
         if request.dry_run:
             return combined(parts)
-        if request.lasting_id is not None and request.lasting_id not in self._controller.cancelled:
+        if request.lasting_id is not None and request.lasting_id not in self._cancelled:
             parts.append(self._keep([request.lasting_id], caller))
         done = combined(parts)
         is_found = done.count or done.running or done.out_of_reach
@@ -159,7 +169,7 @@ class TaskCancelling(UseCases):
             self._writes.record("tasks.cancelled", caller, f"{what} cancelled")
         return done
 
-    @remote(writes=True)
+    @remote(writes=True, is_idempotent=True)
     def cancel_on_broker_here(
         self, broker: Broker, request: CancelRequest, *, caller: Caller, timeout_s: float
     ) -> Cancelled:
@@ -171,7 +181,7 @@ class TaskCancelling(UseCases):
         if plan is None:
             raise Conflict(f"The branch {self._records.branch_id} does not know that broker yet.")
         publish = partial(self._publish, plan, request.terminate, caller)
-        run = CancelRun(self._controller, plan, request, publish)
+        run = self._new_run(plan, request, publish)
         return combined([run.run(timeout_s), unknown])
 
     def _learn_queues(self, request: CancelRequest, timeout_s: float) -> Cancelled:
@@ -185,7 +195,7 @@ class TaskCancelling(UseCases):
 
         def load(app: App) -> None:
             with suppress(CymeError):
-                self._controller.applications.insist_on(app, LOADING_PART * timeout_s)
+                self._applications.insist_on(app, LOADING_PART * timeout_s)
 
         def unloaded() -> list[App]:
             return [app for app in apps if self._records.said(app.spec) is None]
@@ -217,11 +227,11 @@ class TaskCancelling(UseCases):
 
     def _keep(self, uuids: Sequence[str], caller: Caller) -> Cancelled:
         """Store ids on all branches, this one first, so that others can fetch them later."""
-        now, others = self._clock.wall(), self._owners.others()
-        self._controller.cancelled.add(dict.fromkeys(uuids, now), renews=True)
+        now, others = self._clock.wall(), self._peers.others()
+        self._cancelled.add(dict.fromkeys(uuids, now), renews=True)
         missing: set[str] = set()
         for some in _in_calls(uuids):
-            kept = self._owners.gather(
+            kept = self._peers.ask_all(
                 [each for each in others if each not in missing],
                 self.keep_cancelled_here,
                 self._keep_at_old_branch,
@@ -234,17 +244,17 @@ class TaskCancelling(UseCases):
         if not missing:
             return Cancelled()
         return remark(
-            f"These branches did not store the cancel: {names_told(sorted(missing))}. They fetch "
+            f"These branches did not store the cancel: {listed(sorted(missing))}. They fetch "
             "cancels once a minute; until then, a worker that starts there may run the tasks."
         )
 
     @remote(writes=True)
     def keep_cancelled_here(self, uuids: tuple[str, ...], at: float, *, caller: Caller) -> None:
         require(caller, Role.OPERATOR, "cancel tasks")
-        self._controller.cancelled.add(dict.fromkeys(uuids, at), renews=True)
+        self._cancelled.add(dict.fromkeys(uuids, at), renews=True)
 
     def _keep_at_old_branch(self, branch: BranchId, **arguments: Any) -> None:
-        self._owners.at(branch, self.cancel_tasks_here, terminate=False, **arguments)
+        self._peers.ask(branch, self.cancel_tasks_here, terminate=False, **arguments)
 
     @remote(writes=True)
     def cancel_tasks_here(
@@ -258,9 +268,8 @@ class TaskCancelling(UseCases):
             The brokers that could not be reached.
         """
         require(caller, Role.OPERATOR, "cancel tasks")
-        self._controller.cancelled.add(dict.fromkeys(uuids, at))
-        here = self._records.branch_id
-        mine = [each for each in self._in_use() if self._owners.leader_of(each) == here]
+        self._cancelled.add(dict.fromkeys(uuids, at))
+        mine = [each for each in self._in_use() if self._leaders.is_here(each)]
         return tuple(each.masked_url for each in mine if not self._revoke(each, uuids, terminate))
 
     # --- catching up on missed cancels -----------------------------------------------------------
@@ -271,19 +280,19 @@ class TaskCancelling(UseCases):
         Expired cancels are dropped first, so that the digests of the branches agree.
         """
         try:
-            self._controller.cancelled.expire()
+            self._cancelled.expire()
         except CymeError as exc:
             logger.debug("cannot drop the expired cancels: %s", exc.detail)
-        others = self._owners.others()
+        others = self._peers.others()
         if not others:
             return
         branch = random.choice(others)  # noqa: S311 - spreads load, not for security
-        digest, after, learnt = self._controller.cancelled.digest, (0.0, ""), list[str]()
+        digest, after, learnt = self._cancelled.digest, (0.0, ""), list[str]()
         try:
-            while page := self._owners.at(
+            while page := self._peers.ask(
                 branch, self.cancelled_tasks_here, digest=digest, after=after, timeout_s=TELL_S
             ):
-                learnt += self._controller.cancelled.add({uuid: at for at, uuid in page})
+                learnt += self._cancelled.add({uuid: at for at, uuid in page})
                 digest, after = "", page[-1]
         except CymeError as exc:
             logger.debug("cannot fetch the cancelled tasks from %s: %s", branch, exc.detail)
@@ -301,9 +310,9 @@ class TaskCancelling(UseCases):
             digest: The digest of the caller's ids. Nothing is returned if it equals this branch's.
             after: The last pair of the previous page.
         """
-        if digest == self._controller.cancelled.digest:
+        if digest == self._cancelled.digest:
             return ()
-        return tuple(self._controller.cancelled.page(after, IDS_A_CALL))
+        return tuple(self._cancelled.page(after, IDS_A_CALL))
 
     # --- workers ---------------------------------------------------------------------------------
 

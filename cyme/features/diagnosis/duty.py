@@ -2,14 +2,15 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cyme.features.diagnosis.rules.alerting import conditions_of
+from cyme.features.diagnosis.use_cases import Diagnoses
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.alerts import AlertKey, Condition
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.models.clock import Clock
+from cyme.monitoring.collector import Collecting
+from cyme.monitoring.queues import QueueMonitor
 
 #: Seconds between two diagnoses while there is work or trouble, and while the brokers are idle.
 PERIOD_S: Final = 30.0
@@ -22,9 +23,14 @@ class DiagnosisWatch(PeriodicTask):
     A diagnosis queries every worker, so an idle cluster is diagnosed less often.
     """
 
-    def __init__(self, controller: Controller) -> None:
+    def __init__(
+        self, diagnoses: Diagnoses, watching: QueueMonitor, collecting: Collecting, clock: Clock
+    ) -> None:
         super().__init__(self.look, period_s=PERIOD_S, what="diagnosing the brokers")
-        self._controller = controller
+        self._diagnoses = diagnoses
+        self._watching = watching
+        self._collecting = collecting
+        self._clock = clock
         self._conditions: list[Condition] | None = None
         self._by_broker: dict[object, dict[AlertKey, Condition]] = {}
         self._thorough_at = 0.0
@@ -35,13 +41,13 @@ class DiagnosisWatch(PeriodicTask):
 
     def look(self) -> None:
         """Diagnose the brokers if it is time."""
-        now = self._controller.parts.clock.monotonic()
+        now = self._clock.monotonic()
         is_thorough = self._conditions is None or now - self._thorough_at >= IDLE_PERIOD_S
         if is_thorough:
             self._thorough_at = now
         elif not self._conditions and self._is_idle():
             return
-        found = self._controller.diagnoses.of_brokers_led(is_thorough=is_thorough)
+        found = self._diagnoses.of_brokers_led(is_thorough=is_thorough)
         before, self._by_broker = self._by_broker, {}
         for broker, its in found.items():
             # An incomplete diagnosis resolves no alert of its broker.
@@ -53,10 +59,9 @@ class DiagnosisWatch(PeriodicTask):
         self._conditions = list(latest.values())
 
     def _is_idle(self) -> bool:
-        parts = self._controller.parts
-        now = parts.clock.wall()
-        ledgers = self._controller.telemetry.collecting.ledgers().values()
+        now = self._clock.wall()
+        ledgers = self._collecting.ledgers().values()
         return not (
-            any(row.waiting for row in parts.watching.known())
+            any(row.waiting for row in self._watching.known())
             or any(ledger.is_busy(now) for ledger in ledgers)
         )

@@ -9,22 +9,27 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import gevent
 
 from cyme.brokers.keys import Access, queues_at
+from cyme.controller.applications import Applications
+from cyme.controller.earlier_workers import EarlierWorkers
 from cyme.controller.use_cases import UseCases
-from cyme.errors import CymeError, NotFound, NotSupported
-from cyme.features.diagnosis.facts.limits import limit_facts
+from cyme.errors import CymeError, NotFound
+from cyme.features.diagnosis.facts.broker import BrokerFactFinder
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.limits import LimitFactFinder
 from cyme.features.diagnosis.facts.question import Asked, joined
 from cyme.features.diagnosis.rules.cluster import with_cluster
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.diagnose import diagnose, over
 from cyme.features.diagnosis.rules.findings import Diagnosis, Finding, together
 from cyme.features.diagnosis.rules.limits import with_limits
-from cyme.features.schedules.runs import queue_of
+from cyme.features.limits.use_cases import AppLimits
+from cyme.features.schedules.runs import ScheduleRuns, queue_of
 from cyme.greenlets.gather import for_all
 from cyme.models.names import direct_queue
 from cyme.models.records import Broker, Instance, Schedule
@@ -33,6 +38,8 @@ from cyme.monitoring.queue_plan import BrokerQueues, queues_by_broker
 from cyme.monitoring.task_filter import TaskFilter
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
+from cyme.reports.running_tasks import RunningTasks
+from cyme.reports.tasks import TaskReports
 from cyme.text.words import duration
 
 #: Timeout for a whole diagnosis, in seconds.
@@ -57,7 +64,18 @@ _TASK_ID: Final = re.compile(r"[0-9a-fA-F]{8}-?(?:[0-9a-fA-F]{4}-?){3}[0-9a-fA-F
 _LATE: Final = Diagnosis(unknown=("the state of a broker (it took too long)",), is_whole=False)
 
 
+@dataclass(eq=False, repr=False)
 class Diagnoses(UseCases):
+    _applications: Applications
+    _earlier_workers: EarlierWorkers
+    _broker_facts: BrokerFactFinder
+    _cluster_facts: ClusterFactFinder
+    _limit_facts: LimitFactFinder
+    _limits: AppLimits
+    _running_tasks: RunningTasks
+    _schedule_runs: ScheduleRuns
+    _task_reports: TaskReports
+
     def why(self, subject: str = "", app: str | None = None) -> Diagnosis:
         """Return why a subject is stuck, if it is; without a subject, diagnose everything.
 
@@ -65,17 +83,12 @@ class Diagnoses(UseCases):
         chooses among queues or schedules of the same name. Without a subject, the app is the
         subject.
         """
-        if self._parts.inspections is None:
-            raise NotSupported(
-                "Only a running branch can find out why tasks are stuck. Start the branch and ask "
-                "again."
-            )
-        self._controller.applications.learn_unknown()  # they declare queues, and name brokers
-        if not self._controller.limits.limited_apps():
+        self._applications.learn_unknown()  # they declare queues, and name brokers
+        if not self._limits.limited_apps():
             return self._of_subject(subject, app)
         is_id = bool(_TASK_ID.fullmatch(subject))
         gathering = gevent.spawn(
-            limit_facts, self._controller, subject, app, is_id=is_id, timeout_s=TIMEOUT_S
+            self._limit_facts.gather, subject, app, is_id=is_id, timeout_s=TIMEOUT_S
         )
         try:
             found = self._of_subject(subject, app)
@@ -109,7 +122,7 @@ class Diagnoses(UseCases):
         self, ask: Callable[[], Diagnosis], concerns: Callable[[Finding], bool] | None = None
     ) -> Diagnosis:
         """Return the brokers' diagnosis plus the cluster's findings that pass ``concerns``."""
-        gathering = gevent.spawn(self._controller.facts.cluster.gather)
+        gathering = gevent.spawn(self._cluster_facts.gather)
         try:
             brokers = ask()
             whole = with_cluster(brokers, gathering.get())
@@ -164,7 +177,7 @@ class Diagnoses(UseCases):
         """Return a sentence if a task runs on a worker that a restart has replaced; else empty."""
         if task.state != TaskState.STARTED or task.instance is None:
             return ""
-        for worker in self._controller.earlier_workers.list(instance=task.instance):
+        for worker in self._earlier_workers.list(instance=task.instance):
             if any(each.uuid == task.uuid for each in worker.tasks):
                 return (
                     f"{task.name} still runs on an earlier worker of {worker.instance}, process "
@@ -178,7 +191,7 @@ class Diagnoses(UseCases):
         if not schedule.is_enabled:
             return Diagnosis(state=f"{name} is paused.")
         queues = frozenset({queue_of(schedule)} - {""})
-        runs = self._controller.schedule_runs.last([schedule], 1)[schedule.app, schedule.name]
+        runs = self._schedule_runs.last([schedule], 1)[schedule.app, schedule.name]
         found = self._ask(self._wherever(queues), self._deadlines.left_s(deadline))
         if not runs:
             return replace(found, state=f"{name} has not run yet. {found.state}".strip())
@@ -219,8 +232,7 @@ class Diagnoses(UseCases):
 
     def of_brokers_led(self, *, is_thorough: bool) -> Mapping[object, Diagnosis]:
         """Return the diagnosis of each broker whose events this branch reads, by an opaque key."""
-        here = self._records.branch_id
-        led = (each for each in self._places(None) if self._owners.leader_of(each.broker) == here)
+        led = (each for each in self._places(None) if self._leaders.is_here(each.broker))
         return self._diagnose_each(
             [replace(each, is_thorough=is_thorough) for each in led], "", TIMEOUT_S
         )
@@ -239,7 +251,7 @@ class Diagnoses(UseCases):
         found = {place: _LATE for place, each in questions.items() if each.queues != frozenset()}
 
         def ask(place: object) -> None:
-            facts = self._controller.facts.gather(questions[place], timeout_s=timeout_s)
+            facts = self._broker_facts.gather(questions[place], timeout_s=timeout_s)
             found[place] = diagnose(replace(facts, task=task))
 
         for_all(list(found), ask, at_once_max=AT_A_TIME, timeout_s=timeout_s)
@@ -256,7 +268,7 @@ class Diagnoses(UseCases):
             queues = [each.queues for each in places if each.queues is not None]
             broker = places[0].broker
             try:
-                received = self._owners.at_leader(
+                received = self._leaders.ask(
                     broker,
                     self.diagnosis_here,
                     key=key,
@@ -296,7 +308,7 @@ class Diagnoses(UseCases):
 
     def _tasks(self, subject: str) -> list[TaskSighting]:
         wanted = TaskFilter(text=subject, limit=_NAMED_MAX)
-        seen = self._controller.task_reports.recent(wanted, timeout_s=TASKS_S)
+        seen = self._task_reports.recent(wanted, timeout_s=TASKS_S)
         return [each for each in seen if subject in {each.uuid, each.name}]
 
     def _is_task_name(self, subject: str) -> bool:
@@ -308,7 +320,7 @@ class Diagnoses(UseCases):
         names = {each.queue for each in tasks if each.queue}
         holders = {each.instance for each in tasks if each.instance and not each.queue}
         if not names and not holders:
-            for worker in self._controller.running_tasks.running(timeout_s=HOLDERS_S):
+            for worker in self._running_tasks.running(timeout_s=HOLDERS_S):
                 held = [each for each in worker.tasks if subject in {each.uuid, each.name}]
                 names |= {each.queue for each in held if each.queue}
                 holders |= {worker.instance for each in held if not each.queue}

@@ -10,6 +10,8 @@ from itertools import chain
 from typing import Final
 
 from cyme.brokers.keys import broker_key
+from cyme.brokers.monitor import Brokers
+from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, InvalidRequest, NotFound, Remedy
 from cyme.models.access import Caller, Role, require
@@ -43,12 +45,16 @@ class TaskType:
     silent: int = 0  # after a change: the workers that were asked and did not confirm it
 
 
+@dataclass(eq=False, repr=False)
 class TaskLimits(UseCases):
+    _applications: Applications
+    _brokers: Brokers
+
     def list(self, app: str, *, timeout_s: float) -> Sequence[TaskType]:
         """Return the tasks of an app's application, with their limits as running workers tell."""
         record = self._find.app(app)
         with suppress(CymeError):  # an application that cannot be loaded has no tasks
-            self._controller.applications.insist_on(record, timeout_s)
+            self._applications.insist_on(record, timeout_s)
         said = self._records.said(record.spec)
         names = said.tasks if said is not None else ()
         found = {name: TaskType(name=name, limits={}) for name in names}
@@ -59,8 +65,8 @@ class TaskLimits(UseCases):
         return {task.name: task for task in chain(*self._ask_leaders(app, timeout_s))}
 
     def _ask_leaders(self, app: str, timeout_s: float) -> Sequence[Sequence[TaskType]]:
-        leaders = sorted({self._owners.leader_of(broker) for broker in self._nodes(app)})
-        told = self._owners.gather(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
+        leaders = self._leaders.of(self._nodes(app))
+        told = self._peers.ask_all(leaders, self.task_types_here, timeout_s=timeout_s, app=app)
         return tuple(told.values())
 
     @remote(writes=False)
@@ -105,8 +111,8 @@ class TaskLimits(UseCases):
             # Celery sets both, or takes one of them away.
             hard, soft = (_seconds(limits[each]) for each in ("time_limit", "soft_time_limit"))
             commands["time_limit"] = {"task_name": name, "hard": hard, "soft": soft}
-        for leader in sorted({self._owners.leader_of(broker) for broker in self._nodes(app)}):
-            self._owners.at(
+        for leader in self._leaders.of(self._nodes(app)):
+            self._peers.ask(
                 leader,
                 self.limit_task_here,
                 app=app,
@@ -153,11 +159,10 @@ class TaskLimits(UseCases):
         workers_max: int | None = None,
     ) -> Iterator[object]:
         """Yield what workers answer on the brokers whose events this branch reads."""
-        for broker, nodes in self._nodes(app).items():
-            if self._owners.leader_of(broker) == self._records.branch_id:
-                ask, answer_s = self._brokers.control(broker).ask, min(ANSWER_S, timeout_s)
-                told = ask(nodes[:workers_max], command, arguments, timeout_s=answer_s)
-                yield from told.values()
+        nodes, answer_s = self._nodes(app), min(ANSWER_S, timeout_s)
+        for broker in self._leaders.asked_about(nodes):
+            ask, asked = self._brokers.control(broker).ask, nodes[broker][:workers_max]
+            yield from ask(asked, command, arguments, timeout_s=answer_s).values()
 
     def _nodes(self, app: str) -> Mapping[Broker, Sequence[str]]:
         nodes: dict[str, tuple[Broker, list[str]]] = {}

@@ -1,4 +1,4 @@
-"""Use cases of limits over all workers of an app. ``task_limits`` has Celery's own, per worker."""
+"""Use cases of limits over all workers of an app. ``per_worker`` has Celery's own, per worker."""
 
 from __future__ import annotations
 
@@ -6,12 +6,13 @@ import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from cyme.brokers.surveys import LimitReader
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
+from cyme.errors import BrokerRefused, CymeError, NotFound, Remedy, TooLarge
 from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
@@ -19,9 +20,6 @@ from cyme.models.limits import Limit, LimitUsage
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Policy
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 
@@ -58,9 +56,12 @@ class _Reading:
         return now - self.at < (SETTLED_FRESH_S if is_settled else fresh_s)
 
 
-class Limits(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+@dataclass(eq=False, repr=False)
+class AppLimits(UseCases):
+    _limit_reader: LimitReader
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._read: dict[str, _Reading] = {}
 
     def all(self, app: str, *, removed: bool = False) -> list[Limit]:
@@ -112,7 +113,7 @@ class Limits(UseCases):
         broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
         try:
             ask = self.check_limit_here
-            self._owners.at_leader(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
+            self._leaders.ask(broker, ask, timeout_s=timeout_s, app=app, task=limit.task)
         except BrokerRefused:
             raise
         except CymeError as exc:
@@ -120,9 +121,8 @@ class Limits(UseCases):
 
     @remote(writes=False)
     def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
-        if (reader := self._parts.limit_reader) is not None:
-            broker = self._find.broker_of(self._find.app(app))
-            reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
+        broker = self._find.broker_of(self._find.app(app))
+        self._limit_reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
 
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
@@ -168,7 +168,7 @@ class Limits(UseCases):
         if not self.all(app, removed=True):
             return ()
         broker = self._find.broker_of(self._find.app(app))
-        return self._owners.at_leader(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
+        return self._leaders.ask(broker, self.limit_usage_here, timeout_s=timeout_s, app=app)
 
     def limited_apps(self) -> list[str]:
         """Return the apps that have, or had, a limit."""
@@ -196,9 +196,7 @@ class Limits(UseCases):
 
     @remote(writes=False)
     def limit_usage_here(self, app: str, *, timeout_s: float) -> tuple[LimitUsage, ...]:
-        reader, limits = self._parts.limit_reader, self.all(app, removed=True)
-        if reader is None:
-            raise NotSupported("Only a running branch reads the figures of limits.")
+        reader, limits = self._limit_reader, self.all(app, removed=True)
         self._read = {name: each for name, each in self._read.items() if self._records.app(name)}
         policies, last = list(self._records.policies_of(app, KIND)), self._read.get(app)
         if last is not None and last.policies != policies:

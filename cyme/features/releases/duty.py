@@ -1,8 +1,6 @@
 """Drives releases: gathers reports, asks the rules for the next step, and writes it.
 
-A rendezvous hash ranks the branches for each app. A branch drives when no branch before it answers,
-so the next one takes over within seconds and without an election. Two drivers at once are harmless;
-``cyme.models.releases`` explains why.
+Two drivers at once are harmless; ``cyme.models.releases`` explains why.
 """
 
 from __future__ import annotations
@@ -11,15 +9,13 @@ import logging
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
-
-from gevent.pool import Pool
 
 from cyme.application.launch import broker_of
-from cyme.controller.use_cases import UseCases, is_alive
-from cyme.errors import Conflict, CymeError, NotSupported, Unavailable
-from cyme.features.releases.facts import enabled, without_secrets
-from cyme.features.releases.rules.rollout import BranchReport, Fleet, is_loaded, next_step, stranded
+from cyme.brokers.monitor import Brokers
+from cyme.controller.use_cases import UseCases
+from cyme.errors import Conflict, CymeError, Unavailable
+from cyme.features.releases.facts import ReleaseChecks, enabled, without_secrets
+from cyme.features.releases.rules.rollout import Fleet, is_loaded, next_step, stranded
 from cyme.features.releases.rules.task_comparison import (
     HUNG_S,
     SLOW_S,
@@ -27,8 +23,7 @@ from cyme.features.releases.rules.task_comparison import (
     TaskRun,
     compare,
 )
-from cyme.greenlets.gather import for_all
-from cyme.greenlets.periodic_task import PeriodicTask
+from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
 from cyme.models.records import (
     App,
@@ -44,20 +39,17 @@ from cyme.models.releases import OPEN
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import LIMIT_MAX, TaskFilter
 from cyme.monitoring.vitals import TaskSighting
-from cyme.peers.ranking import leader_of
+from cyme.peers.duty import Duty
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    import gevent
-
-    from cyme.branch.use_cases import Controller
+from cyme.reports.tasks import TaskReports
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
 #: Intervals between checks of a release, in seconds: for the driver of an open release, and for the
 #: other branches and the driver of a release whose code does not load.
 STEP_S = 0.25
-STANDBY_S = 2.0
+STANDBY_S = timer_s(2.0)
 
 #: Tasks are compared this often, with those of the last ``EARLIER_S`` before the release.
 COMPARE_S = 1.0
@@ -71,8 +63,6 @@ WRITE_S = 10.0
 #: Timeout for a branch to ask its worker whether tasks hang, in seconds.
 CONFIRM_S = 6.0
 
-#: Number of apps that are driven concurrently, and of branches that are asked for each.
-AT_A_TIME = 32
 
 #: A release names this as its author when an earlier Cyme, or a concurrent write, changed the app.
 UNKNOWN_AUTHOR = "another branch"
@@ -82,43 +72,52 @@ _RUN = (TaskState.STARTED, TaskState.SUCCESS, *sorted(_FAILED))
 
 
 @dataclass(slots=True, kw_only=True)
-class _Attention:
-    """An app whose latest release needs the driver. Times are monotonic seconds."""
+class _Memory:
+    """What the driver remembers of an app between two steps. Times are monotonic seconds."""
 
-    due_at: float = 0.0
-    greenlet: gevent.Greenlet | None = None
     is_overtaken: bool = False  # whether the last check found a change without a release
     earlier: tuple[str, Sequence[TaskRun]] = ("", ())  # the tasks before a release, by its name
     known_to_end: set[str] = field(default_factory=set)  # tasks that a new worker has ended
     compared: tuple[Release | None, float, Comparison] = (None, 0.0, Comparison())
 
 
+@dataclass(eq=False, repr=False)
 class ReleaseDriver(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
-        self._apps: dict[str, _Attention] = {}
-        self._pool = Pool(AT_A_TIME)
-        self._loop = PeriodicTask(
-            self._look, period_s=lambda: STEP_S if self._apps else None, what="driving releases"
+    _release_checks: ReleaseChecks
+    _release_writer: ReleaseWriter
+    _task_reports: TaskReports
+    _brokers: Brokers
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._apps: dict[str, _Memory] = {}
+        self.duty = Duty(
+            name="releases",
+            peers=self._peers,
+            clock=self._clock,
+            standby_s=STANDBY_S,
+            is_due=self._needs_driver,
+            is_able=self._can_write,
+            check=self._check_drives,
+            step=self.drive,
+            on_done=self._forget,
         )
 
     def start(self) -> None:
         self._records.listen(self._on_records)
-        self._loop.start()
+        self.duty.start()
         self._on_records([each for each in self._records.records() if isinstance(each, App)], False)
 
     def stop(self, timeout_s: float) -> None:
-        self._loop.stop(timeout_s)
-        self._pool.kill(timeout=timeout_s)
-        self._controller.release_checks.stop(timeout_s)
+        self.duty.stop(timeout_s)
+        self._release_checks.stop(timeout_s)
 
     def _on_records(self, records: Sequence[Record], _here: bool) -> None:
         for record in records:
             if isinstance(record, App | Release):
                 app = record.name if isinstance(record, App) else record.app
                 if self._needs_driver(app):
-                    self._apps.setdefault(app, _Attention())
-                    self._loop.wake()
+                    self.duty.watch(app)
 
     def _needs_driver(self, name: str) -> bool:
         app, release = self._records.app(name), self._records.release(name)
@@ -136,53 +135,18 @@ class ReleaseDriver(UseCases):
             if app.deleted or app.created_at != each.app_created_at
         ]
 
-    def _look(self) -> None:
-        now = self._clock.monotonic()
-        for name, attention in list(self._apps.items()):
-            if attention.greenlet or now < attention.due_at:  # a greenlet is true while it runs
-                continue
-            if self._needs_driver(name):
-                attention.greenlet = self._pool.spawn(self._attend, name, attention)
-            else:
-                del self._apps[name]
-                self._controller.release_checks.forget(name)
+    def _forget(self, app: str) -> None:
+        self._apps.pop(app, None)
+        self._release_checks.forget(app)
 
-    def _attend(self, name: str, attention: _Attention) -> None:
-        pause_s = STANDBY_S
-        try:
-            if self._can_drive() and self.driver_of(name) == self._records.branch_id:
-                pause_s = self.drive(name)
-        except CymeError as exc:
-            logger.warning("the release of %s cannot continue now: %s", name, exc.detail)
-        except Exception:  # the top of a greenlet; the next check tries again
-            logger.exception("driving the release of %s failed", name)
-        attention.due_at = self._clock.monotonic() + pause_s
-
-    # --- choosing the driver --------------------------------------------------------------------
-
-    def driver_of(self, app: str) -> BranchId:
-        """Return the first branch in an app's ranking that is able to drive its releases."""
-        here = self._records.branch_id
-        infos = [info for each in self._members.ids() if (info := self._members.info(each))]
-        infos = [info for info in infos if is_alive(info)]
-        while (branch := leader_of(f"releases of {app}", infos)) not in (None, here):
-            assert branch is not None
-            try:
-                latest = self._owners.at(branch, self.latest_release_here, app=app, timeout_s=ASK_S)
-            except CymeError:  # it is silent, cannot write, or runs an earlier Cyme
-                infos = [info for info in infos if info.id != branch]
-            else:
-                self._owners.merge([latest] if latest else [])
-                return branch
-        return here
-
-    def _can_drive(self) -> bool:
-        return self._members.is_unfenced() and self._records.storage_fault() is None
+    def _check_drives(self, branch: BranchId, app: str) -> None:
+        latest = self._peers.ask(branch, self.latest_release_here, app=app, timeout_s=ASK_S)
+        self._owners.merge([latest])
 
     @remote(writes=False)
     def latest_release_here(self, app: str) -> Release | None:
         """Return the latest release of an app, if this branch is able to drive it."""
-        if not self._can_drive():
+        if not self._can_write():
             raise Unavailable(f"Branch {self._records.branch_id!r} cannot drive releases now.")
         return self._records.release_or_tombstone(app)
 
@@ -190,15 +154,15 @@ class ReleaseDriver(UseCases):
 
     def drive(self, name: str) -> float:
         """Take the next step of an app's release if it is due; return the pause after it."""
-        attention = self._apps.setdefault(name, _Attention())
+        memory = self._apps.setdefault(name, _Memory())
         app, release = self._records.app(name), self._records.release(name)
         if app is None or release is None:
             gone = [self._writes.tombstone(each) for each in self._left_behind(name)]
             self._writes.commit(gone, self._deadlines.after(WRITE_S))
             return STANDBY_S
-        was_overtaken = attention.is_overtaken
-        attention.is_overtaken = releases.is_overtaken(app, release)
-        if attention.is_overtaken:
+        was_overtaken = memory.is_overtaken
+        memory.is_overtaken = releases.is_overtaken(app, release)
+        if memory.is_overtaken:
             # The release of that change may still be on its way here.
             self._catch_up(name)
             if was_overtaken:
@@ -209,7 +173,7 @@ class ReleaseDriver(UseCases):
             if is_loaded(fleet):
                 self._start_again(app, release, release.by)
             return STANDBY_S
-        step = next_step(release, replace(fleet, tasks=self._tasks(release, fleet, attention)))
+        step = next_step(release, replace(fleet, tasks=self._tasks(release, fleet, memory)))
         if step.state not in OPEN and (lost := stranded(release, fleet)):
             ended = tuple(each.name for each in lost if self._shut_down(app, release, each))
             step = replace(next_step(replace(release, tried=ended), fleet), tried=release.tried)
@@ -220,8 +184,8 @@ class ReleaseDriver(UseCases):
                     step = replace(
                         step, reason=without_secrets(step.reason, release, fleet.instances)
                     )
-                    self._controller.releases.take_step(app, release, step, deadline)
-        return 0.0
+                    self._release_writer.take_step(app, release, step, deadline)
+        return STEP_S
 
     def _shut_down(self, app: App, release: Release, instance: Instance) -> bool:
         """Shut a stranded worker down, unless its branch died before it restarted that worker."""
@@ -241,93 +205,79 @@ class ReleaseDriver(UseCases):
 
     def _is_unchanged(self, app: App, release: Release) -> bool:
         known = self._records.app(app.name), self._records.release(app.name)
-        return known == (app, release) and self._can_drive()
+        return known == (app, release) and self._can_write()
 
     def _start_again(self, app: App, release: Release, by: str) -> None:
         """Start a release for app settings that the workers do not have yet."""
-        use_cases, deadline = self._controller.releases, self._deadlines.after(WRITE_S)
+        writer, deadline = self._release_writer, self._deadlines.after(WRITE_S)
         with self._writes.holding_app(app.name, deadline, alone=True):
             if self._is_unchanged(app, release):
-                new = use_cases.of_changed(app, releases.current(app, release), by)
-                use_cases.start(app, new, deadline)
+                new = writer.of_changed(app, releases.current(app, release), by)
+                writer.start(app, new, deadline)
 
     def _catch_up(self, app: str) -> None:
-        others = self._owners.others()
-        known = self._owners.gather(others, self.latest_release_here, app=app, timeout_s=ASK_S)
-        self._owners.merge([each for each in known.values() if each is not None])
+        others = self._peers.others()
+        known = self._peers.ask_all(others, self.latest_release_here, app=app, timeout_s=ASK_S)
+        self._owners.merge(known.values())
 
     def _fleet(self, app: App, release: Release) -> Fleet:
         instances = enabled(app, self._records.instances_of(app.name))
         owners = {each.owner for each in instances}
-        present = {each for each in owners if not self._owners.is_absent(each)}
-        report_here = self._controller.release_checks.release_report_here
-        reports: dict[BranchId, BranchReport] = {}
-        older: set[BranchId] = set()
-        ahead: set[BranchId] = set()
-
-        def ask(branch: BranchId) -> None:
-            try:
-                reports[branch] = self._owners.at(
-                    branch, report_here, app=app, release=release, timeout_s=ASK_S
-                )
-            except NotSupported:
-                older.add(branch)
-            except Conflict:
-                ahead.add(branch)
-            except CymeError as exc:
-                logger.debug("cannot get a release report from branch %s: %s", branch, exc.detail)
-
-        for_all(sorted(present), ask, at_once_max=AT_A_TIME, timeout_s=2 * ASK_S)
-        if ahead:
+        present = {each for each in owners if not self._peers.is_absent(each)}
+        report_here = self._release_checks.release_report_here
+        reports = self._peers.ask_all(
+            sorted(present), report_here, app=app, release=release, timeout_s=ASK_S
+        )
+        if reports.failed_with(Conflict):  # those branches know a later step
             self._catch_up(app.name)
         return Fleet(
             driver=self._records.branch_id,
             instances=instances,
             reports=dict(reports),
-            silent=frozenset(present - reports.keys() - older),
-            older=frozenset(older),
+            silent=frozenset(present - reports.keys() - reports.too_old),
+            older=reports.too_old,
         )
 
     # --- tasks ----------------------------------------------------------------------------------
 
-    def _tasks(self, release: Release, fleet: Fleet, attention: _Attention) -> Comparison:
+    def _tasks(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
         is_tried = release.state in (ReleaseState.FIRST, ReleaseState.RUNNING)
         if not is_tried or release.kind is ReleaseKind.ROLLBACK:
             return Comparison()
         now = self._clock.monotonic()
-        of_step, at, _ = attention.compared
+        of_step, at, _ = memory.compared
         if of_step != release or now - at >= COMPARE_S:
-            compared = self._confirmed(fleet, self._compare(release, fleet, attention), attention)
-            attention.compared = release, self._clock.monotonic(), compared
-        return attention.compared[2]
+            compared = self._confirmed(fleet, self._compare(release, fleet, memory), memory)
+            memory.compared = release, self._clock.monotonic(), compared
+        return memory.compared[2]
 
-    def _confirmed(self, fleet: Fleet, tasks: Comparison, attention: _Attention) -> Comparison:
+    def _confirmed(self, fleet: Fleet, tasks: Comparison, memory: _Memory) -> Comparison:
         """Report tasks as hung only if their worker confirms it. Until then they are undecided."""
         if not tasks.hung:
             return tasks
         hangs = None
         owner = next(each.owner for each in fleet.instances if each.name == tasks.hung)
         with suppress(CymeError):
-            hangs = self._owners.at(
+            hangs = self._peers.ask(
                 owner,
-                self._controller.release_checks.tasks_hang_here,
+                self._release_checks.tasks_hang_here,
                 instance=tasks.hung,
                 task=tasks.hung_task,
                 timeout_s=CONFIRM_S,
             )
         if hangs is False:
-            attention.known_to_end.add(tasks.hung_task)
+            memory.known_to_end.add(tasks.hung_task)
         return tasks if hangs else replace(tasks, fault="", hung="", hung_task="")
 
-    def _compare(self, release: Release, fleet: Fleet, attention: _Attention) -> Comparison:
-        if attention.earlier[0] != release.name:
-            attention.known_to_end.clear()
+    def _compare(self, release: Release, fleet: Fleet, memory: _Memory) -> Comparison:
+        if memory.earlier[0] != release.name:
+            memory.known_to_end.clear()
         # A list is also empty if the branch that has the tasks did not answer in time.
-        if attention.earlier[0] != release.name or not attention.earlier[1]:
+        if memory.earlier[0] != release.name or not memory.earlier[1]:
             began = release.created_at
             wanted = TaskFilter(since=began - EARLIER_S, until=began, limit=LIMIT_MAX)
             runs = self._runs(release, self._seen(release, wanted))
-            attention.earlier = release.name, [each for each in runs if each.has_ended]
+            memory.earlier = release.name, [each for each in runs if each.has_ended]
         # An instance's earlier worker has the same name, and may run any earlier release.
         starts: dict[str, float | None] = {release.first: release.updated_at}
         # Its last task may be reported after its successor began to load.
@@ -356,24 +306,24 @@ class ReleaseDriver(UseCases):
         runs = self._runs(release, of_new)
         if release.state is ReleaseState.FIRST and not any(each.has_ended for each in runs):
             runs = self._active(release, fleet) or runs
-        ending = {each.name for each in runs if each.has_ended} | attention.known_to_end
+        ending = {each.name for each in runs if each.has_ended} | memory.known_to_end
         if any(each.runtime_s >= SLOW_S and each.name not in ending for each in runs):
             of_old = self._without_ended(fleet, of_old)
         return compare(
             runs,
             self._runs(release, of_old),
-            attention.earlier[1],
+            memory.earlier[1],
             is_strict=release.kind is ReleaseKind.DEPLOY,
-            known_to_end=attention.known_to_end,
+            known_to_end=memory.known_to_end,
         )
 
     def _active(self, release: Release, fleet: Fleet) -> list[TaskRun]:
         """Ask the first worker for its tasks, whose events are lost if the event leader died."""
-        ask = self._controller.release_checks.active_tasks_here
+        ask = self._release_checks.active_tasks_here
         for branch, report in fleet.reports.items():
             if any(each.instance == release.first and each.is_current for each in report.workers):
                 with suppress(CymeError):
-                    active = self._owners.at(branch, ask, instance=release.first, timeout_s=ASK_S)
+                    active = self._peers.ask(branch, ask, instance=release.first, timeout_s=ASK_S)
                     return [each for each in active or () if each.name != release.gate]
         return []
 
@@ -415,7 +365,7 @@ class ReleaseDriver(UseCases):
         if wanted.instances == ():
             return []
         wanted = replace(wanted, apps=(release.app,), states=wanted.states or _RUN)
-        return self._controller.task_reports.recent(wanted, timeout_s=ASK_S)
+        return self._task_reports.recent(wanted, timeout_s=ASK_S)
 
     def _runs(self, release: Release, tasks: Sequence[TaskSighting]) -> list[TaskRun]:
         now = self._clock.wall()

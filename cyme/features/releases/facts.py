@@ -10,20 +10,25 @@ import logging
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING
 from uuid import uuid4
 
 import gevent
 from gevent.pool import Pool
 
+from cyme.application.known import KnownApplications
 from cyme.application.launch import broker_of, direct_queue_of, pool_of, source_of, told_spec
 from cyme.application.places import redirected_spec
+from cyme.brokers.monitor import Brokers
+from cyme.brokers.task_interfaces import TaskGateway
 from cyme.brokers.urls import settled
-from cyme.controller.applications import OWN_PYTHON
+from cyme.controller.applications import OWN_PYTHON, Applications
+from cyme.controller.interfaces import Supervision
 from cyme.controller.use_cases import UseCases
+from cyme.controller.workers import WorkerCommands
 from cyme.errors import Conflict, CymeError, DeadlineExceeded
 from cyme.features.releases.rules.rollout import GATE_WAITS_S, BranchReport, CodeCheck, GateRun
 from cyme.features.releases.rules.task_comparison import TaskRun
+from cyme.features.sending.use_cases import Tasks
 from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
@@ -33,10 +38,9 @@ from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
 from cyme.models.workers import WorkerProgress
 from cyme.peers.remote import remote
+from cyme.reports.tasks import TaskReports
+from cyme.supervisor.interfaces import Machine
 from cyme.text.masking import masked_text
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 
@@ -77,9 +81,20 @@ class _Work:
     trials: dict[str, tuple[float, float | None]] = field(default_factory=dict)
 
 
+@dataclass(eq=False, repr=False)
 class ReleaseChecks(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _task_reports: TaskReports
+    _tasks: Tasks
+    _workers: WorkerCommands
+    _supervisor: Supervision
+    _brokers: Brokers
+    _gateway: TaskGateway
+    _machine: Machine
+    _known: KnownApplications
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._works: dict[str, _Work] = {}
         self._pool = Pool()  # two greenlets at most for each app
 
@@ -97,14 +112,14 @@ class ReleaseChecks(UseCases):
     @remote(writes=False)
     def code_places_here(self, app: str, spec: WorkerSpec) -> Places:
         """Compare where the workers of an app run from with where ``spec`` would start them."""
-        record, machine = self._find.app(app), self._parts.machine
+        record, machine = self._find.app(app), self._machine
         running = releases.current(record, self._records.release(app)).spec
         links, has_unmoved = set(), False
         for instance in self._instances(record):
             before, after = instance.spec.over(running), instance.spec.over(spec)
             pids = self._supervisor.status(instance.name).pids
-            old = machine.place_of_worker(pids[0]) if machine and pids else None
-            if machine is None or old is None:
+            old = machine.place_of_worker(pids[0]) if pids else None
+            if old is None:
                 continue
             new = machine.place_of(after)
             moved = {
@@ -213,21 +228,20 @@ class ReleaseChecks(UseCases):
         return CodeCheck(took_s=now - work.began_at)
 
     def _is_worth_retrying(self, work: _Work) -> bool:
-        learning = self._parts.learning
-        if learning is not None and work.unloadable is not None:
-            return not learning.has_failed(work.unloadable)  # the watch on its files retries it
+        if work.unloadable is not None:  # the watch on its files retries it
+            return not self._known.has_failed(work.unloadable)
         return self._clock.monotonic() >= work.retry_at
 
     def _run_check(self, app: App, release: Release, work: _Work) -> None:
-        error, learning, work.unloadable = "", self._parts.learning, None
+        error, learning, work.unloadable = "", self._known, None
         for own in {each.spec for each in self._instances(app)}:
             try:
                 if releases.affects(release, own):
                     self._try_out(app, release, own)
             except CymeError as exc:
                 error = without_secrets(exc.detail, release)
-                source = learning.source(own.over(release.after.spec)) if learning else None
-                work.unloadable = source if learning and learning.has_failed(source) else None
+                source = learning.source(own.over(release.after.spec))
+                work.unloadable = source if learning.has_failed(source) else None
                 break
             except Exception:  # the top of a greenlet; the release must not wait for ever
                 logger.exception("checking release %d of %s failed", release.number, app.name)
@@ -239,10 +253,10 @@ class ReleaseChecks(UseCases):
     def _try_out(self, app: App, release: Release, own: WorkerSpec) -> None:
         """Check everything about a worker's start that can be checked without starting it."""
         before, after = own.over(release.before.spec), own.over(release.after.spec)
-        machine, learning = self._parts.machine, self._parts.learning
+        machine, learning = self._machine, self._known
         tried = redirected_spec(after, release.after.links)
-        application = None if learning is None else learning.check_for(tried)
-        if machine is not None and (lacks := machine.lacks(after.python, after.workdir)):
+        application = learning.check_for(tried)
+        if lacks := machine.lacks(after.python, after.workdir):
             raise Conflict(lacks)
         check_options(after, application)
         if release.gate and application and release.gate not in application.tasks:
@@ -290,7 +304,7 @@ class ReleaseChecks(UseCases):
                     yield GateRun(has_ended=True, error=why)
                     return
             now, has_begun = self._clock.monotonic(), TaskState.STARTED in states
-            tasks = self._controller.workers.running_tasks(instance.name, app.name)
+            tasks = self._workers.running_tasks(instance.name, app.name)
             is_idle = tasks is not None and not tasks.count
             if not (has_begun or is_idle):
                 free_at = now
@@ -306,8 +320,7 @@ class ReleaseChecks(UseCases):
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
         application = self._records.said(app.spec)
         broker = self._broker_of(app, app.spec, application)
-        machine = self._parts.machine
-        workdir = machine.place_of(app.spec).workdir if machine else app.spec.workdir
+        workdir = self._machine.place_of(app.spec).workdir
         named = app.spec.broker if application and application.broker else settled(broker)
         source = source_of(replace(app.spec, workdir=workdir, broker=named), OWN_PYTHON)
         queue = direct_queue_of(instance)
@@ -320,7 +333,7 @@ class ReleaseChecks(UseCases):
         if source is not None:
             self._gateway.send_by_application(source, request, timeout_s=SEND_S)
             return request.id
-        backend = self._controller.applications.results_of(app)
+        backend = self._applications.results_of(app)
         self._gateway.send_task(
             request, broker=broker, result_backend=backend, queue=queue, timeout_s=SEND_S
         )
@@ -330,12 +343,12 @@ class ReleaseChecks(UseCases):
         """Return the state and error of a gate, from its events or else from its result."""
         state = TaskState.PENDING
         with suppress(CymeError):
-            seen = self._controller.task_reports.find(task_id)
+            seen = self._task_reports.find(task_id)
             state = TaskState(seen.state)
             if state.is_final:
                 return state, seen.exception or ""
         with suppress(CymeError):
-            outcome = self._controller.tasks.outcome(app.name, task_id, timeout_s=BROKER_S)
+            outcome = self._tasks.outcome(app.name, task_id, timeout_s=BROKER_S)
             if outcome.state.is_final:
                 return outcome.state, (outcome.traceback or "").strip().rpartition("\n")[2]
         return state, ""

@@ -3,49 +3,45 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
-from cyme.application.launch import effective_spec, pool_of
-from cyme.controller.proposals import allow_change
+from cyme.controller.applications import Applications
+from cyme.controller.proposals import Judge, allow_change
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
-from cyme.errors import Conflict, NotFound
-from cyme.features.releases.facts import enabled
+from cyme.errors import Conflict
+from cyme.features.releases.duty import ReleaseDriver
+from cyme.features.releases.facts import ReleaseChecks, enabled
 from cyme.features.releases.rules.rollout import Fleet, next_step
+from cyme.features.releases.writer import ReleaseWriter
 from cyme.models import releases
 from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
-from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import OPEN, Places, RolloutOptions, Writer
-from cyme.models.status import InstanceState
+from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
+from cyme.models.releases import Places, RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
-
-#: Each app keeps this many releases.
-KEPT_MAX = 50
 
 #: Timeout for a branch to report the code locations of its workers, in seconds.
 PLACES_S = 3.0
 
-#: In these states an instance has a worker that a change could break.
-_WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
 
-
+@dataclass(eq=False, repr=False)
 class Releases(UseCases):
     """Starts releases. ``ReleaseDriver`` takes their further steps."""
 
+    _applications: Applications
+    _release_checks: ReleaseChecks
+    _release_driver: ReleaseDriver
+    _release_writer: ReleaseWriter
+    _judge: Judge
+
     def all(self, app: str) -> list[Release]:
-        """Return the releases of an app, the latest first."""
-        record = self._find.app(app)
-        known = self._records.releases_of(app)
-        return [each for each in known if each.app_created_at == record.created_at]
+        return self._release_writer.all(app)
 
     def get(self, app: str, number: str) -> Release:
-        found = next((each for each in self.all(app) if each.name == number), None)
-        if found is None:
-            raise NotFound.of("release", number, f"An app keeps its latest {KEPT_MAX} releases.")
-        return found
+        return self._release_writer.get(app, number)
 
     # --- deploy ---------------------------------------------------------------------------------
 
@@ -89,20 +85,22 @@ class Releases(UseCases):
         deadline = self._deadlines.after(timeout_s)
         check_changes(changes)  # the calling branch may know more parameters
         self._owners.merge([app])
-        self._controller.applications.learn_serializers(app.name, None, changes, caller.role)
+        self._applications.learn_serializers(app.name, None, changes, caller.role)
         places = self._places(app.name, changes)
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             check_match("app", app, if_match)
             running, number = (
                 releases.current(app, self._records.release(app.name)),
-                self._next(app),
+                self._release_writer.next_number(app),
             )
-            spec = self._controller.judge.app_spec(app.spec, changes)
+            spec = self._judge.app_spec(app.spec, changes)
             named = changed_connections(app.spec, spec)
-            spec = self._controller.judge.connected_by(caller, app, spec, named)
+            spec = self._judge.connected_by(caller, app, spec, named)
             revisions = releases.deployed(running, spec, number, places)
-            release = self._new(app, revisions, ReleaseKind.DEPLOY, caller.name, options)
+            release = self._release_writer.new(
+                app, revisions, ReleaseKind.DEPLOY, caller.name, options
+            )
             is_same_place = not releases.restarts_workers(running.spec, spec)
             release = replace(release, is_in_place=is_same_place and places.has_unmoved)
             self._check(app, release, caller)
@@ -110,20 +108,20 @@ class Releases(UseCases):
 
     def _deploy(self, app: App, release: Release, deadline: float) -> Release:
         """Start a release. Without a worker to restart it needs no driver, and is done at once."""
-        release, app = self.start(app, release, deadline), self._find.app(app.name)
+        release, app = self._release_writer.start(app, release, deadline), self._find.app(app.name)
         if enabled(app, self._records.instances_of(app.name)):
             return release
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
-        return self.take_step(app, release, next_step(release, nobody), deadline)
+        return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
 
     def _places(self, app: str, changes: Mapping[str, object]) -> Places:
         """Ask the branches which symbolic links have moved since their workers started."""
         record = self._find.app(app)
-        found = self._owners.gather(
+        found = self._peers.ask_all(
             sorted({each.owner for each in self._records.instances_of(app)}),
-            self._controller.release_checks.code_places_here,
+            self._release_checks.code_places_here,
             app=app,
-            spec=self._controller.judge.app_spec(record.spec, changes),
+            spec=self._judge.app_spec(record.spec, changes),
             timeout_s=PLACES_S,
         )
         return Places(
@@ -133,11 +131,11 @@ class Releases(UseCases):
 
     def _check(self, app: App, release: Release, caller: Caller) -> None:
         self._allow_urls(caller, app, release.before, release.after)
-        self._controller.judge.check_fits(replace(app, spec=release.after.spec))
+        self._judge.check_fits(replace(app, spec=release.after.spec))
         _allow(caller, release.before, release.after)
 
     def _allow_urls(self, caller: Caller, app: App, before: Revision, after: Revision) -> None:
-        self._controller.judge.connected_by(caller, replace(app, spec=before.spec), after.spec)
+        self._judge.connected_by(caller, replace(app, spec=before.spec), after.spec)
 
     # --- rollback -------------------------------------------------------------------------------
 
@@ -181,7 +179,7 @@ class Releases(UseCases):
         self._owners.merge([app])
         if last := self.undoable(app.name):
             names = what_changed(last.before.spec, last.after.spec)
-            self._controller.applications.learn_serializers(app.name, None, names, caller.role)
+            self._applications.learn_serializers(app.name, None, names, caller.role)
         with self._writes.holding_app(app.name, deadline, alone=True):
             app = self._find.app(app.name)
             undone = self._undoable(app, number)
@@ -194,7 +192,7 @@ class Releases(UseCases):
             _allow(caller, undone.after, undone.before)
             self._allow_urls(caller, app, undone.after, undone.before)
             step = releases.taken_back(undone, caller.name, at_a_time or undone.at_a_time)
-            return step if dry_run else self.take_step(app, undone, step, deadline)
+            return step if dry_run else self._release_writer.take_step(app, undone, step, deadline)
 
     def undoable(self, app: str) -> Release | None:
         """Return the release that a rollback would take back now."""
@@ -213,9 +211,11 @@ class Releases(UseCases):
 
     def _rollback(self, app: App, undone: Release, at_a_time: str, caller: Caller) -> Release:
         running = releases.current(app, self._records.release(app.name))
-        revisions = releases.rolled_back(running, undone, self._next(app))
+        revisions = releases.rolled_back(running, undone, self._release_writer.next_number(app))
         options = RolloutOptions(at_a_time=at_a_time, start_timeout_s=undone.start_timeout_s)
-        release = self._new(app, revisions, ReleaseKind.ROLLBACK, caller.name, options)
+        release = self._release_writer.new(
+            app, revisions, ReleaseKind.ROLLBACK, caller.name, options
+        )
         return replace(release, undoes=undone.number)
 
     def _at_driver(
@@ -223,109 +223,12 @@ class Releases(UseCases):
     ) -> Release:
         """Have the driving branch start a release, so that two callers get two numbers."""
         deadline = self._deadlines.after(timeout_s)
-        driver = self._controller.release_driver.driver_of(app.name)
+        driver = self._release_driver.duty.in_charge(app.name)
         left_s = self._deadlines.left_s(deadline)
-        release = self._owners.at(driver, perform, app=app, timeout_s=left_s, **arguments)
+        release = self._peers.ask(driver, perform, app=app, timeout_s=left_s, **arguments)
         if not arguments["dry_run"]:
             self._owners.learn([release])
         return release
-
-    # --- changes of the app ---------------------------------------------------------------------
-
-    def of_change(self, before: App, after: App, by: str) -> Release | None:
-        """Return the release for a change of an app; None if the change restarts no worker."""
-        if not releases.restarts_workers(before.spec, after.spec) and not self._resizes(
-            before, after
-        ):
-            return None
-        latest = self._records.release(after.name)
-        release = self.of_changed(after, releases.current(before, latest), by)
-        instances = self._records.instances_of(after.name)
-        affected = [each for each in instances if releases.affects(release, each.spec)]
-        states = {self._controller.statuses.of(each).status.state for each in affected}
-        if states & _WORKING or (latest is not None and latest.state in OPEN):
-            return release
-        return replace(release, state=ReleaseState.DONE, reason="no running worker had to restart")
-
-    def of_changed(self, app: App, running: Revision, by: str) -> Release:
-        """Return the release that applies the app's current settings to its workers."""
-        revisions = releases.changed(running, app)
-        return self._new(app, revisions, ReleaseKind.CHANGE, by, RolloutOptions())
-
-    def _resizes(self, before: App, after: App) -> bool:
-        """Return whether a change resizes a pool that can only be resized by a restart."""
-        if before.spec.max_concurrency == after.spec.max_concurrency:
-            return False
-        return any(
-            each.spec.max_concurrency is None
-            and not pool_of(effective_spec(each, after, None, self._records.said)).can_autoscale
-            for each in self._records.instances_of(after.name)
-        )
-
-    # --- writing; the caller has the app's lock -------------------------------------------------
-
-    def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
-        """Write a new release, and other records with it."""
-        records = releases.starting(app, self._records.release(app.name), release, self._writer())
-        old = map(self._writes.tombstone, self._records.releases_of(app.name)[KEPT_MAX - 1 :])
-        self._writes.commit([*more, *old, *records], deadline)
-        for record in records[:-1]:
-            self._record_step(record, release)
-        names = what_changed(release.before.spec, release.after.spec)
-        what = f"undoes release {release.undoes}" if release.undoes else "deploys new code"
-        what = f"changes {', '.join(names)}" if names and not release.undoes else what
-        reason = f"release {release.number} by {release.by} {what}"
-        self._record("release.started", reason, release)
-        if release.state not in OPEN:
-            self._record_step(release, release)
-        return self.get(app.name, release.name)
-
-    def take_step(self, app: App, release: Release, step: Release, deadline: float) -> Release:
-        records = releases.stepping(app, release, step, self._writer())
-        self._writes.commit(records, deadline)
-        for record in records:
-            self._record_step(record, release)
-        return self.get(app.name, release.name)
-
-    def _record_step(self, record: Record, cause: Release) -> None:
-        if not isinstance(record, Release):
-            names = what_changed(cause.before.spec, cause.after.spec)
-            reason = f"{', '.join(names)} changed by release {cause.number}"
-            self._record("app.changed", reason, cause)
-            return
-        reason = record.reason
-        if record.state is cause.state and record.state in OPEN and record.first == cause.first:
-            instances = self._records.instances_of(record.app)
-            count = sum(releases.is_admitted(record, each.name) for each in instances)
-            reason = f"{count} of {len(instances)} instances have it now"
-        if not reason.startswith("release "):
-            reason = f"release {record.number}: {reason}"
-        self._record(f"release.{record.state}", reason, record)
-
-    def _record(self, kind: str, reason: str, release: Release) -> None:
-        changed = what_changed(release.before.spec, release.after.spec)
-        self._journal.record(
-            kind, reason, app=release.app, release=release.number, by=release.by, changed=changed
-        )
-
-    def _new(
-        self,
-        app: App,
-        revisions: tuple[Revision, Revision],
-        kind: ReleaseKind,
-        by: str,
-        options: RolloutOptions,
-    ) -> Release:
-        return releases.new_release(
-            app, self._next(app), revisions, self._writer(), kind=kind, by=by, options=options
-        )
-
-    def _next(self, app: App) -> int:
-        latest = self._records.release_or_tombstone(app.name)
-        return 1 if latest is None else latest.number + 1
-
-    def _writer(self) -> Writer:
-        return Writer(stamp=self._records.next_stamp(), now=self._clock.wall())
 
 
 def _allow(caller: Caller, before: Revision, after: Revision) -> None:

@@ -8,32 +8,31 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache, partial
 from itertools import chain
-from typing import TYPE_CHECKING, Final
+from typing import Any, Final
 from uuid import uuid4
 
 import gevent
 from gevent.pool import Group
 
 from cyme.brokers.keys import shares_queues
-from cyme.brokers.task_interfaces import FailedTask, KeptDetails
+from cyme.brokers.task_interfaces import FailedTask, KeptDetails, TaskGateway
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, CymeError, NotFound
+from cyme.features.cancelling.file import CancelledTasks
 from cyme.features.retrying.run import RetryRun, RetryState, TaskRetry
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import BranchId, Broker
 from cyme.models.tasks import TaskState
 from cyme.monitoring.task_filter import TaskFilter, matcher
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
 from cyme.reports.broker_plans import BrokerPlan, broker_plans
-from cyme.reports.tasks import SELECTED_MAX
+from cyme.reports.tasks import SELECTED_MAX, TaskReports
 from cyme.text.words import counted
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 logger = logging.getLogger(__name__)
 
@@ -67,9 +66,15 @@ def _in_doubt(uuids: Sequence[str]) -> str:
     )
 
 
+@dataclass(eq=False, repr=False)
 class TaskRetries(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+    _gateway: TaskGateway
+    _cancelled: CancelledTasks
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._retries: dict[str, TaskRetry] = {}
         self._running: dict[str, RetryRun] = {}
         self._greenlets = Group()
@@ -81,22 +86,22 @@ class TaskRetries(UseCases):
     def retry(self, uuid: str, *, caller: Caller, timeout_s: float) -> Sequence[TaskRetry]:
         """Run a failed task again if its message was kept, or the failed tasks of a group."""
         require(caller, Role.OPERATOR, "run tasks again")
-        if uuid in self._controller.cancelled:
+        if uuid in self._cancelled:
             raise Conflict(
                 f"The task {uuid!r} was cancelled, and workers discard it. Send it as a new task."
             )
         wanted, other_state = TaskFilter(), ""
         try:
-            seen = self._controller.task_reports.find(uuid)
+            seen = self._task_reports.find(uuid)
         except NotFound:
             members = TaskFilter(group=uuid, limit=SELECTED_MAX)
-            if self._controller.task_reports.recent(replace(members, limit=1)):
+            if self._task_reports.recent(replace(members, limit=1)):
                 return self.retry_all(
                     members, rate=RATE_DEFAULT, dry_run=False, caller=caller, timeout_s=timeout_s
                 )
             # A task's message may be kept for longer than its events.
         else:
-            if seen.group in self._controller.cancelled:
+            if seen.group in self._cancelled:
                 raise Conflict(
                     f"The group of the task {uuid!r} was cancelled. Send it as a new task."
                 )
@@ -147,37 +152,78 @@ class TaskRetries(UseCases):
         caller: Caller,
         timeout_s: float,
     ) -> Sequence[TaskRetry]:
-        leaders = {self._owners.leader_of(broker) for broker in self._brokers_of(wanted)}
+        found: dict[str, TaskRetry] = {}
+        for broker in self._brokers_of(wanted):
+            if broker.masked_url not in found:  # an older leader answers for all its brokers
+                retries = self._leaders.ask(
+                    broker,
+                    self.retry_on_broker_here,
+                    self._retry_at_old_branch,
+                    broker=broker,
+                    wanted=wanted,
+                    uuid=uuid,
+                    rate=rate,
+                    caller=caller,
+                    timeout_s=timeout_s,
+                )
+                found |= {each.broker: each for each in retries}
+        return list(found.values())
+
+    def _retry_at_old_branch(
+        self, branch: BranchId, *, broker: Broker, wanted: TaskFilter, **arguments: Any
+    ) -> tuple[TaskRetry, ...]:
+        """Ask an earlier Cyme, which skips a broker unless it sees itself as the leader."""
         # A branch of release 0.1 would ignore the failure, and send all failed tasks.
         call = self.retry_tasks_here if wanted.failure is None else self.retry_failure_here
-        return [
-            retry
-            for leader in sorted(leaders)
-            for retry in self._owners.at(
-                leader,
-                call,
-                wanted=wanted,
-                uuid=uuid,
-                rate=rate,
-                caller=caller,
-                timeout_s=timeout_s,
-            )
-        ]
+        narrowed = self._of_broker(broker, wanted)
+        retries = self._peers.ask(branch, call, wanted=narrowed, **arguments)
+        return retries or self.retry_on_broker_here(broker, wanted, **arguments)
+
+    @remote(writes=True)
+    def retry_on_broker_here(
+        self,
+        broker: Broker,
+        wanted: TaskFilter,
+        uuid: str | None,
+        rate: float,
+        *,
+        caller: Caller,
+        timeout_s: float,
+    ) -> tuple[TaskRetry, ...]:
+        """Run the failed tasks of one broker again.
+
+        With ``uuid``, only that task is retried, whatever its events show, unless it failed before
+        ``wanted.since``. A ``rate`` of 0 only counts.
+        """
+        place_of = self._records.place_of
+        known = [each for each in self._brokers_of(wanted) if shares_queues(each, broker, place_of)]
+        return self._retry_on(known or [broker], wanted, uuid, rate, caller, timeout_s)
 
     @remote(writes=True)
     def retry_tasks_here(
         self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
     ) -> tuple[TaskRetry, ...]:
-        """Run failed tasks again on the brokers whose events this branch reads.
+        """Like ``retry_on_broker_here``, for earlier releases, which do not name the broker."""
+        brokers = self._leaders.asked_about(self._brokers_of(wanted))
+        return self._retry_on(brokers, wanted, uuid, rate, caller, timeout_s)
 
-        With ``uuid``, only that task is retried, whatever its events show, unless it failed before
-        ``wanted.since``. A ``rate`` of 0 only counts.
-        """
+    @remote(writes=True)
+    def retry_failure_here(
+        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
+    ) -> tuple[TaskRetry, ...]:
+        """Like ``retry_tasks_here``, for a filter that names a group of failures."""
+        return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
+
+    def _retry_on(
+        self,
+        brokers: Sequence[Broker],
+        wanted: TaskFilter,
+        uuid: str | None,
+        rate: float,
+        caller: Caller,
+        timeout_s: float,
+    ) -> tuple[TaskRetry, ...]:
         require(caller, Role.OPERATOR, "run tasks again")
-        here = self._records.branch_id
-        brokers = [
-            each for each in self._brokers_of(wanted) if self._owners.leader_of(each) == here
-        ]
         for run in self._running.values():
             if any(shares_queues(run.broker, each, self._records.place_of) for each in brokers):
                 raise Conflict(
@@ -191,18 +237,10 @@ class TaskRetries(UseCases):
             gevent.joinall(greenlets, timeout=min(WAIT_S, timeout_s / 2))
         return tuple(self._as_it_is(retry) for retry, _ in begun)
 
-    @remote(writes=True)
-    def retry_failure_here(
-        self, wanted: TaskFilter, uuid: str | None, rate: float, *, caller: Caller, timeout_s: float
-    ) -> tuple[TaskRetry, ...]:
-        """Like ``retry_tasks_here``, for a filter that names a group of failures."""
-        return self.retry_tasks_here(wanted, uuid, rate, caller=caller, timeout_s=timeout_s)
-
     def retries(self) -> Sequence[TaskRetry]:
         """Return the latest retries of all branches, the newest first."""
-        branches = [self._records.branch_id, *self._owners.others()]
-        told = self._owners.gather(branches, self.task_retries_here, timeout_s=ASK_S)
-        return sorted(chain(*told.values()), key=lambda each: each.began_at, reverse=True)
+        found = self._peers.ask_all(self._peers.present(), self.task_retries_here, timeout_s=ASK_S)
+        return sorted(chain(*found.values()), key=lambda each: each.began_at, reverse=True)
 
     @remote(writes=False)
     def task_retries_here(self) -> tuple[TaskRetry, ...]:
@@ -215,7 +253,7 @@ class TaskRetries(UseCases):
         return [
             stopped
             for branch in sorted(branches)
-            for stopped in self._owners.at(
+            for stopped in self._peers.ask(
                 BranchId(branch), self.stop_retries_here, caller=caller, timeout_s=timeout_s
             )
         ]
@@ -311,7 +349,7 @@ class TaskRetries(UseCases):
         """Give a run the tasks whose events match; return a sentence if the limit cut them off."""
         states = (TaskState.FAILURE,) if wanted.states is None else wanted.states
         states = tuple(str(state) for state in states if state in _FAILED)
-        reports = self._controller.task_reports
+        reports = self._task_reports
         found = list(reports.matching(replace(wanted, states=states))) if states else []
         cancelled = {each.uuid for each in found if self._is_cancelled(each.uuid, each.group)}
         run.wanted = {each.uuid for each in found} - cancelled
@@ -321,7 +359,7 @@ class TaskRetries(UseCases):
         return f"A retry takes the newest {len(found)} tasks; more may match. Retry again."
 
     def _is_cancelled(self, uuid: str, group: str | None) -> bool:
-        return uuid in self._controller.cancelled or group in self._controller.cancelled
+        return uuid in self._cancelled or group in self._cancelled
 
     def _unreported(self, began_at: float, tasks: Sequence[FailedTask]) -> Mapping[str, bool]:
         """Return the kept tasks whose failure no event reports, and whether they are still failed.
@@ -330,14 +368,14 @@ class TaskRetries(UseCases):
         not reach back to the failure.
         """
         earlier = [each for each in tasks if each.failed_at < began_at]
-        known = self._controller.task_reports.sightings([each.id for each in earlier])
+        known = self._task_reports.sightings([each.id for each in earlier])
         failed_at = {
             each.id: each.failed_at
             for each in earlier
             if (seen := known.get(each.id)) is None
             or (seen.state in _UNDER_WAY and seen.at <= each.failed_at)
         }
-        certain = self._controller.task_reports.without_news(failed_at) if failed_at else set()
+        certain = self._task_reports.without_news(failed_at) if failed_at else set()
         return {uuid: uuid in certain for uuid in failed_at}
 
     def _is_wanted(

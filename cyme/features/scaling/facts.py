@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from math import inf
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cyme.application.launch import effective_spec, told_spec
+from cyme.brokers.interfaces import LoadProbe
 from cyme.brokers.keys import shares_queues
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
+from cyme.features.limits.use_cases import AppLimits
 from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.features.schedules.runs import queue_of
@@ -23,11 +27,9 @@ from cyme.models.status import InstanceState
 from cyme.models.tasks import TaskState
 from cyme.models.unmanaged_workers import Presence, UnmanagedWorker
 from cyme.monitoring.task_filter import TaskFilter
+from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
 from cyme.store.scaling import mark_of, mark_record
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
-    from cyme.brokers.interfaces import LoadProbe
 
 #: The broker and the workers each have this long to answer, in seconds.
 QUEUES_S: Final = 4.0
@@ -69,19 +71,25 @@ class Question:
     queues: frozenset[str] = frozenset()
 
 
-@dataclass(slots=True)
-class ScalingFacts:
+@dataclass(eq=False, repr=False)
+class ScalingFacts(UseCases):
     """Looks at one app again and again."""
 
-    _controller: Controller
-    _loads: Mapping[str, WorkerLoad] = field(default_factory=dict)
-    _scheduled_at: float = -inf
-    _unmanaged: tuple[float, Sequence[UnmanagedWorker]] = (-inf, ())
+    _limits: AppLimits
+    _statuses: InstanceStatuses
+    _task_reports: TaskReports
+    _unmanaged_workers: UnmanagedWorkers
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
+        self._loads: Mapping[str, WorkerLoad] = {}
+        self._scheduled_at = -inf
+        self._unmanaged: tuple[float, Sequence[UnmanagedWorker]] = (-inf, ())
 
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
-        find, groups = self._controller.find, dict[Queues, list[Instance]]()
-        broker, place_of = find.broker_of(app), self._controller.parts.records.place_of
+        find, groups = self._find, dict[Queues, list[Instance]]()
+        broker, place_of = find.broker_of(app), self._records.place_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
             is_there = shares_queues(find.broker_of(each), broker, place_of)
             queues = tuple(sorted(find.queues_consumed(each))) if is_there else ()
@@ -90,12 +98,12 @@ class ScalingFacts:
 
     def model(self, app: App, queues: Queues) -> Instance | None:
         """Return the instance that a new worker of a group copies; None for the app's defaults."""
-        records, members = self._controller.parts.records, self.members(app).get(queues, ())
+        records, members = self._records, self.members(app).get(queues, ())
         return min(members, key=lambda each: mark_of(records, each).is_transient, default=None)
 
     def usual_queues(self, app: App) -> Queues:
         """Return the queues of an app's workers if no instance names any."""
-        records = self._controller.parts.records
+        records = self._records
         if app.spec.celery_app is None:
             return tuple(each.name for each in records.queues_of(app.name))
         return tuple(sorted((records.said(app.spec) or Application()).consumed))
@@ -112,7 +120,7 @@ class ScalingFacts:
         instances = [each for its in members.values() for each in its]
         unmanaged = self._unmanaged_of(app) if question.is_advice else ()
         names = self._group_names(app, members, unmanaged, question)
-        records = self._controller.parts.records
+        records = self._records
         added = (each for each in instances if mark_of(records, each).is_transient)
         watched = {name for its in names for name in its} - set(app.paused_queues)
         depths = probe.depths(
@@ -124,7 +132,7 @@ class ScalingFacts:
         # Tasks that wait for a limit need one worker. Only those that may start are a backlog.
         due = self._due_queues(app, names)
         try:
-            limited = self._controller.limits.usage(app.name, timeout_s=QUEUES_S)
+            limited = self._limits.usage(app.name, timeout_s=QUEUES_S)
         except CymeError:  # the event leader is away or older, so such tasks may wait unseen
             limited, due = (), due | watched
         due = due.union(*(each.waiting for each in limited))
@@ -162,7 +170,7 @@ class ScalingFacts:
         unmanaged: Iterable[UnmanagedWorker],
         question: Question,
     ) -> list[Queues]:
-        records = self._controller.parts.records
+        records = self._records
         names = [*members, *(tuple(sorted(each.shared_queues)) for each in unmanaged)]
         has_model = any(
             not mark_of(records, each).is_transient
@@ -186,7 +194,7 @@ class ScalingFacts:
         unmanaged: Iterable[UnmanagedWorker],
         bounds: Bounds,
     ) -> Mapping[str, WorkerLoad]:
-        find, now = self._controller.find, self._controller.parts.clock.monotonic()
+        find, now = self._find, self._clock.monotonic()
         # Waiting for a worker that cannot answer would delay every look.
         asked = [each for each in instances if self._phase(each) in (Phase.RUNNING, None)]
         with_scheduled = now - self._scheduled_at >= min(SCHEDULED_S, bounds.calm_s / 3)
@@ -208,13 +216,13 @@ class ScalingFacts:
 
     def _phase(self, instance: Instance) -> Phase | None:
         """Return the phase of an instance; None if its branch cannot tell."""
-        if not self._controller.find.effective(instance).is_enabled:
+        if not self._find.effective(instance).is_enabled:
             return Phase.STOPPED
-        status = self._controller.statuses.of(instance).status
+        status = self._statuses.of(instance).status
         if status.state in (InstanceState.BACKOFF, InstanceState.DISABLED):
             return Phase.FAILING
         if status.state in _STARTING:
-            took_s = self._controller.parts.clock.wall() - max(status.since, instance.updated_at)
+            took_s = self._clock.wall() - max(status.since, instance.updated_at)
             is_failing = took_s > START_S or status.restarts >= RESTARTS_MAX
             return Phase.FAILING if is_failing else Phase.STARTING
         if status.state in (InstanceState.STOPPING, InstanceState.STOPPED):
@@ -229,7 +237,7 @@ class ScalingFacts:
         depths: Mapping[str, int],
         question: Question,
     ) -> Worker:
-        records, now = self._controller.parts.records, self._controller.parts.clock.wall()
+        records, now = self._records, self._clock.wall()
         mark, record = mark_of(records, instance), mark_record(records, instance)
         load, phase = loads.get(instance.node), self._phase(instance)
         if phase is None:  # another branch takes the instance over, unless it is pinned
@@ -256,18 +264,17 @@ class ScalingFacts:
 
     def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
         """Return the concurrency of an instance, and the limit to which it may be raised."""
-        parts = self._controller.parts
-        spec = effective_spec(instance, app, parts.default_broker, parts.records.said)
+        spec = effective_spec(instance, app, self._default_broker, self._records.said)
         own, given = spec.max_concurrency or 1, told_spec(instance, app)
         if question.is_advice:
             return own, own
-        is_set = _sets_concurrency(given, parts.records.said(given) or Application())
+        is_set = _sets_concurrency(given, self._records.said(given) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
-        now = self._controller.parts.clock.monotonic()
+        now = self._clock.monotonic()
         if now - self._unmanaged[0] >= SURVEY_S:
-            found = self._controller.unmanaged_workers.list()
+            found = self._unmanaged_workers.list()
             its = [each for each in found if app.name in each.apps and each.state != Presence.GONE]
             # A busy worker can miss a survey, so it stays while it answers the scaler.
             known = {each.node: each for each in self._unmanaged[1] if each.node in self._loads}
@@ -278,7 +285,7 @@ class ScalingFacts:
 
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
-        records, now = self._controller.parts.records, self._controller.parts.clock.wall()
+        records, now = self._records, self._clock.wall()
         application = records.said(app.spec) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):
@@ -290,7 +297,7 @@ class ScalingFacts:
         return due
 
     def _outcomes(self, app: App, workers: Sequence[Worker]) -> tuple[Outcome, ...]:
-        clock = self._controller.parts.clock
+        clock = self._clock
         wanted = TaskFilter(
             apps=(app.name,),
             instances=tuple(each.name for each in workers),
@@ -298,7 +305,7 @@ class ScalingFacts:
             limit=OUTCOMES_MAX,
         )
         try:
-            tasks = self._controller.task_reports.recent(wanted, timeout_s=QUEUES_S)
+            tasks = self._task_reports.recent(wanted, timeout_s=QUEUES_S)
         except CymeError:
             return ()
         offset_s = clock.monotonic() - clock.wall()

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from cyme.controller.branches import Branches
+from cyme.controller.instances import Instances
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
@@ -28,7 +30,11 @@ from cyme.store.scaling import mark_of, mark_record, scaling_of
 SCALER: Final = Caller(Role.ADMIN, "the scaler")
 
 
+@dataclass(eq=False, repr=False)
 class Scalings(UseCases):
+    _branches: Branches
+    _instances: Instances
+
     def find(self, app: str) -> tuple[Policy, Scaling] | None:
         """Return the record of an app's policy, and the policy as it applies now."""
         record = self._records.policy(app, SCALING)
@@ -138,10 +144,10 @@ class Scalings(UseCases):
             if mark.stopped_until is None or instance.version < mark.stopped_version:
                 continue
             if instance.spec.is_enabled is False and mark.stopped_until <= now:
-                if self._owners.is_absent(instance.owner):
+                if self._peers.is_absent(instance.owner):
                     continue
                 is_enabled = None if self._find.app(app).spec.is_enabled is not False else True
-                self._controller.instances.put(
+                self._instances.put(
                     app,
                     instance.name,
                     {"is_enabled": is_enabled},
@@ -200,11 +206,9 @@ class Scalings(UseCases):
         spec = replace(spec, arguments=own_without_beat(spec.arguments, app.spec.arguments))
         older: list[str] = []
         while True:  # placing raises when no branch is left
-            branch = self._controller.branches.place(
-                name, spec.over(app.spec), wanted=None, without=older
-            )
+            branch = self._branches.place(name, spec.over(app.spec), wanted=None, without=older)
             try:
-                records = self._owners.at(
+                records = self._peers.ask(
                     branch,
                     self.add_scaled_instance_here,
                     app=app.name,
@@ -235,13 +239,13 @@ class Scalings(UseCases):
         timeout_s: float,
     ) -> tuple[Instance | Policy, ...]:
         """Write a new instance and its mark together. Unlike ``put``, it never creates the app."""
-        deadline, branches = self._deadlines.after(timeout_s), self._controller.branches
+        deadline, branches = self._deadlines.after(timeout_s), self._branches
         self._owners.merge(context)
         with self._writes.holding("instance", app, name, deadline):
             home = self._find.app(app)
             if self._records.instance(name) is not None:
                 raise Conflict(f"The instance {name!r} was just created by another request.")
-            new = self._controller.instances.new_instance(app, name)
+            new = self._instances.new_instance(app, name)
             instance = replace(new, spec=spec, queues=queues)
             mark = replace(Mark.blank(instance), is_added=True, concurrency=concurrency)
             records = (self._marked(instance, mark), instance)

@@ -15,12 +15,15 @@ import logging
 from collections import OrderedDict
 from collections.abc import Iterable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass
+from typing import Final
 
 import gevent
 from gevent.pool import Group
 
-from cyme.controller.use_cases import UseCases, is_alive
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
+from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, NotFound, NotSupported, Unavailable
 from cyme.features.schedules.rules.timetable import Run
 from cyme.models.prepared_tasks import (
@@ -36,9 +39,7 @@ from cyme.models.prepared_tasks import (
 from cyme.models.records import App, BranchId, Schedule
 from cyme.models.tasks import SENT_AT_HEADER, TaskRequest
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.supervisor.interfaces import Machine
 
 logger = logging.getLogger(__name__)
 
@@ -58,11 +59,18 @@ RETRY_S: Final = 60.0
 
 #: Number of runs, sent under another id or declined, that the event leader remembers.
 NOTED_MAX: Final = 10_000
+#: Timeout for the event leader to note such a run, in seconds.
+NOTE_S: Final = 5.0
 
 
+@dataclass(eq=False, repr=False)
 class ApplicationRuns(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _gateway: TaskGateway
+    _machine: Machine
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._senders: dict[str, BranchId] = {}  # the last branch that loaded each application
         self._loading: dict[str, gevent.Greenlet] = {}
         self._kept_until: dict[str, float] = {}
@@ -84,11 +92,9 @@ class ApplicationRuns(UseCases):
         app = self._find.app(run.schedule.app)
         sending = self.send_by_application(app, run.schedule, run.id, run.due, LOAD_S + SEND_S)
         if sending.is_declined or sending.id not in ("", run.id):
-            leader = self._owners.leader_of(self._find.broker_of(app))
+            broker, call = self._find.broker_of(app), self.note_run_here
             with suppress(CymeError):  # the leader then reports the run as not sent
-                self._owners.at(
-                    leader, self.note_run_here, run=run.id, sent_as=sending.id, timeout_s=ANSWER_S
-                )
+                self._leaders.ask(broker, call, run=run.id, sent_as=sending.id, timeout_s=NOTE_S)
         return sending
 
     def send_stored(
@@ -119,7 +125,7 @@ class ApplicationRuns(UseCases):
         except NotSupported:
             # Only older branches have the application. They would send the stored message too.
             return self.send_stored(app, schedule, task_id, due, self._deadlines.left_s(deadline))
-        return self._owners.at(
+        return self._peers.ask(
             sender,
             self.send_run_here,
             app=app,
@@ -153,8 +159,8 @@ class ApplicationRuns(UseCases):
         failures: list[CymeError] = []
         for branch in self._candidates(app):
             try:
-                self._owners.at(branch, self.find_application_here, app=app, timeout_s=ANSWER_S)
-                self._owners.at(
+                self._peers.ask(branch, self.find_application_here, app=app, timeout_s=ANSWER_S)
+                self._peers.ask(
                     branch,
                     self.load_run_sender_here,
                     app=app,
@@ -178,15 +184,15 @@ class ApplicationRuns(UseCases):
         every = dict.fromkeys([self._senders.get(app.name, here), here, *owners])
         every |= dict.fromkeys(self._members.ids())
         infos = {branch: self._members.info(branch) for branch in every}
-        return [each for each, info in infos.items() if each == here or (info and is_alive(info))]
+        return [each for each, info in infos.items() if each == here or (info and info.is_alive)]
 
     # --- at a branch that has the application ----------------------------------------------------
 
     @remote(writes=False)
     def find_application_here(self, app: App) -> None:
         """Raise ``NotFound`` unless this machine has the app's interpreter and directory."""
-        source, machine = self._controller.applications.source_of(app), self._parts.machine
-        if source is None or (machine and machine.lacks(source.python or None, source.workdir)):
+        source, machine = self._applications.source_of(app), self._machine
+        if source is None or machine.lacks(source.python or None, source.workdir):
             raise NotFound(f"This machine lacks the application of {app.name!r}.")
 
     @remote(writes=False)
@@ -205,7 +211,7 @@ class ApplicationRuns(UseCases):
 
     def code_of(self, app: App, *, is_to_be_current: bool, timeout_s: float) -> AppCode:
         """Return the application's source, with the version of its files that loaded last."""
-        applications, now = self._controller.applications, self._clock.monotonic()
+        applications, now = self._applications, self._clock.monotonic()
         if is_to_be_current and now >= self._retry_at.get(app.name, 0.0):
             try:
                 applications.load_here(applications.spec_in_use(None, app), timeout_s)

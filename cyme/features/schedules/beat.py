@@ -11,19 +11,20 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest, WorkerStartFailed
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
 from cyme.features.schedules.rules.timetable import LATE_S_MAX, last_due
+from cyme.features.schedules.use_cases import Schedules
 from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import BeatSchedule, plan_of, row_of
 from cyme.models.records import App, Record
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.timers import timer_s
 
 logger = logging.getLogger(__name__)
 
@@ -31,7 +32,7 @@ logger = logging.getLogger(__name__)
 READ_S: Final = 60.0
 
 #: Interval between checks for changes, in seconds.
-FOLLOW_S: Final = 10.0
+FOLLOW_S: Final = timer_s(10.0)
 
 #: Delay before an application that failed to load is tried again, in seconds. Each attempt takes a
 #: second or more of CPU time.
@@ -59,9 +60,14 @@ class TakenOver:
     missed: float | None = None
 
 
+@dataclass(eq=False, repr=False)
 class BeatSchedules(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _schedules: Schedules
+    _gateway: TaskGateway
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._read: dict[str, tuple[object, str]] = {}
         self._refused: dict[str, Mapping[str, str]] = {}
         self._noted: dict[str, float] = {}
@@ -75,7 +81,7 @@ class BeatSchedules(UseCases):
         require(caller, Role.OPERATOR, "take over schedules")
         record = self._find.app(app)
         take = self.take_beat_over_here
-        return self._controller.applications.at(
+        return self._applications.at(
             record, take, dry_run=dry_run, caller=caller, timeout_s=timeout_s
         )
 
@@ -89,7 +95,7 @@ class BeatSchedules(UseCases):
         )
 
     def follow(self) -> None:
-        here, apps = self._records.branch_id, self._records.apps()
+        apps = self._records.apps()
         every = (self._read, self._refused, self._noted, self._retry_at, self._reload_at)
         for known in every:
             for gone in known.keys() - {app.name for app in apps}:
@@ -97,18 +103,18 @@ class BeatSchedules(UseCases):
         for app in apps:
             if not (app.follows_beat or self._records.has_schedules(app.name)):
                 continue
-            if self._controller.applications.source_of(app) is None:
+            if self._applications.source_of(app) is None:
                 continue
             if self._retry_at.get(app.name, 0.0) > self._clock.monotonic():
                 continue
-            if self._telemetry.collecting.leader(self._find.broker_of(app)) != here:
+            if not self._leaders.is_here(self._find.broker_of(app)):
                 continue
             self._follow(app)
 
     def _follow(self, app: App) -> None:
         """Ask a branch that has the application to check for changes. Record a failure once."""
         try:
-            self._controller.applications.at(app, self.follow_beat_here, timeout_s=READ_S)
+            self._applications.at(app, self.follow_beat_here, timeout_s=READ_S)
         except CymeError as exc:
             logger.info("cannot compare the schedules of %s now: %s", app.name, exc.detail)
             if isinstance(exc, WorkerStartFailed):
@@ -126,7 +132,7 @@ class BeatSchedules(UseCases):
         said = self._records.said(app.spec)
         code, version = self._read.get(app.name, (None, ""))
         if code is not said:
-            self._controller.schedules.renew(app, timeout_s=timeout_s)
+            self._schedules.renew(app, timeout_s=timeout_s)
         if not app.follows_beat:
             self._read[app.name] = said, ""
         elif code is not said or version:  # without a version, only new code changes the entries
@@ -143,7 +149,7 @@ class BeatSchedules(UseCases):
         if self._reload_at.get(app.name, 0.0) > self._clock.monotonic():
             return
         try:
-            self._controller.applications.insist_on(app, timeout_s, is_to_be_current=True)
+            self._applications.insist_on(app, timeout_s, is_to_be_current=True)
         except WorkerStartFailed:
             if app.name not in self._read:
                 raise
@@ -153,7 +159,7 @@ class BeatSchedules(UseCases):
         self, app: App, *, is_new: bool, dry_run: bool, caller: Caller, timeout_s: float
     ) -> Sequence[TakenOver]:
         """Read beat's entries, unless they and the code are unchanged, and store them."""
-        source = self._controller.applications.sender_of(app, timeout_s)
+        source = self._applications.sender_of(app, timeout_s)
         said = self._records.said(app.spec)
         _, known = self._read.get(app.name, (None, ""))
         told = self._gateway.beat_schedule(
@@ -197,7 +203,7 @@ class BeatSchedules(UseCases):
             try:
                 after = schedule_of(
                     entry,
-                    known or self._controller.schedules.blank(app, name),
+                    known or self._schedules.blank(app, name),
                     source=told.source,
                     is_followed=app.follows_beat,
                     now=now,
@@ -235,7 +241,7 @@ class BeatSchedules(UseCases):
                 row = row_of(each.message)
                 ran |= {row: due[0]} if row else {}  # entries defined in code have no row
         if ran:
-            source = self._controller.applications.sender_of(app, timeout_s)
+            source = self._applications.sender_of(app, timeout_s)
             self._gateway.note_beat_runs(source, ran, timeout_s=timeout_s)
         self._noted[app.name] = now
 

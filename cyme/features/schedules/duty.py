@@ -29,7 +29,7 @@ from cyme.models.cluster import Members
 from cyme.models.moments import Moments, app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule, ScheduleName
 from cyme.monitoring.leader import brokers_in_use
-from cyme.peers.ranking import rank_of
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.timers import timer_s
 
@@ -57,6 +57,7 @@ class Scheduler(PeriodicTask):
         *,
         records: RecordStore,
         members: Members,
+        peers: Peers,
         lease_of: Callable[[Broker], Lease],
         clock: Clock,
         journal: Journal,
@@ -74,6 +75,7 @@ class Scheduler(PeriodicTask):
         )
         self._records = records
         self._members = members
+        self._peers = peers
         self._lease_of = lease_of
         self._journal = journal
         self._default_broker = default_broker
@@ -125,8 +127,7 @@ class Scheduler(PeriodicTask):
     def _alone_s(self) -> float:
         """Return the seconds since this branch last saw another one in the cluster."""
         now = self._parts.clock.monotonic()
-        members = (self._members.info(branch) for branch in self._members.ids())
-        if sum(info is not None and not info.is_absent for info in members) > 1:
+        if self._peers.others():
             self._accompanied_at = now
         return now - self._accompanied_at
 
@@ -213,9 +214,8 @@ class Scheduler(PeriodicTask):
         return self._brokers[access]
 
     def _pause_s(self, key: str) -> float:
-        found = (self._members.info(branch) for branch in self._members.ids())
-        branches = [info for info in found if info is not None]
-        return min(ASK_S * (1 + rank_of(key, branches, self._records.branch_id)), ASK_S_MAX)
+        ranked = [*self._peers.ranking(key), self._peers.here]
+        return min(ASK_S * (1 + ranked.index(self._peers.here)), ASK_S_MAX)
 
 
 def _stop(schedules: Iterable[BrokerSchedules], timeout_s: float) -> None:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import gevent
 
@@ -20,10 +20,10 @@ from cyme.models.prepared_tasks import fields_of
 from cyme.models.records import Broker, Schedule
 from cyme.models.task_events import SentTask
 from cyme.models.tasks import TaskState
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.reports.running_tasks import RunningTasks
+from cyme.reports.tasks import TaskReports
 
 #: Number of next and of last runs that are reported.
 RUNS_TOLD: Final = 5
@@ -63,9 +63,14 @@ class PastRun:
     task: TaskSighting | None  # None if no branch knows the task, or not any more
 
 
+@dataclass(eq=False, repr=False)
 class ScheduleRuns(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _running_tasks: RunningTasks
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._sent: dict[Key, str] = {}  # the last runs of schedules that must not overlap
 
     def next(self, schedule: Schedule, count: int = RUNS_TOLD) -> list[NextRun]:
@@ -92,9 +97,7 @@ class ScheduleRuns(UseCases):
             due[each.app, each.name] = [(at, run_id(each, at)) for at in runs]
             if number % A_TURN == 0:
                 gevent.sleep(PAUSE_S)
-        known = self._controller.task_reports.sightings(
-            [uuid for runs in due.values() for _, uuid in runs]
-        )
+        known = self._task_reports.sightings([uuid for runs in due.values() for _, uuid in runs])
         return {
             key: [PastRun(due=at, uuid=uuid, task=known.get(uuid)) for at, uuid in runs]
             for key, runs in due.items()
@@ -134,7 +137,7 @@ class ScheduleRuns(UseCases):
             for run in runs
         }
         ids = [uuid for earlier in before.values() for uuid in earlier]
-        known = self._controller.task_reports.sightings(ids, timeout_s=OVERLAP_ASK_S)
+        known = self._task_reports.sightings(ids, timeout_s=OVERLAP_ASK_S)
         going = {uuid for uuid, task in known.items() if self._goes_on(task)}
         return frozenset(run for run, earlier in before.items() if going.intersection(earlier))
 
@@ -146,9 +149,7 @@ class ScheduleRuns(UseCases):
         if task.state != TaskState.STARTED or task.instance is None or not is_quiet:
             return True
         try:
-            (worker,) = self._controller.running_tasks.running(
-                instance=task.instance, timeout_s=OVERLAP_ASK_S
-            )
+            (worker,) = self._running_tasks.running(instance=task.instance, timeout_s=OVERLAP_ASK_S)
         except CymeError:
             return True
         is_known = worker.answers and len(worker.tasks) < TASKS_MAX

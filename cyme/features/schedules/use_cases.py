@@ -8,16 +8,19 @@ the application's own code takes part in sending, the application sends each run
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import replace
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
 from typing import Any, Final
 from uuid import uuid4
 
-from cyme.controller.proposals import OWN_OF_FOLLOWED
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
+from cyme.controller.proposals import OWN_OF_FOLLOWED, Judge
 from cyme.controller.results import Written
 from cyme.controller.use_cases import UseCases
 from cyme.controller.writes import check_match
 from cyme.errors import Conflict, InvalidRequest, NotFound, Remedy, TooLarge
+from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.stored_messages import with_message
 from cyme.features.schedules.runs import queue_of
 from cyme.features.sending.by_name import id_of
@@ -26,6 +29,7 @@ from cyme.models.names import check_name
 from cyme.models.prepared_tasks import Preparation, fields_of, plan_of
 from cyme.models.records import App, AppName, Record, Schedule, ScheduleName
 from cyme.models.tasks import TaskRequest
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
 
 SCHEDULES_PER_APP_MAX: Final = 10_000
@@ -44,7 +48,15 @@ PREPARE_S: Final = 30.0
 NOTE_S: Final = 1.0
 
 
+@dataclass(eq=False, repr=False)
 class Schedules(UseCases):
+    _application_runs: ApplicationRuns
+    _applications: Applications
+    _judge: Judge
+    _telemetry: TaskMonitor
+    _gateway: TaskGateway
+    _on_run_by_hand: Callable[[AppName, ScheduleName], None]
+
     def all(self, app: str | None = None) -> list[Schedule]:
         """Return the schedules of an app, or of all apps (None), sorted by app and name."""
         apps = self._records.apps() if app is None else [self._find.app(app)]
@@ -75,8 +87,8 @@ class Schedules(UseCases):
         check_match("schedule", before, if_match)
         if before is None or changes.keys() - OWN_OF_FOLLOWED:
             # The application determines how tasks are sent, and the default time zone.
-            self._controller.applications.insist_on(record, min(PREPARE_S, timeout_s))
-        judge = self._controller.judge
+            self._applications.insist_on(record, min(PREPARE_S, timeout_s))
+        judge = self._judge
         start = before or self._new(record, name, judge.zone_of(record))
         after = judge.schedule(start, record, changes, self._clock.wall())
         if before is None or any(getattr(after, each) != getattr(before, each) for each in _SENT):
@@ -118,7 +130,7 @@ class Schedules(UseCases):
     def _prepared(self, app: App, schedule: Schedule, timeout_s: float) -> str:
         """Return a schedule as the message that its application sends."""
         request = _request(schedule)
-        if self._controller.applications.source_of(app) is None:
+        if self._applications.source_of(app) is None:
             message = self._gateway.prepare(
                 request,
                 broker=self._find.broker_of(app),
@@ -128,7 +140,7 @@ class Schedules(UseCases):
         else:
             if schedule.queue is not None:  # or a typo would create a queue
                 self._find.destination(app.name, schedule.queue)
-            [told] = self._controller.applications.at(
+            [told] = self._applications.at(
                 app, self.prepare_tasks_here, requests=(request,), timeout_s=timeout_s
             )
             if told.message is None:
@@ -150,7 +162,7 @@ class Schedules(UseCases):
         self, app: App, requests: tuple[TaskRequest, ...], *, timeout_s: float
     ) -> tuple[Preparation, ...]:
         """Ask the app's application on this machine for the messages that it would send."""
-        source = self._controller.applications.sender_of(app, timeout_s)
+        source = self._applications.sender_of(app, timeout_s)
         return tuple(self._gateway.prepare_by_application(source, requests, timeout_s=timeout_s))
 
     def renew(self, app: App, *, timeout_s: float) -> None:
@@ -199,7 +211,7 @@ class Schedules(UseCases):
         """
         require(caller, Role.OPERATOR, "run schedules")
         schedule, record = self.get(app, name), self._find.app(app)
-        runs = self._controller.application_runs
+        runs = self._application_runs
         send = runs.send_by_application if plan_of(schedule.message).hook else runs.send_stored
         sending = send(record, schedule, str(uuid4()), self._clock.wall(), timeout_s)
         uuid, broker = id_of(sending, schedule.task), self._find.broker_of(record)
@@ -209,16 +221,15 @@ class Schedules(UseCases):
         action = f"schedule {name!r} run once more"
         self._writes.record("tasks.sent", caller, action, app=app, schedule=name, uuid=uuid)
         # Any branch may have held the lease when a run was refused.
-        branches = [self._records.branch_id, *self._owners.others()]
-        self._owners.gather(
-            branches, self.note_run_by_hand_here, timeout_s=NOTE_S, app=app, name=name
+        self._peers.ask_all(
+            self._peers.present(), self.note_run_by_hand_here, timeout_s=NOTE_S, app=app, name=name
         )
         return uuid
 
     @remote(writes=False)
     def note_run_by_hand_here(self, app: str, name: str) -> None:
         """Note that the task of a schedule was sent by request."""
-        self._parts.on_run_by_hand(AppName(app), ScheduleName(name))
+        self._on_run_by_hand(AppName(app), ScheduleName(name))
 
 
 def _request(schedule: Schedule) -> TaskRequest:

@@ -5,10 +5,12 @@ from __future__ import annotations
 import difflib
 import json
 from collections.abc import Mapping, Sequence
-from dataclasses import replace
-from typing import TYPE_CHECKING, Any
+from dataclasses import dataclass, replace
+from typing import Any
 from uuid import uuid4
 
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
 from cyme.controller.use_cases import UseCases
 from cyme.errors import Conflict, InvalidRequest, NotSupported
 from cyme.greenlets.rate_limit import RateLimit
@@ -16,10 +18,8 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.prepared_tasks import Sending
 from cyme.models.records import App
 from cyme.models.tasks import TaskRequest
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: Maximum number of suggestions for an unknown task name.
 PROPOSED_MAX = 3
@@ -36,9 +36,14 @@ def id_of(sending: Sending, task: str) -> str:
     return sending.id
 
 
+@dataclass(eq=False, repr=False)
 class TaskSending(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _applications: Applications
+    _telemetry: TaskMonitor
+    _gateway: TaskGateway
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._recorded = RateLimit(RECORDED_AT_ONCE, RECORDED_PER_S)
         self._unrecorded = 0
 
@@ -73,9 +78,9 @@ class TaskSending(UseCases):
                 "eta", "cannot be combined with countdown; send only one of them"
             )
         record = self._find.app(app)
-        self._controller.applications.insist_on(record, timeout_s)
+        self._applications.insist_on(record, timeout_s)
         now = self._clock.wall()
-        source = self._controller.applications.source_of(record)
+        source = self._applications.source_of(record)
         request = TaskRequest(
             # An id that a branch generates marks the result as one that Cyme keeps.
             id=self._gateway.new_id() if source is None else str(uuid4()),
@@ -98,7 +103,7 @@ class TaskSending(UseCases):
 
     def _send_by_application(self, app: App, request: TaskRequest, timeout_s: float) -> str:
         """Return the id of the task that the application has sent."""
-        at = self._controller.applications.at
+        at = self._applications.at
         try:
             return at(app, self.apply_task_here, request=request, timeout_s=timeout_s)
         except NotSupported:  # a branch of an earlier version, which has sent nothing yet
@@ -107,7 +112,7 @@ class TaskSending(UseCases):
 
     @remote(writes=True)
     def apply_task_here(self, app: App, request: TaskRequest, *, timeout_s: float) -> str:
-        source = self._controller.applications.sender_of(app, timeout_s)
+        source = self._applications.sender_of(app, timeout_s)
         sending = self._gateway.send_by_application(source, request, timeout_s=timeout_s)
         return id_of(sending, request.name)
 
@@ -131,7 +136,7 @@ class TaskSending(UseCases):
         self._gateway.send_task(
             request,
             broker=broker,
-            result_backend=self._controller.applications.results_of(app),
+            result_backend=self._applications.results_of(app),
             queue=queue,
             timeout_s=timeout_s,
         )
@@ -143,7 +148,7 @@ class TaskSending(UseCases):
         """Check that an application has a task. Reload changed code before refusing a name."""
         known = self._names(app)
         if known and name not in known:
-            self._controller.applications.insist_on(app, timeout_s, is_to_be_current=True)
+            self._applications.insist_on(app, timeout_s, is_to_be_current=True)
             known = self._names(app)
         if known and name not in known:
             near = difflib.get_close_matches(name, known, PROPOSED_MAX, 0.5)

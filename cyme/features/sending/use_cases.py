@@ -5,12 +5,14 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Collection
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Final
 
 import gevent
 
 from cyme.application.launch import RPC_BACKEND
+from cyme.brokers.task_interfaces import TaskGateway
+from cyme.controller.applications import Applications
 from cyme.controller.statuses import ANSWER_S
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError, InvalidRequest, NotSupported
@@ -20,8 +22,10 @@ from cyme.models.task_events import QUEUED_URL_TASK, exception_class, url_told
 from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.lost_tasks import WHY_LOST
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.monitoring.vitals import TaskSighting
 from cyme.peers.remote import remote
+from cyme.reports.tasks import TaskReports
 
 #: Maximum length of a task id, in characters.
 TASK_ID_CHARS_MAX = 255
@@ -42,8 +46,14 @@ LOAD_S: Final = 30.0
 KEPT_AFTER_S: Final = 5.0
 
 
+@dataclass(eq=False, repr=False)
 class Tasks(UseCases):
     """Queues URLs and reads outcomes. This needs only an app's broker and queue declarations."""
+
+    _applications: Applications
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+    _gateway: TaskGateway
 
     def send_url(
         self,
@@ -61,13 +71,13 @@ class Tasks(UseCases):
         """
         require(caller, Role.OPERATOR, "queue URLs")
         record = self._find.app(app)
-        self._controller.applications.insist_on(record, timeout_s)
+        self._applications.insist_on(record, timeout_s)
         declaration = self._find.destination(app, queue)
         task_id = self._gateway.new_id()
         self._gateway.send(
             task_id,
             broker=self._find.broker_of(record),
-            result_backend=self._controller.applications.results_of(record),
+            result_backend=self._applications.results_of(record),
             queue=declaration,
             request=request,
             options=options,
@@ -93,21 +103,18 @@ class Tasks(UseCases):
     ) -> TaskOutcome:
         """Read a task's outcome from its result backend, waiting up to ``wait_s`` for it."""
         # The result of a queued URL is in the backend that Cyme chose, not the application's.
-        if (
-            origin_hint(task_id) is None
-            and self._controller.applications.source_of(app) is not None
-        ):
-            return self._controller.applications.at(
+        if origin_hint(task_id) is None and self._applications.source_of(app) is not None:
+            return self._applications.at(
                 app,
                 self.application_outcome_here,
                 task_id=task_id,
                 wait_s=wait_s,
                 timeout_s=wait_s + timeout_s,
             )
-        self._controller.applications.insist_on(app, timeout_s)
+        self._applications.insist_on(app, timeout_s)
         holder = self._results_at(app, task_id)
         if wait_s > 0:
-            return self._owners.at(
+            return self._peers.ask(
                 holder,
                 self.wait_for_task_here,
                 app=app,
@@ -115,7 +122,7 @@ class Tasks(UseCases):
                 wait_s=wait_s,
                 timeout_s=wait_s + timeout_s,
             )
-        return self._owners.at(
+        return self._peers.ask(
             holder, self.outcome_here, app=app, task_id=task_id, timeout_s=timeout_s
         )
 
@@ -128,7 +135,7 @@ class Tasks(UseCases):
         if known.state is TaskState.SUCCESS:
             return known
         try:
-            seen = self._controller.task_reports.find(task_id)
+            seen = self._task_reports.find(task_id)
         except CymeError:
             return known
         state = TaskState(seen.state)
@@ -166,7 +173,7 @@ class Tasks(UseCases):
         return self._gateway.outcome(
             task_id,
             broker=self._find.broker_of(app),
-            result_backend=self._controller.applications.results_of(app),
+            result_backend=self._applications.results_of(app),
             timeout_s=timeout_s,
         )
 
@@ -192,7 +199,7 @@ class Tasks(UseCases):
         return self._gateway.wait(
             task_id,
             broker=self._find.broker_of(app),
-            result_backend=self._controller.applications.results_of(app),
+            result_backend=self._applications.results_of(app),
             timeout_s=min(wait_s, timeout_s),
         )
 
@@ -201,7 +208,7 @@ class Tasks(UseCases):
         self, app: App, task_id: str, *, wait_s: float, timeout_s: float
     ) -> TaskOutcome:
         """Return what the result backend of a user's application knows of a task."""
-        source = self._controller.applications.source_of(app)
+        source = self._applications.source_of(app)
         if source is None:
             raise NotSupported(f"The app {app.name!r} has no application to read results from.")
         return self._gateway.application_outcome(
@@ -211,10 +218,10 @@ class Tasks(UseCases):
     def late(self, app: str, names: frozenset[str]) -> Collection[str]:
         """Return which tasks of an app are acknowledged late, as far as is known."""
         record = self._records.app(app)
-        if record is None or self._controller.applications.source_of(record) is None:
+        if record is None or self._applications.source_of(record) is None:
             return ()
         try:
-            return self._controller.applications.at(
+            return self._applications.at(
                 record, self.late_tasks_here, names=tuple(sorted(names)), timeout_s=LOAD_S
             )
         except CymeError as exc:
@@ -224,7 +231,7 @@ class Tasks(UseCases):
     @remote(writes=False)
     def late_tasks_here(self, app: App, names: tuple[str, ...]) -> tuple[str, ...]:
         """Return which tasks of a user's application are acknowledged only when they are done."""
-        source = self._controller.applications.source_of(app)
+        source = self._applications.source_of(app)
         return () if source is None else tuple(sorted(self._gateway.late_tasks(source, names)))
 
     def _results_at(self, app: App, task_id: str) -> BranchId:
@@ -234,7 +241,7 @@ class Tasks(UseCases):
         id identifies that branch. If it identifies no known branch, this branch is asked.
         """
         here = self._records.branch_id
-        backend = self._controller.applications.results_of(app)
+        backend = self._applications.results_of(app)
         if backend is not None and not backend.startswith(RPC_BACKEND):
             return here
         hint = origin_hint(task_id)

@@ -9,7 +9,6 @@ from typing import Final
 
 import msgspec
 
-from cyme import __version__
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.task_events import TaskEvent
 from cyme.monitoring.deliveries.http_sender import OTLP_RETRIED, HttpSender
@@ -17,6 +16,7 @@ from cyme.monitoring.deliveries.outbox import Outbox
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.traces.spans import request_of
 from cyme.monitoring.vitals import TaskSighting
+from cyme.version import __version__
 
 PERIOD_S: Final = 2.0
 

@@ -11,7 +11,7 @@ from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.member import PRESENT
 from cyme.models.records import App, BranchId, Record, Release, ReleaseKind, WorkerSpec
 from cyme.models.releases import OPEN, Writer
-from cyme.peers.ranking import leader_of
+from cyme.peers.ranking import ranking
 from cyme.testing.simulation.machines import Phase, SimulatedWorker
 from cyme.testing.simulation.release_requests import (
     CODE,
@@ -128,7 +128,7 @@ class SimulatedReleases:
             if state(branch) is BranchState.ALIVE and (other := self._reached(branch))
             if other.is_unfenced and not other.machine.disk.full
         ]
-        return leader_of(f"releases of {APP}", able) == self._life.machine.branch
+        return ranking(f"releases of {APP}", able)[:1] == [self._life.machine.branch]
 
     def _fleet(self, release: Release) -> Fleet:
         instances = [each for each in self._disk.instances() if each.spec.is_enabled is not False]

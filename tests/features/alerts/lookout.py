@@ -53,6 +53,7 @@ class Lookout:
         sources = AlertSources(
             records=house.records,
             members=house.members,
+            peers=house.peers,
             status_of=house.supervisor.status,
             trouble_of=house.supervisor.trouble,
             brokers=SimpleNamespace(views=lambda: self.views),
@@ -72,7 +73,7 @@ class Lookout:
         )
         self.targets = AlertTargets(
             None, urls=["http://target/"], sender_of=lambda _url: self.target, cluster="test",
-            members=house.members, here=house.records.branch_id, clock=house.clock,
+            peers=house.peers, clock=house.clock,
         )  # fmt: skip
         return AlertMonitor(sources, cluster="test", journal=house.journal, targets=self.targets)
 

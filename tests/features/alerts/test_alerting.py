@@ -51,8 +51,7 @@ def test_targets_are_kept_in_a_private_file_and_a_damaged_one_is_survived(house,
 
     def started(*early):
         targets = AlertTargets(
-            path, urls=["http://fixed.test"], members=house.members, cluster="c",
-            here=house.records.branch_id, clock=house.clock,
+            path, urls=["http://fixed.test"], peers=house.peers, cluster="c", clock=house.clock,
         )  # fmt: skip
         if early:
             targets.merge(early)

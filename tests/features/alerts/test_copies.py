@@ -2,7 +2,6 @@
 
 import pytest
 
-from cyme.branch.use_cases import CALLS
 from cyme.cluster.codec import calls
 from cyme.features.alerts.copies import AWAY_S
 from cyme.features.alerts.facts import Thresholds
@@ -10,6 +9,7 @@ from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
 from cyme.models.records import BranchId
 from cyme.models.status import InstanceState
+from cyme.peers.remote import CALLS
 from tests.features.alerts.lookout import Lookout
 
 
@@ -22,7 +22,7 @@ def three():
         assert call == "keep_alerts_here"
         types, required = CALLS[call].arguments, CALLS[call].required
         given = calls.decode_arguments(calls.encode(arguments), types, required)
-        return lookouts[branch].watch.keep(**given)
+        return lookouts[branch].house.peers.perform(call, given, timeout_s=1.0)
 
     for lookout in lookouts.values():
         lookout.house.members.answer = carry

@@ -13,8 +13,8 @@ from cyme.models.branches import BranchState
 from cyme.models.load_failures import LoadFailure
 from cyme.models.records import BranchId, Broker, ReleaseState, Stamp
 from cyme.models.status import InstanceState
+from cyme.monitoring.leader import leader_of
 from cyme.monitoring.vitals import QueueVitals
-from cyme.peers.ranking import leader_of
 from tests.controller.house import BROKER
 from tests.features.alerts.lookout import Lookout
 from tests.rules.releases.samples import deploy

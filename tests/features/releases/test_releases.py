@@ -35,7 +35,7 @@ def town():
 
 
 def driver(town, asked="b1"):
-    return town[asked].service.release_driver.driver_of("shop")
+    return town[asked].service.release_driver.duty.in_charge("shop")
 
 
 def deploy(town, at="b1", gate=None, **changes):

@@ -96,14 +96,12 @@ def test_a_run_by_hand_is_sent_as_the_others_are(house):
 
 
 def test_every_branch_learns_of_a_run_by_hand():
-    town, noted = Town(), []
+    town = Town()
     town["b1"].declare("tasks")
     put(town["b1"], EACH_MINUTE)
-    for house in town:
-        house.service.parts.on_run_by_hand = lambda *its: noted.append(its)
     town["b1"].operator.schedules.run_now("shop", "s")
     town.close()
-    assert noted == [("shop", "s")] * 2
+    assert [house.run_by_hand for house in town] == [[("shop", "s")]] * 2
 
 
 def test_schedules_go_with_their_app(house):

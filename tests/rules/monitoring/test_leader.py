@@ -1,12 +1,10 @@
 from collections import Counter
-from dataclasses import replace
 
 from cyme.brokers.keys import broker_key, heard_at, shares_queues
 from cyme.models.application import Application
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import BranchId, Broker, BrokerOptions
-from cyme.monitoring.leader import brokers_in_use
-from cyme.peers.ranking import leader_of, rank_of
+from cyme.monitoring.leader import brokers_in_use, leader_of
 from tests.rules import records
 
 BRANCHES = [BranchInfo(id=BranchId(f"b{number}")) for number in range(10)]
@@ -125,15 +123,3 @@ def test_applications_with_other_options_use_one_broker_apart():
     plain, one, two = brokers.values()
     assert {key for key, _ in brokers} == {broker_key(records.BROKER)}
     assert heard_at(plain) == heard_at(one) != heard_at(two)
-
-
-def test_branches_come_in_one_order_for_a_broker_and_those_that_are_gone_in_none():
-    infos = [BranchInfo(id=BranchId(f"b{number}"), instances_max=1) for number in range(5)]
-    ranks = {info.id: rank_of("amqp://x", infos, info.id) for info in infos}
-    assert sorted(ranks.values()) == [0, 1, 2, 3, 4]
-    assert ranks[leader_of("amqp://x", infos)] == 0
-    first = next(branch for branch, rank in ranks.items() if rank == 0)
-    left = [replace(info, state=BranchState.FAILED) if info.id == first else info for info in infos]
-    assert {branch: rank_of("amqp://x", left, branch) for branch in ranks if branch != first} == {
-        branch: rank - 1 for branch, rank in ranks.items() if branch != first
-    }

@@ -7,16 +7,18 @@ from __future__ import annotations
 
 import time
 from collections import Counter, OrderedDict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from typing import Final
 
 import gevent
 from gevent.pool import Group
 
 from cyme.application.launch import result_backend_of
 from cyme.application.released import wanted_spec
+from cyme.brokers.interfaces import Inspections
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.controller.workers import ASKABLE
 from cyme.errors import BrokerUnavailable, CymeError
@@ -47,6 +49,7 @@ from cyme.features.diagnosis.rules.seen import (
 )
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role
+from cyme.models.alerts import Alert
 from cyme.models.application import Application
 from cyme.models.inspection import NEEDS_PASSWORD, HeldTask, Inspection
 from cyme.models.names import direct_queue
@@ -55,13 +58,18 @@ from cyme.models.status import InstanceState
 from cyme.models.unmanaged_workers import UnmanagedWorker
 from cyme.monitoring.seen_workers import WorkerSeen, per_minute, workers_seen
 from cyme.monitoring.task_stats import TaskLedger
+from cyme.monitoring.tasks import TaskMonitor
 from cyme.peers.remote import remote
+from cyme.reports.events import Events
+from cyme.reports.logs import Logs
+from cyme.reports.running_tasks import RunningTasks
+from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.store.scaling import mark_of
+from cyme.supervisor.interfaces import Machine
 from cyme.supervisor.rules.running import HELD_UP, WORKS
 from cyme.text.urls import masked
 from cyme.text.words import listed
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: Maximum number of workers that are inspected, and of backends that are checked concurrently.
 WORKERS_MAX: Final = 100
@@ -98,12 +106,25 @@ _BACKEND_LOGINS: Final = frozenset({"redis_password", "redis_backend_credential_
 _DIAGNOSIS: Final = Caller(Role.OPERATOR, "diagnosis")
 
 
-class DiagnosisFacts(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
-        self.cluster = ClusterFactFinder(controller)
-        self._queues = QueueFactFinder(controller)
-        self._outcomes = OutcomeFactFinder(controller)
+@dataclass(eq=False, repr=False)
+class BrokerFactFinder(UseCases):
+    _events: Events
+    _cluster_facts: ClusterFactFinder
+    _queue_facts: QueueFactFinder
+    _outcome_facts: OutcomeFactFinder
+    _logs: Logs
+    _running_tasks: RunningTasks
+    _statuses: InstanceStatuses
+    _task_reports: TaskReports
+    _unmanaged_workers: UnmanagedWorkers
+    _telemetry: TaskMonitor
+    _machine: Machine
+    _inspections: Inspections
+    _default_result_backend: str | None
+    _alerts: Callable[[], tuple[Alert, ...]]
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._awaiting: OrderedDict[str, tuple[float, bool]] = OrderedDict()
 
     def gather(self, asked: Asked, *, timeout_s: float) -> Facts:
@@ -120,20 +141,20 @@ class DiagnosisFacts(UseCases):
         began = time.monotonic()
         ledger = self._telemetry.collecting.ledgers().get(asked.key) or TaskLedger()
         instances = self._instances(asked)
-        states = {each.name: self._controller.statuses.of(each).status.state for each in instances}
+        states = {each.name: self._statuses.of(each).status.state for each in instances}
         concerned = [each for each in instances if asked.concerns(each.name)]
         askable = [each for each in concerned if states[each.name] in ASKABLE]
         running = [each for each in concerned if states[each.name] is InstanceState.RUNNING]
         inspecting = helpers.spawn(self._inspect, asked, askable[:WORKERS_MAX])
-        searching = helpers.spawn(self._queues.strays, asked, list(ledger.recents))
+        searching = helpers.spawn(self._queue_facts.strays, asked, list(ledger.recents))
         checking = helpers.spawn(self._backends, running)
-        counting = helpers.spawn(self._outcomes.gather, asked, ledger.outcomes)
+        counting = helpers.spawn(self._outcome_facts.gather, asked, ledger.outcomes)
         stopped = [name for name, state in states.items() if state not in ASKABLE]
-        queues = self._queues.first_look(asked, stopped)
+        queues = self._queue_facts.first_look(asked, stopped)
         inspection, failed = inspecting.get()
         if failed is not None:
             return self._without_broker(failed, inspection.failure)
-        queues = self._queues.second_look(asked, queues, began)
+        queues = self._queue_facts.second_look(asked, queues, began)
         facts = self._of_workers(asked, ledger, instances, inspection, queues)
         nodes = [each.node for each in askable]
         facts = replace(facts, gaps=(*self._unwatched(asked), *_gaps(nodes, inspection)))
@@ -148,7 +169,9 @@ class DiagnosisFacts(UseCases):
         return replace(
             facts,
             workers=tuple(workers),
-            queues=tuple(self._queues.with_strays(asked, facts.queues, strays, facts.known_tasks)),
+            queues=tuple(
+                self._queue_facts.with_strays(asked, facts.queues, strays, facts.known_tasks)
+            ),
             strays=strays,
             backends=checking.value or (),
             awaiting=reading.value or frozenset(),
@@ -176,7 +199,7 @@ class DiagnosisFacts(UseCases):
         names = {name for each in applications for name in each.tasks}
         unmanaged = [
             each
-            for each in self._controller.unmanaged_workers.known_here(asked.broker)
+            for each in self._unmanaged_workers.known_here(asked.broker)
             if asked.queues is None or not asked.queues.isdisjoint(each.queues)
         ]
         return Facts(
@@ -198,9 +221,9 @@ class DiagnosisFacts(UseCases):
             sizes=Counter(  # as 'cyme scale' counts them
                 each.app
                 for each in self._records.instances()
-                if not self._controller.scaling.mark(each).is_added
+                if not mark_of(self._records, each).is_added
             ),
-            usual_s=self._controller.task_reports.usual_s(
+            usual_s=self._task_reports.usual_s(
                 tasks, {task.name for each in workers for task in each.active}
             ),
             longest_s=longest_runtimes(tasks),
@@ -209,19 +232,18 @@ class DiagnosisFacts(UseCases):
             unmanaged=tuple(unmanaged),
             beats=frozenset(each.node for each in unmanaged if self._runs_beat(each)),
             has_schedules=any(map(self._records.has_schedules, apps)),
-            doubled=tuple(self._outcomes.doubled(asked, apps, tasks)),
+            doubled=tuple(self._outcome_facts.doubled(asked, apps, tasks)),
         )
 
     def _runs_beat(self, worker: UnmanagedWorker) -> bool:
-        machine = self._parts.machine
-        if machine is None or worker.pid is None or worker.uptime_s is None:
+        if worker.pid is None or worker.uptime_s is None:
             return False
         uptime_s = worker.uptime_s + self._clock.wall() - worker.seen_at
-        return machine.runs_beat(worker.pid, uptime_s)
+        return self._machine.runs_beat(worker.pid, uptime_s)
 
     def _without_broker(self, broker: Broker, failure: str) -> Facts:
         url, now = broker.masked_url, self._clock.wall()
-        since = next((each.since for each in self._parts.alerts() if each.subject == url), now)
+        since = next((each.since for each in self._alerts() if each.subject == url), now)
         return Facts(
             now=now,
             broker=url,
@@ -232,8 +254,8 @@ class DiagnosisFacts(UseCases):
 
     def _unwatched(self, asked: Asked) -> tuple[str, ...]:
         """Return the gaps in the facts if the broker's event leader is another, silent branch."""
-        leader = self._telemetry.collecting.leader(asked.broker)
-        if leader in {None, self._records.branch_id}:
+        [leader] = self._leaders.of([asked.broker])
+        if leader == self._records.branch_id:
             return ()
         gap = (
             f"recent task activity (branch {leader!r}, which reads the task events, cannot be "
@@ -257,7 +279,7 @@ class DiagnosisFacts(UseCases):
         def check(url: str) -> None:
             first = users[url][0]
             with suppress(CymeError):  # its branch is unreachable, or runs an older Cyme
-                fault = self._owners.at_owner(
+                fault = self._owners.ask(
                     first, self.backend_fault_here, instance=first.name, timeout_s=2 * BACKEND_S
                 )
                 for app in sorted({each.app for each in users[url]}) if fault else ():
@@ -274,9 +296,9 @@ class DiagnosisFacts(UseCases):
         """Return why an instance's result backend is unusable; empty if no fault is found."""
         record = self._find.owned(instance)
         url = self._backend_of(record)
-        if url is None or self._parts.inspections is None:
+        if url is None:
             return ""
-        fault = self._parts.inspections.backend_fault(url, timeout_s=BACKEND_S)
+        fault = self._inspections.backend_fault(url, timeout_s=BACKEND_S)
         application = self._application_of(record)
         has_login = application is not None and not _BACKEND_LOGINS.isdisjoint(application.said)
         return "" if fault == NEEDS_PASSWORD and has_login else fault
@@ -290,7 +312,7 @@ class DiagnosisFacts(UseCases):
         if spec.celery_app is not None:
             application = self._application_of(instance)
             return spec.result_backend or (application.result_backend if application else None)
-        return result_backend_of(spec, self._default_broker, self._parts.default_result_backend)
+        return result_backend_of(spec, self._default_broker, self._default_result_backend)
 
     # --- workers --------------------------------------------------------------------------------
 
@@ -303,13 +325,11 @@ class DiagnosisFacts(UseCases):
         self, asked: Asked, instances: Iterable[Instance]
     ) -> tuple[Inspection, Broker | None]:
         """Inspect workers with their own broker settings; also return a broker that failed."""
-        inspections = self._parts.inspections
-        assert inspections is not None, "only a running branch is asked"
         nodes: dict[Broker, list[str]] = {}
         for each in instances:
             nodes.setdefault(self._find.broker_of(each), []).append(each.node)
         asking = {
-            broker: gevent.spawn(inspections.inspect, broker, its, timeout_s=INSPECT_S)
+            broker: gevent.spawn(self._inspections.inspect, broker, its, timeout_s=INSPECT_S)
             for broker, its in (nodes or {asked.broker: []}).items()
         }
         parts: dict[Broker, Inspection] = {broker: each.get() for broker, each in asking.items()}
@@ -327,9 +347,9 @@ class DiagnosisFacts(UseCases):
         seen: Mapping[str, WorkerSeen],
         heard: Collection[str],
     ) -> WorkerFacts:
-        known = self.cluster.worker(instance, self._controller.statuses.of(instance))
+        known = self._cluster_facts.worker(instance, self._statuses.of(instance))
         events = seen.get(instance.node, WorkerSeen())
-        now, mark = self._clock.wall(), self._controller.scaling.mark(instance)
+        now, mark = self._clock.wall(), mark_of(self._records, instance)
         queues = asked.consumed_by(instance.name)
         return replace(
             known,
@@ -360,9 +380,9 @@ class DiagnosisFacts(UseCases):
             worker, task = suspects[uuid]
             awaits = False
             with suppress(CymeError):  # the system may forbid reading stacks
-                stack = self._owners.at_owner(
+                stack = self._owners.ask(
                     self._find.instance(worker.instance),
-                    self._controller.running_tasks.stack_here,
+                    self._running_tasks.stack_here,
                     uuid=uuid,
                     instance=worker.instance,
                     caller=_DIAGNOSIS,
@@ -397,13 +417,13 @@ class DiagnosisFacts(UseCases):
         if record is None:
             return worker
         since = self._clock.wall() - HISTORY_SINCE_S
-        events = self._owners.at_owner(
-            record, self._controller.events.history_here, instance=record.name, timeout_s=HISTORY_S
+        events = self._owners.ask(
+            record, self._events.history_here, instance=record.name, timeout_s=HISTORY_S
         )
         failures = [each for each in events if each.kind in _FAILED and each.at > since]
-        piece = self._owners.at_owner(
+        piece = self._owners.ask(
             record,
-            self._controller.logs.log_here,
+            self._logs.log_here,
             name=record.name,
             lines=LOG_LINES_MAX,
             since=since,

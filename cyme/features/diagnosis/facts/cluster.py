@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import dataclass
 from typing import Final
 
 from cyme.controller.results import FreshStatus
+from cyme.controller.statuses import InstanceStatuses
 from cyme.controller.use_cases import UseCases
 from cyme.errors import CymeError
 from cyme.events.event import EventFilter
+from cyme.events.feed import Feed
 from cyme.features.diagnosis.rules.cluster import STARTING, ClusterFacts, InstanceFacts
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
 from cyme.models.alerts import Alert
 from cyme.models.branches import BranchState
 from cyme.models.records import Instance
 from cyme.models.status import InstanceState
+from cyme.reports.vitals import Vitals
 
 #: The events that show why an instance is being started again.
 _FAILED: Final = ("instance.failed", "instance.disabled")
@@ -26,13 +30,18 @@ EVENTS_MAX: Final = 1_000
 EVENTS_S: Final = 0.8
 
 
+@dataclass(eq=False, repr=False)
 class ClusterFactFinder(UseCases):
+    _statuses: InstanceStatuses
+    _vitals: Vitals
+    _feed: Feed
+
     def gather(self) -> ClusterFacts:
         """Return the facts about the cluster, as this branch sees it."""
         here = self._records.branch_id
         alerts: tuple[Alert, ...] = ()
         try:
-            vitals = self._controller.vitals.cluster()
+            vitals = self._vitals.cluster()
             alerts, silent = vitals.alerts, vitals.missing
         except CymeError:
             silent = (here,)
@@ -56,7 +65,7 @@ class ClusterFactFinder(UseCases):
             state=status.state,
             reason=status.reason,
             state_s=max(0.0, now - status.since) if status.since else 0.0,
-            lost_branch=instance.owner if self._owners.is_absent(instance.owner) else "",
+            lost_branch=instance.owner if self._peers.is_absent(instance.owner) else "",
             is_reported=status.state is not InstanceState.UNKNOWN or bool(status.since),
             heard_s=fresh.age_s or 0.0,
             changed_s=max(0.0, now - instance.updated_at),
@@ -66,8 +75,7 @@ class ClusterFactFinder(UseCases):
         down = [
             (each, fresh)
             for each in self._records.instances()
-            if (fresh := self._controller.statuses.of(each)).status.state
-            is not InstanceState.RUNNING
+            if (fresh := self._statuses.of(each)).status.state is not InstanceState.RUNNING
         ]
         again = {
             each.name
@@ -90,7 +98,7 @@ class ClusterFactFinder(UseCases):
             return set()
         wanted = EventFilter(kinds=(_STOPPED, *_FAILED, *_ANSWERED))
         is_calm: dict[str | None, bool] = {}
-        for event in self._controller.feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
+        for event in self._feed.history(wanted, EVENTS_MAX, timeout_s=EVENTS_S).events:
             if event.kind != _STOPPED or event.instance not in is_calm:
                 is_calm[event.instance] = event.kind not in _FAILED
         return {name for name in names if is_calm.get(name)}

@@ -2,66 +2,69 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from dataclasses import dataclass, replace
+from typing import Final
 
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.rules.limits import LimitFacts
+from cyme.features.limits.use_cases import AppLimits
 from cyme.models.limits import LimitUsage
 from cyme.models.names import direct_queue
 from cyme.models.status import InstanceState
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
+from cyme.monitoring.tasks import TaskMonitor
 
 _WITHOUT_WORKER: Final = frozenset({InstanceState.STOPPED, InstanceState.DISABLED})
 
 
-def limit_facts(
-    controller: Controller, subject: str, app: str | None, *, is_id: bool, timeout_s: float
-) -> tuple[list[LimitFacts], list[str]]:
-    """Return the limits that concern a subject, and the apps whose usage is not known."""
-    apps = [each for each in controller.limits.limited_apps() if app in {None, each}]
-    refusals: dict[str, str] = {}
-    usages = controller.limits.usages(apps, timeout_s=timeout_s, refusals=refusals)
-    facts: list[LimitFacts] = []
-    for name in apps:
-        limits = {each.task: each for each in controller.limits.all(name, removed=True)}
-        refusal, its_usages = refusals.get(name, ""), usages.get(name, ())
-        if refusal:
-            its_usages = [LimitUsage(task=each.task) for each in controller.limits.all(name)]
-        for usage in its_usages:
-            if usage.task in limits:
-                consumed = _consumed(controller, name)
-                found = LimitFacts(name, limits[usage.task], usage, consumed, refusal)
-                facts += filter(None, [_about(controller, found, subject, is_id=is_id)])
-    return facts, [each for each in apps if each not in usages and each not in refusals]
+@dataclass(eq=False, repr=False)
+class LimitFactFinder(UseCases):
+    _limits: AppLimits
+    _statuses: InstanceStatuses
+    _telemetry: TaskMonitor
 
+    def gather(
+        self, subject: str, app: str | None, *, is_id: bool, timeout_s: float
+    ) -> tuple[list[LimitFacts], list[str]]:
+        """Return the limits that concern a subject, and the apps whose usage is not known."""
+        apps = [each for each in self._limits.limited_apps() if app in {None, each}]
+        refusals: dict[str, str] = {}
+        usages = self._limits.usages(apps, timeout_s=timeout_s, refusals=refusals)
+        facts: list[LimitFacts] = []
+        for name in apps:
+            limits = {each.task: each for each in self._limits.all(name, removed=True)}
+            refusal, its_usages = refusals.get(name, ""), usages.get(name, ())
+            if refusal:
+                its_usages = [LimitUsage(task=each.task) for each in self._limits.all(name)]
+            for usage in its_usages:
+                if usage.task in limits:
+                    consumed = self._consumed(name)
+                    found = LimitFacts(name, limits[usage.task], usage, consumed, refusal)
+                    facts += filter(None, [self._about(found, subject, is_id=is_id)])
+        return facts, [each for each in apps if each not in usages and each not in refusals]
 
-def _about(
-    controller: Controller, facts: LimitFacts, subject: str, *, is_id: bool
-) -> LimitFacts | None:
-    """Return the part of a limit that a queue, instance, app, schedule or task is about."""
-    records, waiting = controller.parts.records, facts.usage.waiting
-    if subject in waiting:
-        return replace(facts, usage=replace(facts.usage, waiting={subject: waiting[subject]}))
-    instance, task = records.instance(subject), controller.telemetry.seen(subject)
-    schedule = records.schedule(facts.app, subject.removeprefix(f"{facts.app}/"))
-    names = {subject, schedule and schedule.task, task and not task.is_over and task.name}
-    is_about = (
-        subject in {"", facts.app}
-        or facts.limit.task in names
-        or (bool(facts.refusal) and subject in facts.consumed)
-        or (instance is not None and instance.app == facts.app)
-        or (task is None and is_id)  # a task that went straight to a limit's line has no event
-    )
-    return facts if is_about else None
+    def _about(self, facts: LimitFacts, subject: str, *, is_id: bool) -> LimitFacts | None:
+        """Return the part of a limit that a queue, instance, app, schedule or task is about."""
+        records, waiting = self._records, facts.usage.waiting
+        if subject in waiting:
+            return replace(facts, usage=replace(facts.usage, waiting={subject: waiting[subject]}))
+        instance, task = records.instance(subject), self._telemetry.seen(subject)
+        schedule = records.schedule(facts.app, subject.removeprefix(f"{facts.app}/"))
+        names = {subject, schedule and schedule.task, task and not task.is_over and task.name}
+        is_about = (
+            subject in {"", facts.app}
+            or facts.limit.task in names
+            or (bool(facts.refusal) and subject in facts.consumed)
+            or (instance is not None and instance.app == facts.app)
+            or (task is None and is_id)  # a task that went straight to a limit's line has no event
+        )
+        return facts if is_about else None
 
-
-def _consumed(controller: Controller, app: str) -> frozenset[str]:
-    """Return the queues that have a worker, or will get one again automatically."""
-    return frozenset(
-        queue
-        for each in controller.parts.records.instances_of(app)
-        if controller.statuses.of(each).status.state not in _WITHOUT_WORKER
-        for queue in (*controller.find.queues_consumed(each), direct_queue(each.name))
-    )
+    def _consumed(self, app: str) -> frozenset[str]:
+        """Return the queues that have a worker, or will get one again automatically."""
+        return frozenset(
+            queue
+            for each in self._records.instances_of(app)
+            if self._statuses.of(each).status.state not in _WITHOUT_WORKER
+            for queue in (*self._find.queues_consumed(each), direct_queue(each.name))
+        )

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from itertools import islice
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from cyme.controller.use_cases import UseCases
 from cyme.features.diagnosis.facts.question import Asked
@@ -13,14 +13,14 @@ from cyme.features.diagnosis.rules.doubled_runs import comes_every
 from cyme.features.diagnosis.rules.failure_rates import fails_now_and_then, may_be_failing, tally_of
 from cyme.features.diagnosis.rules.inputs import DoubledSchedule, FailingName, Tally, UnrunTask
 from cyme.features.diagnosis.rules.seen import unrun
+from cyme.features.schedules.application_runs import ApplicationRuns
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.monitoring.outcomes import Outcomes
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.task_charts import ChartFilter
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.tasks import TaskReports
 from cyme.text.masking import masked_text
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: The usual failure rates are computed over this many hours.
 USUAL_HOURS: Final = 6
@@ -33,9 +33,14 @@ KEPT_S: Final = 60.0
 SCHEDULES_MAX: Final = 100
 
 
+@dataclass(eq=False, repr=False)
 class OutcomeFactFinder(UseCases):
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _application_runs: ApplicationRuns
+    _task_reports: TaskReports
+    _telemetry: TaskMonitor
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._earlier: dict[str, tuple[float, Mapping[str, Tally]]] = {}
 
     def gather(
@@ -89,7 +94,7 @@ class OutcomeFactFinder(UseCases):
         """Yield the schedules of some apps whose tasks another sender sends too."""
         now, concerns = self._clock.wall(), _filter(asked)
         by_name: dict[str, list[SeenTask]] = {}
-        own = self._controller.application_runs.chosen_ids()  # they look like those of a beat
+        own = self._application_runs.chosen_ids()  # they look like those of a beat
         for task in tasks:
             if task.uuid not in own and concerns(task.worker.partition("@")[0], task.queue):
                 by_name.setdefault(task.name, []).append(task)
@@ -110,9 +115,9 @@ class OutcomeFactFinder(UseCases):
         self._earlier = {each: its for each, its in self._earlier.items() if now - its[0] < KEPT_S}
         if key in self._earlier:
             return self._earlier[key][1]
-        parts = self._owners.gather(
-            [self._records.branch_id, *self._owners.others()],
-            self._controller.task_reports.task_names_here,
+        parts = self._peers.ask_all(
+            self._peers.present(),
+            self._task_reports.task_names_here,
             timeout_s=USUAL_S,
             wanted=ChartFilter(hours=USUAL_HOURS),
         )

@@ -6,12 +6,13 @@ import json
 import time
 from collections import OrderedDict
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from functools import cache
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import gevent
 
+from cyme.brokers.interfaces import Inspections
 from cyme.brokers.keys import broker_key
 from cyme.controller.use_cases import UseCases
 from cyme.errors import BrokerUnavailable, CymeError
@@ -22,11 +23,9 @@ from cyme.models.inspection import StrayQueue, StraySearch
 from cyme.models.names import DIRECT_QUEUE_PREFIX, direct_queue
 from cyme.models.records import App, Broker
 from cyme.models.task_events import TaskEventKind
+from cyme.monitoring.queues import QueueMonitor
 from cyme.monitoring.recent_tasks import SeenTask
 from cyme.monitoring.vitals import QueueVitals
-
-if TYPE_CHECKING:
-    from cyme.branch.use_cases import Controller
 
 #: Maximum number of queues that are read afresh, and of guessed queue names that are tried.
 QUEUES_MAX: Final = 20
@@ -45,6 +44,7 @@ _LATE: Final = "the broker did not answer in time"
 REMEMBERED_MAX: Final = 200
 
 
+@dataclass(eq=False, repr=False)
 class QueueFactFinder(UseCases):
     """Remembers each stray queue until it is empty.
 
@@ -52,8 +52,11 @@ class QueueFactFinder(UseCases):
     ones, so that the status reports it too.
     """
 
-    def __init__(self, controller: Controller) -> None:
-        super().__init__(controller)
+    _watching: QueueMonitor
+    _inspections: Inspections
+
+    def __post_init__(self) -> None:
+        super().__post_init__()
         self._remembered: OrderedDict[tuple[str, str], None] = OrderedDict()
 
     def first_look(self, asked: Asked, stopped: Collection[str]) -> list[QueueFacts]:
@@ -64,7 +67,7 @@ class QueueFactFinder(UseCases):
         """
         deadline = time.monotonic() + LOOK_S
         key_of = cache(lambda url: self._records.place_of(broker_key(Broker(url))))
-        rows = self._parts.watching.rows() if asked.queues is None else ()
+        rows = self._watching.rows() if asked.queues is None else ()
         known = {
             row.name: row
             for row in rows
@@ -109,7 +112,6 @@ class QueueFactFinder(UseCases):
 
     def strays(self, asked: Asked, tasks: Iterable[SeenTask]) -> Sequence[StrayQueue]:
         """Search for stray queues; ``tasks`` may name queues that they were sent to."""
-        assert self._parts.inspections is not None
         known = frozenset({*asked.there.queues, *map(direct_queue, asked.there.consumers)})
         remembered = [name for key, name in self._remembered if key == asked.key]
         wanted = asked.there.queues if asked.queues is None else asked.queues
@@ -119,7 +121,7 @@ class QueueFactFinder(UseCases):
             queues = [name for name in queues if name in remembered]
         sent = {task.queue for task in tasks if task.kind is TaskEventKind.SENT and task.queue}
         # RabbitMQ logs each unknown name, so typos are tried only for queues without work.
-        working = {row.name for row in self._parts.watching.known() if row.out_rate or row.waiting}
+        working = {row.name for row in self._watching.known() if row.out_rate or row.waiting}
         alike = [each for name in queues if name not in working for each in slips(name)]
         guesses = (*remembered, *sorted(sent), *([DEFAULT_QUEUE] if queues else []), *alike)
         search = StraySearch(
@@ -130,7 +132,7 @@ class QueueFactFinder(UseCases):
             ],
             virtual_hosts=self._virtual_hosts(asked.broker),
         )
-        found = self._parts.inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
+        found = self._inspections.strays(asked.broker, search, timeout_s=STRAYS_S)
         if asked.queues is None:
             for name in remembered:
                 self._remembered.pop((asked.key, name), None)
@@ -212,7 +214,7 @@ class QueueFactFinder(UseCases):
     def _look(self, asked: Asked, name: str) -> QueueVitals:
         app = next(iter(asked.there.queues.get(name, ())), "")
         try:
-            return self._parts.watching.look(asked.broker, app, name, timeout_s=LOOK_S)
+            return self._watching.look(asked.broker, app, name, timeout_s=LOOK_S)
         except BrokerUnavailable:
             raise
         except CymeError as exc:

@@ -1,0 +1,134 @@
+"""Writes releases and their steps, for the use cases, the driver and a changed app."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+
+from cyme.application.launch import effective_spec, pool_of
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.use_cases import UseCases
+from cyme.errors import NotFound
+from cyme.models import releases
+from cyme.models.changes import what_changed
+from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState, Revision
+from cyme.models.releases import OPEN, RolloutOptions, Writer
+from cyme.models.status import InstanceState
+
+#: Each app keeps this many releases.
+KEPT_MAX = 50
+#: In these states an instance has a worker that a change could break.
+_WORKING = frozenset({InstanceState.RUNNING, InstanceState.UNRESPONSIVE})
+
+
+@dataclass(eq=False, repr=False)
+class ReleaseWriter(UseCases):
+    _statuses: InstanceStatuses
+
+    def all(self, app: str) -> list[Release]:
+        """Return the releases of an app, the latest first."""
+        record = self._find.app(app)
+        known = self._records.releases_of(app)
+        return [each for each in known if each.app_created_at == record.created_at]
+
+    def get(self, app: str, number: str) -> Release:
+        found = next((each for each in self.all(app) if each.name == number), None)
+        if found is None:
+            raise NotFound.of("release", number, f"An app keeps its latest {KEPT_MAX} releases.")
+        return found
+
+    # --- changes of the app ---------------------------------------------------------------------
+
+    def of_change(self, before: App, after: App, by: str) -> Release | None:
+        """Return the release for a change of an app; None if the change restarts no worker."""
+        if not releases.restarts_workers(before.spec, after.spec) and not self._resizes(
+            before, after
+        ):
+            return None
+        latest = self._records.release(after.name)
+        release = self.of_changed(after, releases.current(before, latest), by)
+        instances = self._records.instances_of(after.name)
+        affected = [each for each in instances if releases.affects(release, each.spec)]
+        states = {self._statuses.of(each).status.state for each in affected}
+        if states & _WORKING or (latest is not None and latest.state in OPEN):
+            return release
+        return replace(release, state=ReleaseState.DONE, reason="no running worker had to restart")
+
+    def of_changed(self, app: App, running: Revision, by: str) -> Release:
+        """Return the release that applies the app's current settings to its workers."""
+        revisions = releases.changed(running, app)
+        return self.new(app, revisions, ReleaseKind.CHANGE, by, RolloutOptions())
+
+    def _resizes(self, before: App, after: App) -> bool:
+        """Return whether a change resizes a pool that can only be resized by a restart."""
+        if before.spec.max_concurrency == after.spec.max_concurrency:
+            return False
+        return any(
+            each.spec.max_concurrency is None
+            and not pool_of(effective_spec(each, after, None, self._records.said)).can_autoscale
+            for each in self._records.instances_of(after.name)
+        )
+
+    # --- writing; the caller has the app's lock -------------------------------------------------
+
+    def start(self, app: App, release: Release, deadline: float, *more: Record) -> Release:
+        """Write a new release, and other records with it."""
+        records = releases.starting(app, self._records.release(app.name), release, self._writer())
+        old = map(self._writes.tombstone, self._records.releases_of(app.name)[KEPT_MAX - 1 :])
+        self._writes.commit([*more, *old, *records], deadline)
+        for record in records[:-1]:
+            self._record_step(record, release)
+        names = what_changed(release.before.spec, release.after.spec)
+        what = f"undoes release {release.undoes}" if release.undoes else "deploys new code"
+        what = f"changes {', '.join(names)}" if names and not release.undoes else what
+        reason = f"release {release.number} by {release.by} {what}"
+        self._record("release.started", reason, release)
+        if release.state not in OPEN:
+            self._record_step(release, release)
+        return self.get(app.name, release.name)
+
+    def take_step(self, app: App, release: Release, step: Release, deadline: float) -> Release:
+        records = releases.stepping(app, release, step, self._writer())
+        self._writes.commit(records, deadline)
+        for record in records:
+            self._record_step(record, release)
+        return self.get(app.name, release.name)
+
+    def _record_step(self, record: Record, cause: Release) -> None:
+        if not isinstance(record, Release):
+            names = what_changed(cause.before.spec, cause.after.spec)
+            reason = f"{', '.join(names)} changed by release {cause.number}"
+            self._record("app.changed", reason, cause)
+            return
+        reason = record.reason
+        if record.state is cause.state and record.state in OPEN and record.first == cause.first:
+            instances = self._records.instances_of(record.app)
+            count = sum(releases.is_admitted(record, each.name) for each in instances)
+            reason = f"{count} of {len(instances)} instances have it now"
+        if not reason.startswith("release "):
+            reason = f"release {record.number}: {reason}"
+        self._record(f"release.{record.state}", reason, record)
+
+    def _record(self, kind: str, reason: str, release: Release) -> None:
+        changed = what_changed(release.before.spec, release.after.spec)
+        self._journal.record(
+            kind, reason, app=release.app, release=release.number, by=release.by, changed=changed
+        )
+
+    def new(
+        self,
+        app: App,
+        revisions: tuple[Revision, Revision],
+        kind: ReleaseKind,
+        by: str,
+        options: RolloutOptions,
+    ) -> Release:
+        return releases.new_release(
+            app, self.next_number(app), revisions, self._writer(), kind=kind, by=by, options=options
+        )
+
+    def next_number(self, app: App) -> int:
+        latest = self._records.release_or_tombstone(app.name)
+        return 1 if latest is None else latest.number + 1
+
+    def _writer(self) -> Writer:
+        return Writer(stamp=self._records.next_stamp(), now=self._clock.wall())

@@ -1,0 +1,70 @@
+"""The parts of a branch that its use cases work with."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+
+from cyme.application.known import KnownApplications
+from cyme.brokers.interfaces import Inspections, LoadProbe
+from cyme.brokers.monitor import Brokers
+from cyme.brokers.surveys import LimitReader, QueueBrowser, WorkerSurveys
+from cyme.brokers.task_interfaces import ListenerOf, TaskGateway
+from cyme.controller.interfaces import Supervision
+from cyme.events.log import Journal
+from cyme.features.adoption.file import AdoptionFile
+from cyme.features.adoption.interfaces import ForeignWorkers
+from cyme.features.alerts.targets import AlertTargets
+from cyme.features.cancelling.file import CancelledTasks
+from cyme.models.alerts import Alert
+from cyme.models.branches import BranchInfo
+from cyme.models.clock import Clock
+from cyme.models.cluster import Members
+from cyme.models.records import AppName, Broker, ScheduleName
+from cyme.monitoring.history.writer import HistoryWriter
+from cyme.monitoring.queues import QueueMonitor
+from cyme.peers.peers import Peers
+from cyme.store.interfaces import TokenKeeping
+from cyme.store.records import RecordStore
+from cyme.supervisor.interfaces import Machine, ReadStacks, WorkerLogs
+
+
+@dataclass(frozen=True, repr=False, kw_only=True)
+class Parts:
+    records: RecordStore
+    journal: Journal
+    clock: Clock
+    members: Members
+    peers: Peers
+    default_broker: Broker
+    default_result_backend: str | None  # the one that goes with the default broker, if any
+    takes: Callable[[BranchInfo], bool] = lambda info: info.is_alive  # may get instances
+
+    supervisor: Supervision
+    known_applications: KnownApplications
+    machine: Machine
+    log_files: WorkerLogs
+    read_stacks: ReadStacks
+    foreign_workers: ForeignWorkers
+    load: Callable[[], float]  # the recent load average of this machine
+    hub_lag_s: Callable[[], float]  # the recent lag of this process's event loop
+    memory_bytes: Callable[[], int]
+
+    brokers: Brokers
+    gateway: TaskGateway
+    event_listeners: ListenerOf
+    watching: QueueMonitor
+    inspections: Inspections
+    surveys: WorkerSurveys
+    browser: QueueBrowser
+    limit_reader: LimitReader
+    load_probe_of: Callable[[Broker], LoadProbe]
+
+    token_store: TokenKeeping
+    cancelled: CancelledTasks
+    adoption_file: AdoptionFile
+    alert_targets: AlertTargets
+    task_history: HistoryWriter | None  # None if the settings ask for no history
+    alerts: Callable[[], tuple[Alert, ...]]
+    #: Called on every branch when the task of a schedule was sent by request.
+    on_run_by_hand: Callable[[AppName, ScheduleName], None]

@@ -1,0 +1,301 @@
+"""All use cases of a branch, with one object for each noun."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from cyme.controller.applications import Applications
+from cyme.controller.apps import Apps
+from cyme.controller.branches import Branches
+from cyme.controller.consumers import Consumers
+from cyme.controller.draining import Draining
+from cyme.controller.earlier_workers import EarlierWorkers
+from cyme.controller.instances import Instances
+from cyme.controller.leftovers import Leftovers
+from cyme.controller.lookup import Lookup
+from cyme.controller.moves import Moves
+from cyme.controller.own_serializers import OwnSerializers
+from cyme.controller.owners import Owners
+from cyme.controller.proposals import Judge, Trial
+from cyme.controller.queues import Queues
+from cyme.controller.statuses import InstanceStatuses
+from cyme.controller.tokens import Tokens
+from cyme.controller.use_cases import Context
+from cyme.controller.workers import WorkerCommands
+from cyme.controller.writes import Writes
+from cyme.events.feed import Feed
+from cyme.features.adoption.twins import Twins
+from cyme.features.adoption.use_cases import Adoptions
+from cyme.features.alerts.use_cases import Alerting
+from cyme.features.cancelling.run import CancelRun
+from cyme.features.cancelling.use_cases import TaskCancelling
+from cyme.features.diagnosis.facts.broker import BrokerFactFinder
+from cyme.features.diagnosis.facts.cluster import ClusterFactFinder
+from cyme.features.diagnosis.facts.limits import LimitFactFinder
+from cyme.features.diagnosis.facts.outcomes import OutcomeFactFinder
+from cyme.features.diagnosis.facts.queues import QueueFactFinder
+from cyme.features.diagnosis.use_cases import Diagnoses
+from cyme.features.limits.per_worker import TaskLimits
+from cyme.features.limits.use_cases import AppLimits
+from cyme.features.releases.duty import ReleaseDriver
+from cyme.features.releases.facts import ReleaseChecks
+from cyme.features.releases.use_cases import Releases
+from cyme.features.releases.writer import ReleaseWriter
+from cyme.features.retrying.use_cases import TaskRetries
+from cyme.features.scaling.duty import Scaler
+from cyme.features.scaling.facts import ScalingFacts
+from cyme.features.scaling.use_cases import Scalings
+from cyme.features.schedules.application_runs import ApplicationRuns
+from cyme.features.schedules.beat import BeatSchedules
+from cyme.features.schedules.rules.changes import changed_schedule
+from cyme.features.schedules.runs import ScheduleRuns
+from cyme.features.schedules.use_cases import Schedules
+from cyme.features.sending.by_name import TaskSending
+from cyme.features.sending.use_cases import Tasks
+from cyme.greenlets.background_pool import BackgroundPool
+from cyme.greenlets.deadlines import Deadlines
+from cyme.models.access import Caller
+from cyme.models.records import App
+from cyme.monitoring.event_leaders import EventLeaders
+from cyme.monitoring.local_workers import LocalWorkers
+from cyme.monitoring.tasks import TaskMonitor
+from cyme.reports.events import Events
+from cyme.reports.logs import Logs
+from cyme.reports.running_tasks import RunningTasks
+from cyme.reports.tasks import TaskReports
+from cyme.reports.unmanaged_workers import UnmanagedWorkers
+from cyme.reports.vitals import Vitals
+from cyme.service.parts import Parts
+
+
+class Service:
+    """Builds the use cases from the bottom up. No use case receives this object."""
+
+    def __init__(self, parts: Parts) -> None:
+        self.parts = parts
+        self._build_context(parts)
+        self._build_controller(parts, self.context)
+        self._build_reports(parts, self.context)
+        self._build_task_features(parts, self.context)
+        self._build_worker_features(parts, self.context)
+        self._build_diagnosis(parts, self.context)
+
+    def _build_context(self, parts: Parts) -> None:
+        records, peers, clock = parts.records, parts.peers, parts.clock
+        deadlines = Deadlines(clock)
+        self.background = BackgroundPool()
+        self.feed = Feed(parts.journal, peers, clock)
+        self.find = Lookup(records=records, default_broker=parts.default_broker)
+        self.telemetry = TaskMonitor(
+            listener_of=parts.event_listeners,
+            records=records,
+            members=parts.members,
+            peers=peers,
+            clock=clock,
+            default_broker=parts.default_broker,
+            feed=self.feed,
+            workers=LocalWorkers(parts.supervisor.task_holders, parts.supervisor.uptimes),
+            late_tasks=lambda app, names: self.tasks.late(app, names),  # noqa: PLW0108 - made later
+            history=parts.task_history,
+            queues=parts.watching.known,
+        )
+        self.context = Context(
+            records=records,
+            find=self.find,
+            writes=Writes(records=records, journal=parts.journal, clock=clock, deadlines=deadlines),
+            journal=parts.journal,
+            clock=clock,
+            deadlines=deadlines,
+            default_broker=parts.default_broker,
+            members=parts.members,
+            peers=peers,
+            owners=Owners(records, peers, deadlines, self.background),
+            leaders=EventLeaders(peers, deadlines, self.telemetry.collecting.leader),
+        )
+
+    def _build_controller(self, parts: Parts, context: Context) -> None:
+        supervisor, background = parts.supervisor, self.background
+        self._judge = judge = Judge(parts.records, parts.default_broker, changed_schedule)
+        self.applications = applications = Applications(
+            context, parts.machine, parts.known_applications, parts.default_result_backend
+        )
+        self.statuses = InstanceStatuses(context, supervisor)
+        self._release_writer = ReleaseWriter(context, self.statuses)
+        self.apps = Apps(context, applications, self._release_writer, judge)
+        self.branches = branches = Branches(
+            context,
+            supervisor,
+            parts.machine,
+            parts.load,
+            parts.hub_lag_s,
+            parts.memory_bytes,
+            parts.takes,
+        )
+        self.instances = Instances(
+            context, applications, self.apps, branches, judge, background, supervisor
+        )
+        self.queues = Queues(context, applications, judge)
+        self.consumers = Consumers(context, applications)
+        self.workers = WorkerCommands(context, self.instances, supervisor, parts.brokers)
+        self.earlier_workers = EarlierWorkers(context, branches, supervisor)
+        self.moves = Moves(context, branches, supervisor)
+        self.draining = Draining(context, branches, self.moves, background, supervisor)
+        self.leftovers = Leftovers(context, self.apps, self.queues, background)
+        self.own_serializers = OwnSerializers(context, applications, parts.gateway)
+        self.tokens = Tokens(context, branches, parts.token_store)
+
+    def _build_reports(self, parts: Parts, context: Context) -> None:
+        telemetry, statuses, supervisor = self.telemetry, self.statuses, parts.supervisor
+        self.events = Events(context, self.feed)
+        self.logs = Logs(context, parts.log_files)
+        self.task_reports = TaskReports(context, self.feed, telemetry)
+        self.running_tasks = RunningTasks(
+            context,
+            statuses,
+            self.task_reports,
+            telemetry,
+            supervisor,
+            parts.inspections,
+            parts.read_stacks,
+        )
+        self.unmanaged_workers = UnmanagedWorkers(context, telemetry, parts.surveys)
+        self.vitals = Vitals(
+            context,
+            self.applications,
+            self.branches,
+            statuses,
+            telemetry,
+            supervisor,
+            parts.watching,
+            parts.alerts,
+        )
+
+    def _build_task_features(self, parts: Parts, context: Context) -> None:
+        applications, reports, telemetry = self.applications, self.task_reports, self.telemetry
+        gateway, cancelled = parts.gateway, parts.cancelled
+        self.tasks = Tasks(context, applications, reports, telemetry, gateway)
+        self.task_sending = TaskSending(context, applications, telemetry, gateway)
+        self.limits = AppLimits(context, parts.limit_reader)
+        self.task_limits = TaskLimits(context, applications, parts.brokers)
+        new_run = partial(
+            CancelRun,
+            context,
+            self.limits,
+            self.statuses,
+            reports,
+            self.unmanaged_workers,
+            telemetry,
+            cancelled,
+            parts.surveys,
+            parts.browser,
+            parts.limit_reader,
+        )
+        self.task_cancelling = TaskCancelling(
+            context, applications, reports, parts.brokers, cancelled, new_run
+        )
+        self.task_retries = TaskRetries(context, reports, telemetry, gateway, cancelled)
+        self.application_runs = runs = ApplicationRuns(
+            context, applications, gateway, parts.machine
+        )
+        self.schedules = Schedules(
+            context, runs, applications, self._judge, telemetry, gateway, parts.on_run_by_hand
+        )
+        self.schedule_runs = ScheduleRuns(context, self.running_tasks, reports, telemetry)
+        self.beat_schedules = BeatSchedules(context, applications, self.schedules, gateway)
+
+    def _build_worker_features(self, parts: Parts, context: Context) -> None:
+        applications, reports, writer = self.applications, self.task_reports, self._release_writer
+        instances, unmanaged, brokers = self.instances, self.unmanaged_workers, parts.brokers
+        self.release_checks = checks = ReleaseChecks(
+            context,
+            applications,
+            reports,
+            self.tasks,
+            self.workers,
+            parts.supervisor,
+            brokers,
+            parts.gateway,
+            parts.machine,
+            parts.known_applications,
+        )
+        self.release_driver = driver = ReleaseDriver(context, checks, writer, reports, brokers)
+        self.releases = Releases(context, applications, checks, driver, writer, self._judge)
+        self.scaling = Scalings(context, self.branches, instances)
+        new_facts = partial(ScalingFacts, context, self.limits, self.statuses, reports, unmanaged)
+        self.scaler = Scaler(
+            context, applications, instances, self.scaling, brokers, parts.load_probe_of, new_facts
+        )
+        self.twins = Twins(context, applications, parts.machine, parts.surveys)
+        self.adoptions = Adoptions(
+            context,
+            self.apps,
+            instances,
+            self.queues,
+            self.statuses,
+            self.twins,
+            unmanaged,
+            parts.foreign_workers,
+            parts.adoption_file,
+        )
+
+    def _build_diagnosis(self, parts: Parts, context: Context) -> None:
+        reports, statuses, telemetry = self.task_reports, self.statuses, self.telemetry
+        cluster = ClusterFactFinder(context, statuses, self.vitals, self.feed)
+        queues = QueueFactFinder(context, parts.watching, parts.inspections)
+        outcomes = OutcomeFactFinder(context, self.application_runs, reports, telemetry)
+        limits = LimitFactFinder(context, self.limits, statuses, telemetry)
+        broker = BrokerFactFinder(
+            context,
+            self.events,
+            cluster,
+            queues,
+            outcomes,
+            self.logs,
+            self.running_tasks,
+            statuses,
+            reports,
+            self.unmanaged_workers,
+            telemetry,
+            parts.machine,
+            parts.inspections,
+            parts.default_result_backend,
+            parts.alerts,
+        )
+        self.diagnoses = Diagnoses(
+            context,
+            self.applications,
+            self.earlier_workers,
+            broker,
+            cluster,
+            limits,
+            self.limits,
+            self.running_tasks,
+            self.schedule_runs,
+            reports,
+        )
+        self.alerting = Alerting(context, parts.alert_targets)
+
+    def stop(self, timeout_s: float) -> None:
+        """Stop background work, and wait up to ``timeout_s`` for asynchronous writes."""
+        self.draining.stop()
+        self.own_serializers.stop(timeout_s)
+        self.application_runs.stop(timeout_s)
+        self.task_retries.stop(timeout_s)
+        self.background.stop(timeout_s)
+        self.feed.stop(timeout_s)
+
+    def dry_run(self, caller: Caller) -> Trial:
+        records, broker, now = self.parts.records, self.parts.default_broker, self.events.now()
+        learn = self.applications.learn_serializers
+        return Trial(records, broker, changed_schedule, self.branches.get, caller, now, learn=learn)
+
+    def leads_events_of(self, app: App) -> bool:
+        """Return whether this branch is the event leader of an app's broker."""
+        return self.telemetry.collecting.leader(self.find.broker_of(app)) == self.parts.peers.here
+
+    def ready(self) -> list[str]:
+        """Return the reasons why this branch is not ready for requests; empty if it is ready."""
+        reasons = [] if self.parts.records.loaded else ["the records are not read yet"]
+        if (fault := self.parts.records.storage_fault()) is not None:
+            reasons.append(f"the database cannot be written: {fault}")
+        return reasons

@@ -1,0 +1,70 @@
+"""The branch that is asked does the work, also if it does not see itself as the event leader."""
+
+import pytest
+
+from cyme.errors import NotSupported, OwnerUnreachable
+from cyme.models.branches import BranchState
+from cyme.monitoring.task_filter import TaskFilter
+from cyme.testing.tasks import FakeFailedTasks
+from tests.controller.house import BROKER
+from tests.controller.town import create
+
+
+@pytest.fixture
+def views(town):
+    """Return a caller, and its event leader, which sees the caller as the leader."""
+    for branch in ("b1", "b2"):
+        create(town, branch, f"on-{branch}")
+        town.gossip()
+    [leader] = town["b1"].service.context.leaders.of([BROKER])
+    [caller] = town.houses.keys() - {leader}
+    town[leader].members.change(leader, state=BranchState.LEAVING)
+    assert not town[leader].service.context.leaders.is_here(BROKER)
+    kept = FakeFailedTasks("failed")
+    for house in town:
+        house.tasks.failed[BROKER.url] = kept
+    return town[caller], town[leader]
+
+
+def test_a_kept_message_is_retried(views):
+    caller, leader = views
+    [retry] = caller.operator.task_retries.retry("failed")
+    assert (retry.sent, retry.branch) == (1, leader.records.branch_id)
+
+
+def test_the_call_of_an_earlier_release_is_carried_out(views):
+    _, leader = views
+    [retry] = leader.operator.task_retries.retry_tasks_here(TaskFilter(), "failed", 50.0)
+    assert retry.sent == 1
+
+
+def test_the_caller_retries_what_an_earlier_release_skips(views, town):
+    def earlier_release(branch, call, arguments):
+        if call == "retry_on_broker_here":
+            raise NotSupported("There is no such call.")
+        return () if call == "retry_tasks_here" else town.carry(branch, call, arguments)
+
+    caller, _ = views
+    caller.members.answer = earlier_release
+    [retry] = caller.operator.task_retries.retry("failed")
+    assert (retry.sent, retry.branch) == (1, caller.records.branch_id)
+
+
+def test_the_caller_retries_if_the_leader_is_silent(views, town):
+    caller, leader = views
+    town.cut.add(leader.records.branch_id)
+    [retry] = caller.operator.task_retries.retry("failed")
+    assert (retry.sent, retry.branch) == (1, caller.records.branch_id)
+
+
+def test_a_retry_whose_answer_is_lost_is_not_reported_as_not_kept(views, town):
+    def without_answer(branch, call, arguments):
+        result = town.carry(branch, call, arguments)
+        if call == "retry_on_broker_here":
+            raise OwnerUnreachable("It may or may not have been carried out.")
+        return result
+
+    caller, _ = views
+    caller.members.answer = without_answer
+    with pytest.raises(OwnerUnreachable):
+        caller.operator.task_retries.retry("failed")

@@ -1,0 +1,100 @@
+import gevent
+import pytest
+
+from cyme.branch.system_clock import SystemClock
+from cyme.errors import Unavailable
+from cyme.models.branches import BranchInfo
+from cyme.peers.duty import Duty
+from cyme.peers.peers import Peers
+from cyme.testing import FakeMembers
+from tests.waiting import eventually
+
+
+class Work:
+    """A duty of branch ``a``. For the app ``shop``, branch ``b`` comes before it."""
+
+    def __init__(self):
+        self.rounds = []
+        self.is_due = self.is_able = True
+        self.is_other_able = False
+        self.pause_s = 0.001
+        self.duty = Duty(
+            name="releases",
+            peers=Peers(FakeMembers(BranchInfo(id="a"), BranchInfo(id="b")), "a"),
+            clock=SystemClock(),
+            standby_s=0.001,
+            is_due=lambda _: self.is_due,
+            is_able=lambda: self.is_able,
+            check=self.check,
+            step=lambda app: self.step(app),  # noqa: PLW0108 - tests replace it
+            on_standby=lambda _: self.rounds.append("standby"),
+            on_done=lambda _: self.rounds.append("done"),
+        )
+
+    def check(self, branch, app):
+        if not self.is_other_able:
+            raise Unavailable("It cannot.")
+
+    def step(self, app):
+        self.rounds.append("step")
+        return self.pause_s
+
+    def wait_for(self, kind):
+        eventually(lambda: self.rounds[-1:] == [kind])
+
+
+@pytest.fixture
+def work():
+    work = Work()
+    work.duty.start()
+    yield work
+    work.duty.stop(1.0)
+
+
+def test_a_branch_takes_steps_only_while_it_is_able_and_no_earlier_branch_is(work):
+    work.duty.watch("shop")
+    work.wait_for("step")
+    work.is_other_able = True
+    work.wait_for("standby")
+    work.is_other_able = False
+    work.wait_for("step")
+    work.is_able = False
+    work.wait_for("standby")
+
+
+def test_an_app_that_needs_no_step_is_dropped_until_it_is_watched_again(work):
+    work.is_due = False
+    work.duty.watch("shop")
+    work.wait_for("done")
+    work.is_due = True
+    gevent.sleep(0.02)
+    assert work.rounds == ["done"]
+    work.duty.watch("shop")
+    work.wait_for("step")
+
+
+def test_a_pause_ends_early_only_on_request_also_one_that_comes_during_a_step(work):
+    def step(app):
+        work.rounds.append("step")
+        work.duty.watch(app, at_once=len(work.rounds) == 1)
+        gevent.sleep(0.01)
+        work.rounds.append("end")
+        return 3600.0
+
+    work.step = step
+    work.duty.watch("shop")
+    eventually(lambda: len(work.rounds) >= 4)
+    gevent.sleep(0.05)
+    assert work.rounds == ["step", "end", "step", "end"]
+
+
+@pytest.mark.parametrize("error", [Unavailable("Away."), KeyError("a bug")])
+def test_a_step_that_fails_is_logged_and_tried_again(work, error, caplog):
+    def step(app):
+        del work.step
+        raise error
+
+    work.step = step
+    work.duty.watch("shop")
+    work.wait_for("step")
+    assert "releases of shop" in caplog.text

@@ -1,0 +1,63 @@
+import gevent
+import pytest
+
+from cyme.errors import Conflict, NotSupported, OwnerUnreachable
+from cyme.models.branches import BranchInfo, BranchState
+from cyme.peers.peers import Peers
+from cyme.testing import FakeMembers
+
+KEY = "releases of shop"  # it ranks the branches c, b, a, e, d
+
+
+def greet_here(*, timeout_s, name):
+    return f"{name} at a"
+
+
+def peers_with(**replies):
+    """Return the peers of branch ``a``. A reply is an error, or the seconds before an answer."""
+
+    def answer(branch, _call, arguments):
+        if isinstance(reply := replies.get(branch, 0), Exception):
+            raise reply
+        gevent.sleep(reply)
+        return f"{arguments.get('name')} at {branch}"
+
+    members = FakeMembers(*(BranchInfo(id=name) for name in "abcde"))
+    members.answer = answer
+    return Peers(members, "a"), members
+
+
+def test_answers_are_kept_apart_from_silent_old_and_refusing_branches():
+    peers, _ = peers_with(c=NotSupported("No such call."), d=Conflict("No."), e=60)
+    answers = peers.ask_all(peers.present(), greet_here, name="x", timeout_s=0.5)
+    assert answers == {"a": "x at a", "b": "x at b"}
+    assert (answers.too_old, answers.failed_with(Conflict)) == ({"c"}, {"d"})
+
+
+def test_only_a_branch_that_is_too_old_gets_the_other_call():
+    peers, _ = peers_with(c=NotSupported("No such call."), d=Conflict("No."))
+    answers = peers.ask_all(
+        "bcd", greet_here, lambda branch, **_: f"old {branch}", name="x", timeout_s=5
+    )
+    assert answers == {"b": "x at b", "c": "old c"}
+
+
+def test_nothing_is_sent_to_an_absent_branch():
+    peers, members = peers_with()
+    members.change("b", state=BranchState.FAILED)
+    with pytest.raises(OwnerUnreachable, match="Nothing was sent"):
+        peers.ask("b", greet_here, name="x", timeout_s=5)
+    assert (members.forwarded, peers.others()) == ([], ["c", "d", "e"])
+
+
+@pytest.mark.parametrize(("silent", "chosen"), [("", "c"), ("c", "b"), ("cb", "a")])
+def test_the_first_branch_that_answers_is_in_charge(silent, chosen):
+    peers, members = peers_with(**dict.fromkeys(silent, OwnerUnreachable("Silent.")))
+    assert peers.in_charge(KEY, lambda each: peers.ask(each, greet_here, timeout_s=5)) == chosen
+    assert {branch for branch, *_ in members.forwarded} == {*silent, chosen} - {"a"}
+
+
+def test_a_suspect_branch_keeps_its_rank_but_is_not_in_charge():
+    peers, members = peers_with()
+    members.change("c", state=BranchState.SUSPECT)
+    assert (peers.ranking(KEY)[0], peers.in_charge(KEY, lambda _: None)) == ("c", "b")

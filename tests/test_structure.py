@@ -1,0 +1,40 @@
+"""The laws of the tree that import-linter cannot check."""
+
+import re
+from collections import Counter
+from graphlib import TopologicalSorter
+from pathlib import Path
+
+import grimp
+
+ROOT = Path(__file__).parents[1]
+SOURCES = sorted((ROOT / "cyme").rglob("*.py"))
+FILES_IN_A_FOLDER_MAX = 45
+
+
+def modules_with(pattern):
+    found = (each for each in SOURCES if re.search(pattern, each.read_text()))
+    return {each.relative_to(ROOT / "cyme").as_posix() for each in found}
+
+
+def test_no_folder_has_too_many_files():
+    files = (each for top in ("cyme", "tests") for each in (ROOT / top).rglob("*.*"))
+    counts = Counter(each.parent for each in files if each.suffix != ".pyc")
+    assert not [folder for folder, count in counts.items() if count > FILES_IN_A_FOLDER_MAX]
+
+
+def test_the_modules_of_use_cases_import_each_other_in_no_circle():
+    graph = grimp.build_graph("cyme", cache_dir=None)
+    packages = ("cyme.controller", "cyme.features", "cyme.peers", "cyme.reports")
+    modules = [each for package in packages for each in graph.find_descendants(package)]
+    imports = {each: graph.find_modules_directly_imported_by(each) for each in modules}
+    assert set(modules) <= set(TopologicalSorter(imports).static_order())
+
+
+def test_only_peers_sends_calls_and_ranks_branches():
+    assert modules_with(r"members\.forward\(") == {"peers/peers.py"}
+    assert modules_with(r"peers\.ranking import .*ranking") == {
+        "peers/peers.py",
+        "monitoring/leader.py",  # it prefers the branches that have workers on a broker
+        "testing/simulation/releases.py",
+    }
