@@ -44,8 +44,8 @@ def loading(
     client = run.start("-m", "benchmarks.load", url, method, str(connections), str(rate))
     client.stdout.readline()
     yield latencies_ms
-    told, _ = client.communicate(timeout=2 * REST_S)
-    latencies_ms += json.loads(told or "[]")
+    output, _ = client.communicate(timeout=2 * REST_S)
+    latencies_ms += json.loads(output or "[]")
     if not latencies_ms:
         raise BenchmarkFailed(f"{method} {url} failed.")
 

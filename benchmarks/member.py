@@ -78,11 +78,11 @@ def main() -> None:
     drivers = {name: started(cluster, int(boot), int(instances), name) for name in names}
     print("ready", flush=True)
     for _ in FileObject(sys.stdin.fileno(), "r", close=False):
-        told = {
+        views = {
             name: {of.branch: of.state for of in driver.node.cluster.statements()}
             for name, driver in drivers.items()
         }
-        print(json.dumps(told), flush=True)
+        print(json.dumps(views), flush=True)
 
 
 if __name__ == "__main__":

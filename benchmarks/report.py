@@ -60,7 +60,7 @@ def number(value: float) -> str:
     return f"{float(f'{value:.3g}'):,g}"
 
 
-def holds(bar: str, samples: Sequence[float]) -> bool:
+def meets(bar: str, samples: Sequence[float]) -> bool:
     """Return whether samples meet a bar, such as ``p99 <= 50``."""
     which, relation, limit = bar.split()
     value = quantile(samples, QUANTILES[which])
@@ -70,10 +70,10 @@ def holds(bar: str, samples: Sequence[float]) -> bool:
 def table(title: str, figures: Mapping[str, list[float]], bars: Mapping[str, str]) -> Table:
     shown = Table("figure", "n", *QUANTILES, "bar", "", title=title, title_justify="left")
     for name, samples in figures.items():
-        told = (number(quantile(samples, q)) for q in QUANTILES.values())
+        cells = (number(quantile(samples, q)) for q in QUANTILES.values())
         bar = bars.get(name, "")
-        verdict = bar and ("[green]holds" if holds(bar, samples) else "[red]missed")
-        shown.add_row(name, str(len(samples)), *told, bar, verdict)
+        verdict = bar and ("[green]met" if meets(bar, samples) else "[red]missed")
+        shown.add_row(name, str(len(samples)), *cells, bar, verdict)
     return shown
 
 

@@ -23,7 +23,7 @@ T = TypeVar("T")
 ROOT = Path(__file__).resolve().parent.parent
 APP = CLUSTER = "bench"
 #: The variable that gives the question's directory to all processes, including workers.
-MARK = "BENCHMARK"
+DIRECTORY_VARIABLE = "BENCHMARK"
 
 TIMEOUT_S = 300.0
 STOP_TIMEOUT_S = 15.0
@@ -58,18 +58,18 @@ class Run:
     def add(self, figure: str, *samples: float) -> None:
         self.figures.setdefault(figure, []).extend(samples)
 
-    def in_turns(self, rounds: int, *measures: tuple[str, Callable[[], float]]) -> None:
+    def alternate(self, rounds: int, *measures: tuple[str, Callable[[], float]]) -> None:
         """Measure two figures alternately (A B, B A, ...), so that noise affects both.
 
         The first round warms up and does not count.
         """
-        turns = list(reversed(measures))
+        order = list(reversed(measures))
         for number in range(rounds + 1):
-            for figure, measure in turns:
+            for figure, measure in order:
                 value = measure()
                 if number:
                     self.add(figure, value)
-            turns.reverse()
+            order.reverse()
         self.compare(*(figure for figure, _ in measures))
 
     def compare(self, ours: str, peer: str) -> None:
@@ -110,7 +110,7 @@ class Run:
             process = psutil.Popen(
                 [sys.executable, *arguments],
                 cwd=ROOT,
-                env={**environment, **(variables or {}), MARK: str(self.directory)},
+                env={**environment, **(variables or {}), DIRECTORY_VARIABLE: str(self.directory)},
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=log,
@@ -154,15 +154,15 @@ class Run:
         return {id_: Branch(clients[process.pid], process) for id_, process in processes.items()}
 
     def _start_branch(self, id_: str) -> psutil.Popen:
-        place = ("-D", self.directory / id_, "--state-dir", self.directory / "state")
-        return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *place, "--cluster", CLUSTER)
+        paths = ("-D", self.directory / id_, "--state-dir", self.directory / "state")
+        return self.start("-m", "cyme", "127.0.0.1:0", "-i", id_, *paths, "--cluster", CLUSTER)
 
     def end(self) -> None:
         """Kill all started processes and their descendants, including workers and the broker."""
         while found := [
             process
             for process in psutil.process_iter(["environ"])
-            if (process.info["environ"] or {}).get(MARK) == str(self.directory)
+            if (process.info["environ"] or {}).get(DIRECTORY_VARIABLE) == str(self.directory)
         ]:
             for process in found:
                 with suppress(psutil.NoSuchProcess):

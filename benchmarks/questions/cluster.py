@@ -41,7 +41,7 @@ def _started(run: Run, *names: str, cluster: int = 0, boot: int = 1) -> psutil.P
 
 
 def _known(processes: Collection[psutil.Popen]) -> dict[str, dict[str, str]]:
-    """Return what each member holds each to be."""
+    """Return the state of each member in the view of each."""
     for process in processes:
         print(file=process.stdin, flush=True)
     answers = [json.loads(process.stdout.readline()) for process in processes]
@@ -85,7 +85,7 @@ def converge(run: Run) -> None:
     accused: set[tuple[str, str]] = set()
 
     def seen_s(name: str, state: str) -> list[float]:
-        """Return after how long each other member holds one to be in a state."""
+        """Return after how long each other member sees one in a state."""
         began, at = time.monotonic(), dict[str, float]()
         others = members.keys() - {name}
 
@@ -96,7 +96,7 @@ def converge(run: Run) -> None:
                 accused.update((member, each) for each in others if states.get(each) == "failed")
             return at.keys() == others
 
-        run.wait_until(all_see, f"all hold {name} to be {state}", period_s=0.01)
+        run.wait_until(all_see, f"all see {name} as {state}", period_s=0.01)
         return list(at.values())
 
     for boot in range(2, run.either(20, 4) + 2):
@@ -104,7 +104,7 @@ def converge(run: Run) -> None:
         time.sleep(random.uniform(5.0, 6.0))  # at any moment of its period
         name = random.choice(list(members))
         members.pop(name).kill()
-        run.add("killed until one other holds it to have failed, s", *seen_s(name, "failed"))
+        run.add("killed until one other declares it failed, s", *seen_s(name, "failed"))
         members[name] = _started(run, name, boot=boot)
         run.add("started until one other knows it, s", *seen_s(name, "alive"))
-    run.add("living members held to have failed", len(accused))
+    run.add("living members declared failed", len(accused))

@@ -1,4 +1,4 @@
-"""Whether a limit holds while workers and branches are killed, and what waiting values cost."""
+"""Whether a limit is kept while workers and branches are killed, and what waiting values cost."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Call(NamedTuple):
 
 
 def limit(run: Run) -> None:
-    """Does a limit hold, and stay in use, while workers and branches are killed?
+    """Is a limit kept, and used, while workers and branches are killed?
 
     Five workers on three branches. Of every five kills, three hit a worker, one a branch,
     and one all branches at once. The branches stay away for ten seconds.

@@ -153,15 +153,15 @@ def broken(run: Run) -> None:
 
 def _shop(run: Run, kind: str) -> dict[str, str]:
     """Write one kind of release with an environment of its own; return its parameters."""
-    place = run.directory / kind.replace(" ", "-")
-    venv.create(place / "venv", symlinks=True)
-    (packages,) = place.glob("venv/lib/*/site-packages")
+    workdir = run.directory / kind.replace(" ", "-")
+    venv.create(workdir / "venv", symlinks=True)
+    (packages,) = workdir.glob("venv/lib/*/site-packages")
     (packages / "shared.pth").write_text("\n".join(site.getsitepackages()))
     if kind != "missing module":
         (packages / "payments.py").touch()
     parts = {"at_import": "", "in_task": "time.sleep(0.1)", **_BROKEN.get(kind, {})}
-    Path(place, "shop.py").write_text(_SHOP.format(**parts))
-    return {"workdir": str(place), "python": str(place / "venv" / "bin" / "python")}
+    Path(workdir, "shop.py").write_text(_SHOP.format(**parts))
+    return {"workdir": str(workdir), "python": str(workdir / "venv" / "bin" / "python")}
 
 
 def _pids(run: Run, branch: Branch) -> set[int]:

@@ -10,7 +10,7 @@ from typing import Any
 import psutil
 from celery import Celery
 
-from benchmarks.run import MARK, BenchmarkFailed, Run
+from benchmarks.run import DIRECTORY_VARIABLE, BenchmarkFailed, Run
 
 WORKERS = 20
 
@@ -85,7 +85,7 @@ def _processes_of(run: Run) -> list[psutil.Process]:
     return [
         each
         for each in psutil.process_iter(["environ", "cwd"])
-        if (each.info["environ"] or {}).get(MARK) == str(run.directory)
+        if (each.info["environ"] or {}).get(DIRECTORY_VARIABLE) == str(run.directory)
         and each.info["cwd"] == str(run.directory / "project")
     ]
 

@@ -63,7 +63,7 @@ def burst(run: Run) -> None:
         run.wait_until(lambda: not list(directory.glob("*.pid")), "all nodes end")
         return took_s
 
-    run.in_turns(run.either(3, 1), ("Cyme, s", by_cyme), ("celery multi, s", by_multi))
+    run.alternate(run.either(3, 1), ("Cyme, s", by_cyme), ("celery multi, s", by_multi))
 
 
 def _naps(run: Run, client: Client, **options: Any) -> App:
@@ -139,7 +139,7 @@ def stops(run: Run) -> None:
 
 
 def overload(run: Run) -> None:
-    """Are silent, hung, dead workers and lost brokers told apart on a busy machine?"""
+    """Are silent, hung, dead workers and lost brokers distinguished on a busy machine?"""
     rounds, minutes = run.either((4, 10), (1, 1))
     client = run.branches("one")[0].client
     silent, others = _naps(run, client, pool="solo"), client.add(APP)
@@ -160,7 +160,7 @@ def overload(run: Run) -> None:
             run.add(f"{name} until its successor answers, s", took_s)
     time.sleep(60.0 * minutes)
     restarts = client.events(kind="instance.restarting", app="naps", limit=1000)
-    run.add("brokers held to be lost", len(client.events(kind="broker.lost")))
+    run.add("brokers declared lost", len(client.events(kind="broker.lost")))
     run.add("busy solo workers restarted", len(restarts))
 
 

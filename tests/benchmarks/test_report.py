@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from benchmarks.questions import QUESTIONS
-from benchmarks.report import Report, comparison, holds, number, quantile
+from benchmarks.report import Report, comparison, meets, number, quantile
 
 
 @given(st.lists(st.floats(-1e9, 1e9), min_size=2, max_size=40), st.integers(1, 99))
@@ -23,16 +23,16 @@ def test_a_number_has_three_digits_that_count(value, text):
 
 
 @pytest.mark.parametrize(
-    ("bar", "is_held"),
+    ("bar", "is_met"),
     [("median <= 3", True), ("median >= 3", True), ("median >= 4", False), ("max <= 8", False)],
 )
-def test_samples_are_held_to_a_bar(bar, is_held):
-    assert holds(bar, [1.0, 9.0, 3.0]) == is_held
+def test_samples_meet_or_miss_a_bar(bar, is_met):
+    assert meets(bar, [1.0, 9.0, 3.0]) == is_met
 
 
 def test_every_bar_can_be_read():
     for bars in QUESTIONS.values():
-        assert all(holds(bar, [1.0]) in {True, False} for bar in bars.values())
+        assert all(meets(bar, [1.0]) in {True, False} for bar in bars.values())
 
 
 @pytest.mark.parametrize(

@@ -20,14 +20,14 @@ def test_a_branch_that_does_not_come_up_fails_the_question_at_once(run):
         run.branches("one")
 
 
-def test_two_figures_are_measured_in_turns_and_compared(run):
+def test_two_figures_are_measured_alternately_and_compared(run):
     order = []
 
     def measure(name, value):
         order.append(name)
         return value + len(order) // 3  # more from the second round on
 
-    run.in_turns(3, ("ours", lambda: measure("A", 3.0)), ("theirs", lambda: measure("B", 1.0)))
+    run.alternate(3, ("ours", lambda: measure("A", 3.0)), ("theirs", lambda: measure("B", 1.0)))
     assert "".join(order) == "BAABBAAB"
     pairs = zip(run.figures["ours"], run.figures["theirs"], strict=True)
     assert run.figures["ours beside theirs"] == [one / other for one, other in pairs]
