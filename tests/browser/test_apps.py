@@ -96,7 +96,7 @@ def test_the_review_knows_the_pool_of_each_instance(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     found = page.evaluate(
         """async () => {
-          const { consequences, differences } = await fromPage("worker-diff");
+          const { consequences, differences } = await fromPage("instances/worker-diff");
           const rows = ["prefork", "threads"].map(
             (pool) => ({ name: pool, pool, own: ["pool"], is_enabled: true }));
           const diffs = differences("app", {}, { max_concurrency: 5 });

@@ -161,7 +161,7 @@ def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
 
 #: Writes more lines than are kept; what is left, and how long the writing took.
 _FLOOD = """async () => {
-  const { LogView } = await fromPage("log-view");
+  const { LogView } = await fromPage("logs/log-view");
   let told = {};
   const view = new LogView({ told: (state) => { told = state; } });
   document.querySelector("#main").append(view.element);

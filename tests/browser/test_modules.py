@@ -46,7 +46,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
             {"url": "redis://:********@i:1/0", "password": "p"},
         ),
     ]  # fmt: skip
-    got = ask(page, "worker-fields", read, [list(each[:3]) for each in values])
+    got = ask(page, "instances/worker-fields", read, [list(each[:3]) for each in values])
     assert got == [{"value": each[3]} for each in values]
     faulty = [
         ("max_concurrency", "0", None),
@@ -62,7 +62,7 @@ def test_texts_of_a_form_become_values_or_faults(page):
         ("broker", "redis://:********@i:1/0", {"url": "", "password": "********"}),
         ("result_backend", "redis://:********@i:1/0", None),
     ]
-    got = ask(page, "worker-fields", read, [list(each) for each in faulty])
+    got = ask(page, "instances/worker-fields", read, [list(each) for each in faulty])
     assert [sorted(each) for each in got] == [["fault"]] * len(faulty), got
 
 
@@ -73,14 +73,14 @@ def test_sizes_are_read_and_shown_as_the_branch_does(page):
         return [value, m.textOf(field, value)]; })"""
     sizes = map(bytes_in, texts)
     expected = [[size, size_text(size) if size else ""] for size in sizes]
-    assert ask(page, "worker-fields", both, texts) == expected
+    assert ask(page, "instances/worker-fields", both, texts) == expected
 
 
 def test_what_a_form_shows_is_read_as_it_was(page):
     again = """(() => { const field = m.fieldsOf("instance").find((each) => each.name === "env");
         return m.readText(field, m.textOf(field, given)).value; })()"""
     env = {"KEY": "-----BEGIN\nA=b\n", "QUOTED": '"x"', "SPACED": " x ", "PLAIN": 'a "b" \\ c'}
-    assert ask(page, "worker-fields", again, env) == env
+    assert ask(page, "instances/worker-fields", again, env) == env
 
 
 def test_it_is_not_called_calm_what_could_not_be_looked_at(page):
@@ -89,10 +89,10 @@ def test_it_is_not_called_calm_what_could_not_be_looked_at(page):
         return [view.node.querySelector(".notice").dataset.kind, view.node.textContent]; })()"""
     why = {"findings": [], "ruled_out": [], "unknown": ["redis:// is away"]}
     unsure = {**why, "is_whole": False, "summary": "It could not be found out."}
-    kind, text = ask(page, "diagnosis", f"await {view}", unsure)
+    kind, text = ask(page, "diagnosis/diagnosis", f"await {view}", unsure)
     assert (kind, "could not be found out" in text, "is away" in text) == ("warn", True, True)
     calm = {**why, "is_whole": True, "summary": "orders is empty."}
-    kind, text = ask(page, "diagnosis", f"await {view}", calm)
+    kind, text = ask(page, "diagnosis/diagnosis", f"await {view}", calm)
     assert (kind, "orders is empty" in text) == ("ok", True)
 
 
@@ -104,14 +104,14 @@ def test_the_first_steps_name_the_app_that_has_code(page):
         const place = document.createElement("div");
         m.firstSteps({ live, href: () => "", session }, place).update();
         return place.textContent; })()"""
-    assert "cyme scale two 1" in ask(page, "first-steps", commands)
+    assert "cyme scale two 1" in ask(page, "diagnosis/first-steps", commands)
 
 
 def test_differences_tell_what_happens_and_hide_secrets(page):
     differ = "m.differences(given.noun, given.before, given.changes, given.app ?? null)"
 
     def effects(changes, **given):
-        found = ask(page, "worker-diff", differ, {
+        found = ask(page, "instances/worker-diff", differ, {
             "noun": "instance", "before": {**PLAIN, **given}, "changes": changes,
         })  # fmt: skip
         return {each["field"]["name"]: each["effect"] for each in found}
@@ -128,7 +128,7 @@ def test_differences_tell_what_happens_and_hide_secrets(page):
         "arguments": "restart",
     }
     before = {"pool": None, "env": {"KEY": "old-secret", "GONE": "x"}}
-    (found,) = ask(page, "worker-diff", differ, {
+    (found,) = ask(page, "instances/worker-diff", differ, {
         "noun": "app", "before": before, "changes": {"env": {"KEY": "new-secret", "NEW": "y"}},
     })  # fmt: skip
     assert "secret" not in found["from"] + found["to"]
@@ -144,11 +144,11 @@ def test_the_form_of_an_instance_edits_only_its_own_variables(page):
         const texts = [form.fields.env.input.value, form.fields.unset_env.input.value];
         form.fields.unset_env.input.value = "";
         return [...texts, form.read().values]; })()"""
-    assert ask(page, "worker-form", form, row) == ["GPU=1", "", {}]
-    assert ask(page, "worker-form", form, old) == ["GPU=1", "*", {"unset_env": []}]
+    assert ask(page, "instances/worker-form", form, row) == ["GPU=1", "", {}]
+    assert ask(page, "instances/worker-form", form, old) == ["GPU=1", "*", {"unset_env": []}]
     fate = """m.consequences(
         m.differences("app", { env: null }, { env: { A: "1" } }), given, { ofApp: true })"""
-    assert ask(page, "worker-diff", fate, [row, old])["restarting"] == ["w"]
+    assert ask(page, "instances/worker-diff", fate, [row, old])["restarting"] == ["w"]
 
 
 def test_a_change_of_an_app_passes_over_what_instances_say_themselves(page):
@@ -160,13 +160,13 @@ def test_a_change_of_an_app_passes_over_what_instances_say_themselves(page):
         {**PLAIN, "name": "rests", "own": ["is_enabled"], "is_enabled": False},
     ]
     given = {"app": {"pool": None}, "changes": {"pool": "gevent"}, "rows": rows}
-    found = ask(page, "worker-diff", fate, given)
+    found = ask(page, "instances/worker-diff", fate, given)
     assert {name: each for name, each in found.items() if each} == {
         "restarting": ["follows"],
         "waiting": ["rests"],
     }
     given["changes"] = {"is_enabled": False}
-    found = ask(page, "worker-diff", fate, given)
+    found = ask(page, "instances/worker-diff", fate, given)
     assert {name: each for name, each in found.items() if each} == {"stopping": ["follows", "says"]}
 
 
@@ -177,7 +177,9 @@ def test_an_instance_starts_or_stops_only_if_is_enabled_changes_for_it(page):
     def fates(was, **changes):
         row = {**PLAIN, "is_enabled": was is not False}
         given = {"app": {"is_enabled": was}, "changes": changes, "row": row}
-        return [name for name, each in ask(page, "worker-diff", fate, given).items() if each]
+        return [
+            name for name, each in ask(page, "instances/worker-diff", fate, given).items() if each
+        ]
 
     assert fates(False, is_enabled=None) == ["starting"]
     assert fates(True, is_enabled=False) == ["stopping"]
@@ -190,7 +192,7 @@ def test_the_page_removes_a_beat_as_the_branch_does(page):
     texts = [f"{name}B" for each in flags for name in each.names if len(name) == 2]
     texts += ["", "-E", "-B", "-E --beat -l info", "-BE", "-BlDEBUG", "-lDEBUG", "-sB", "-B -B"]
     texts += ["'-B'", '"--beat" -E', r"-\B", r"-E\B", "-'EB'", "-Bs'a B'", "--tag 'a -B b' -B"]
-    found = ask(page, "scaling", "given.map(m.withoutBeat)", texts)
+    found = ask(page, "instances/scaling", "given.map(m.withoutBeat)", texts)
     for text, others in zip(texts, found, strict=True):
         assert read_arguments(others) == read_arguments(without_beat(text)), text
 
@@ -198,10 +200,15 @@ def test_the_page_removes_a_beat_as_the_branch_does(page):
 def test_lines_are_cut_levelled_and_merged(page):
     cut = """(() => { const cutter = new m.LineCutter();
         return [...given.map((chunk) => cutter.take(chunk)), cutter.end()]; })()"""
-    assert ask(page, "log-lines", cut, ["a\nb", "c\r\nd\n", "e"]) == [["a"], ["bc", "d"], [], ["e"]]
+    assert ask(page, "logs/log-lines", cut, ["a\nb", "c\r\nd\n", "e"]) == [
+        ["a"],
+        ["bc", "d"],
+        [],
+        ["e"],
+    ]
     coloured = [r"\x1b[1;31mERROR\x1b[0m at \x1b]0;", "\n", r"C:\x1b\[a]"]
     plain = [[], [r"ERROR at \x1b]0;"], [], [r"C:\x1b\[a]"]]
-    assert ask(page, "log-lines", cut, coloured) == plain
+    assert ask(page, "logs/log-lines", cut, coloured) == plain
     level = "given.map((line) => m.levelOf(line))"
     lines = [
         "[2026-11-21 10:00:00,000: ERROR/MainProcess] no",
@@ -209,10 +216,10 @@ def test_lines_are_cut_levelled_and_merged(page):
         "an ERROR that is only told of",
         "  File 'x', line 3",
     ]
-    assert ask(page, "log-lines", level, lines) == ["error", "warning", "", ""]
+    assert ask(page, "logs/log-lines", level, lines) == ["error", "warning", "", ""]
     merge = "m.mergedLogs(new Map(given))"
     one, two = "[2026-11-21 10:00:0{},000: INFO/M] x", "[2026-11-21 10:00:0{},500: INFO/M] y"
-    found = ask(page, "log-lines", merge, [
+    found = ask(page, "logs/log-lines", merge, [
         ["a", [one.format(1), "rest of it", one.format(3)]], ["b", [two.format(1), two.format(2)]],
     ])  # fmt: skip
     assert found == [
@@ -235,7 +242,7 @@ def test_jobs_go_on_past_those_that_fail_and_begin_no_more_when_stopped(page):
         }, { signal: stop.signal });
         return { most, failed: outcome.failed.map((each) => each.item), left: outcome.left };
     })()"""
-    found = ask(page, "in-turn", f"await {run}")
+    found = ask(page, "widgets/concurrently", f"await {run}")
     assert found["failed"] == [2]
     assert found["most"] == 4
     assert 11 in found["left"]
@@ -253,7 +260,7 @@ def test_events_lead_to_what_they_are_about(page):
         ({"kind": "branch.failed", "branch": "branch2"}, "branches/branch2"),
         ({"kind": "app.created", "app": "shop", "branch": "branch1"}, "apps/shop"),
     ]
-    assert ask(page, "event-row", address, [event for event, _ in events]) == [
+    assert ask(page, "widgets/event-row", address, [event for event, _ in events]) == [
         place for _, place in events
     ]
 
@@ -273,9 +280,11 @@ def test_when_something_runs_is_said_in_words_where_it_is_simple(page):
         "*/5 8-17 * * *": "",
         "no expression": "",
     }
-    assert ask(page, "schedule-words", "given.map(m.cronTold)", list(words)) == [*words.values()]
+    assert ask(page, "schedules/schedule-words", "given.map(m.cronTold)", list(words)) == [
+        *words.values()
+    ]
     seconds = [60, 300, 90, 86_400, 1.5]
-    assert ask(page, "schedule-words", "given.map(m.everyTold)", seconds) == [
+    assert ask(page, "schedules/schedule-words", "given.map(m.everyTold)", seconds) == [
         "every minute", "every 5 minutes", "every 90 seconds", "every day", "every 1.5 seconds",
     ]  # fmt: skip
 
@@ -297,5 +306,5 @@ def test_a_moment_says_in_which_zone_it_is(page):
 
 def test_whoever_logs_out_is_in_no_trouble(page):
     kinds = ["session.ended", "instance.killed", "worker.ended", "instance.failed", "session.began"]
-    tones = ask(page, "event-row", "given.map((kind) => m.toneOfKind(kind))", kinds)
+    tones = ask(page, "widgets/event-row", "given.map((kind) => m.toneOfKind(kind))", kinds)
     assert tones == ["info", "warn", "warn", "bad", "info"]

@@ -11,7 +11,7 @@ from tests.browser.chromium import barriers
 from tests.waiting import eventually
 
 EVERY_BUTTON = """async () => {
-  const { remedyButton } = await fromPage("remedies");
+  const { remedyButton } = await fromPage("diagnosis/remedies");
   const context = { href: (await fromPage("router")).href, session: {} };
   const given = { app: "a", instances: ["w"], queue: "q", task: "t", branch: "b", name: "n" };
   return (actions) => actions.filter((action) => !remedyButton({ ...given, action }, context));

@@ -15,7 +15,7 @@ FIRST_PAINT_MS_MAX = 1_000
 UPDATE_MS_MAX = 50
 
 BUILD = """async (count) => {
-  const { createTable } = await fromPage("table");
+  const { createTable } = await fromPage("table/table");
   const { stateBadge } = await fromPage("parts");
   window.table?.destroy();
   document.querySelector("#main").replaceChildren();

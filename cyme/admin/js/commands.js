@@ -5,7 +5,7 @@
 
 import { api } from "./api.js";
 import { nextTheme } from "./appearance.js";
-import { ACTIONS } from "./instance-actions.js";
+import { ACTIONS } from "./instances/instance-actions.js";
 import { shown } from "./keys.js";
 import { live } from "./live.js";
 import { addCommands } from "./palette.js";
@@ -138,7 +138,7 @@ function instanceActions(session) {
         rank: 1,
         // Confirm, so that a few letters and Enter cannot end a worker by mistake.
         run: async () => {
-          const { doTo } = await import("./action-dialogs.js");
+          const { doTo } = await import("./instances/action-dialogs.js");
           await doTo({ api, live, session }, name, [live.instances.get(row.name) ?? row], { isSure: false });
         },
       })),
@@ -146,7 +146,7 @@ function instanceActions(session) {
 }
 
 function scheduleActions(row) {
-  const perform = (name) => async () => (await import("./schedule-actions.js"))[name]({ api, live }, row);
+  const perform = (name) => async () => (await import("./schedules/schedule-actions.js"))[name]({ api, live }, row);
   const command = (title, icon, what) => ({
     title: `${title} ${row.name}`,
     group: "Actions",

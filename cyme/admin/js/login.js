@@ -2,7 +2,7 @@
 
    loginView(root, { done, back, canGoBack }) */
 
-import { tellFault } from "./dialog.js";
+import { tellFault } from "./widgets/dialog.js";
 import { fill, h, icon } from "./dom.js";
 import { button, mark } from "./parts.js";
 import { session } from "./session.js";

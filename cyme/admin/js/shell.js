@@ -375,7 +375,7 @@ export class Shell {
   }
 
   async #help() {
-    const { openDialog } = await import("./dialog.js");
+    const { openDialog } = await import("./widgets/dialog.js");
     openDialog({ title: "Keyboard shortcuts", size: "large", body: keyList() });
   }
 }

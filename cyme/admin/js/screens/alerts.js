@@ -1,9 +1,9 @@
 /* The alerts that are firing, and the chats and other URLs that they are sent to. */
 
-import { check, confirm, field, openDialog } from "../dialog.js";
+import { check, confirm, field, openDialog } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { plural } from "../format.js";
-import { roleRefusal } from "../instance-actions.js";
+import { roleRefusal } from "../instances/instance-actions.js";
 import { badge, button, empty, failed, link, notice, panel, screenHead, time } from "../parts.js";
 import { toast } from "../toast.js";
 

@@ -3,7 +3,7 @@
    This screen is the model of the others: a head, a table that follows a store, a bar of filters
    that is kept in the address, actions in dialogs, and an unmount that ends every subscription. */
 
-import { confirm, openDialog } from "../dialog.js";
+import { confirm, openDialog } from "../widgets/dialog.js";
 import { fill, h, refill } from "../dom.js";
 import { bytes, duration, figure, NOTHING, percent, plural } from "../format.js";
 import {
@@ -21,8 +21,8 @@ import {
   stateBadge,
   time,
 } from "../parts.js";
-import { createTable } from "../table.js";
-import { tally } from "../table-bars.js";
+import { createTable } from "../table/table.js";
+import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
 
 export function mount(root, context) {

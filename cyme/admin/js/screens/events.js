@@ -1,14 +1,14 @@
 /* The events of the cluster, live and as far back as the branches keep them. */
 
-import { openDialog } from "../dialog.js";
-import { kindBadge, subjectOf, textOf, whoDid } from "../event-row.js";
+import { openDialog } from "../widgets/dialog.js";
+import { kindBadge, subjectOf, textOf, whoDid } from "../widgets/event-row.js";
 import { h, optionNodes, refill, write } from "../dom.js";
-import { download } from "../download.js";
+import { download } from "../widgets/download.js";
 import { clock, day, moment, NOTHING, plural } from "../format.js";
 import { button, code, copyButton, empty, facts, failed, link, screenHead, searchBox, select, tabs } from "../parts.js";
 import { SharedStream } from "../shared-stream.js";
-import { createTable } from "../table.js";
-import { tally } from "../table-bars.js";
+import { createTable } from "../table/table.js";
+import { tally } from "../table/table-bars.js";
 
 const KEPT_MAX = 2_000;
 const LISTED = 1_000;

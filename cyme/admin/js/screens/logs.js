@@ -2,18 +2,18 @@
 
    /admin/logs/?instance=w1,w2&lines=200&since=900&q=/timeout|refused/&only=1&wrap=0 */
 
-import { anApp } from "../app-names.js";
-import { openDialog, tellFault } from "../dialog.js";
+import { anApp } from "../apps/app-names.js";
+import { openDialog, tellFault } from "../widgets/dialog.js";
 import { fill, h, icon, write } from "../dom.js";
-import { download } from "../download.js";
-import { wordTest } from "../filters.js";
+import { download } from "../widgets/download.js";
+import { wordTest } from "../widgets/filters.js";
 import { addKey } from "../keys.js";
-import { mergedLogs } from "../log-lines.js";
-import { LogStream } from "../log-stream.js";
-import { LogView } from "../log-view.js";
+import { mergedLogs } from "../logs/log-lines.js";
+import { LogStream } from "../logs/log-stream.js";
+import { LogView } from "../logs/log-view.js";
 import { plural, count } from "../format.js";
 import { button, code, empty, notice, screenHead, searchBox, select, stateBadge } from "../parts.js";
-import { loaded, waiting } from "../waiting.js";
+import { loaded, waiting } from "../widgets/waiting.js";
 
 /** Each followed log is polled by itself. */
 const FOLLOWED_MAX = 8;

@@ -2,13 +2,13 @@
 
    await pastOverview(context, { since, until })   -> nodes */
 
-import { seriesChart } from "../chart.js";
+import { seriesChart } from "../widgets/chart.js";
 import { h } from "../dom.js";
-import { eventRow } from "../event-row.js";
+import { eventRow } from "../widgets/event-row.js";
 import { count, millis, percent, plural, shortly } from "../format.js";
 import { link, notice, panel } from "../parts.js";
-import { periodQuery } from "../periods.js";
-import { releaseMarks } from "../release-marks.js";
+import { periodQuery } from "../widgets/periods.js";
+import { releaseMarks } from "../apps/release-annotations.js";
 
 const ROWS_SHOWN = 8;
 const EVENTS_MAX = 1_000;

@@ -1,15 +1,15 @@
 /* The Overview: findings, throughput, instances, queues and the latest events. */
 
-import { seriesChart, shareBar } from "../chart.js";
+import { seriesChart, shareBar } from "../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../dom.js";
-import { eventRow } from "../event-row.js";
+import { eventRow } from "../widgets/event-row.js";
 import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
-import { limitedTasks } from "../limited-tasks.js";
+import { limitedTasks } from "../apps/limited-tasks.js";
 import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
-import { releaseMarks } from "../release-marks.js";
-import { periodOf, periodSelect, periodText } from "../periods.js";
-import { shortTable } from "../table-short.js";
-import { verdictPanel } from "../verdict.js";
+import { releaseMarks } from "../apps/release-annotations.js";
+import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
+import { shortTable } from "../table/table-short.js";
+import { verdictPanel } from "../diagnosis/verdict.js";
 
 const QUEUES_SHOWN = 8;
 const EVENTS_SHOWN = 8;
@@ -87,7 +87,10 @@ export async function mount(root, context) {
 
 async function showPast(context, period, lead, place) {
   write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
-  const [{ pastOverview }, { waiting }] = await Promise.all([import("./overview-past.js"), import("../waiting.js")]);
+  const [{ pastOverview }, { waiting }] = await Promise.all([
+    import("./overview-past.js"),
+    import("../widgets/waiting.js"),
+  ]);
   fill(place, waiting());
   const again = () => showPast(context, period, lead, place);
   fill(place, await pastOverview(context, period).catch((error) => failed(error, again)));
@@ -113,7 +116,7 @@ function steps(context) {
   const update = async () => {
     const isNew = () => live.apps.loaded && live.instances.loaded && !isAtWork(live);
     if (isNew()) {
-      guide ??= import("../first-steps.js").then(({ firstSteps }) => firstSteps(context, node));
+      guide ??= import("../diagnosis/first-steps.js").then(({ firstSteps }) => firstSteps(context, node));
       (await guide).update();
     }
     node.hidden = !isNew();

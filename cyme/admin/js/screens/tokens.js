@@ -1,10 +1,10 @@
 /* Creates and revokes the tokens of a branch. A token's secret is shown once. */
 
-import { confirm, field, openDialog } from "../dialog.js";
+import { confirm, field, openDialog } from "../widgets/dialog.js";
 import { h } from "../dom.js";
 import { badge, button, code, empty, failed, notice, screenHead, select, time } from "../parts.js";
-import { createTable } from "../table.js";
-import { tally } from "../table-bars.js";
+import { createTable } from "../table/table.js";
+import { tally } from "../table/table-bars.js";
 import { toast } from "../toast.js";
 
 const ROLES = [

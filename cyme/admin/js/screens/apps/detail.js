@@ -1,13 +1,13 @@
 /* One app: its worker settings, instances and queues. */
 
-import { applicationView } from "../../application-view.js";
-import { namesTold } from "../../diff-view.js";
-import { confirm } from "../../dialog.js";
+import { applicationView } from "../../apps/application-view.js";
+import { namesTold } from "../../widgets/diff-view.js";
+import { confirm } from "../../widgets/dialog.js";
 import { fill, h, refill } from "../../dom.js";
 import { count, plural, queuesTold } from "../../format.js";
-import { createInstance } from "../../instance-create.js";
-import { roleRefusal } from "../../instance-actions.js";
-import { limitList } from "../../limit-list.js";
+import { createInstance } from "../../instances/instance-create.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
+import { limitList } from "../../apps/limit-list.js";
 import {
   badge,
   breakable,
@@ -22,15 +22,15 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
-import { deployButton } from "../../release-form.js";
-import { releaseList } from "../../release-list.js";
-import { scalingBadge } from "../../scaling.js";
-import { scalingPanel } from "../../scaling-policy.js";
-import { whenTold } from "../../schedule-words.js";
+import { deployButton } from "../../apps/release-form.js";
+import { releaseList } from "../../apps/release-list.js";
+import { scalingBadge } from "../../instances/scaling.js";
+import { scalingPanel } from "../../apps/scaling-policy.js";
+import { whenTold } from "../../schedules/schedule-words.js";
 import { toast } from "../../toast.js";
-import { loaded, waiting } from "../../waiting.js";
-import { editWorker } from "../../worker-edit.js";
-import { fieldsOf, shownValue } from "../../worker-fields.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
+import { editWorker } from "../../instances/worker-edit.js";
+import { fieldsOf, shownValue } from "../../instances/worker-fields.js";
 
 const INSTANCES_SHOWN_MAX = 50;
 const SCHEDULES_SHOWN_MAX = 10;

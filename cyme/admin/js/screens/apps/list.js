@@ -1,14 +1,14 @@
 /* All apps, and how many of their instances run. */
 
-import { createApp } from "../../app-create.js";
+import { createApp } from "../../apps/app-create.js";
 import { fill, h } from "../../dom.js";
-import { wordTest } from "../../filters.js";
+import { wordTest } from "../../widgets/filters.js";
 import { count } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, time } from "../../parts.js";
-import { deployButton } from "../../release-form.js";
-import { createTable } from "../../table.js";
-import { tally } from "../../table-bars.js";
+import { deployButton } from "../../apps/release-form.js";
+import { createTable } from "../../table/table.js";
+import { tally } from "../../table/table-bars.js";
 
 export function mount(root, context) {
   const { live, href, go, query, session } = context;

@@ -1,10 +1,10 @@
 /* One instance: its status, queues, settings and events. */
 
-import { actionButton } from "../../action-dialogs.js";
-import { field } from "../../dialog.js";
+import { actionButton } from "../../instances/action-dialogs.js";
+import { field } from "../../widgets/dialog.js";
 import { fill, h, keepFocus, refill, write } from "../../dom.js";
 import { bytes, count, duration, millis, NOTHING, percent, plural, shortly } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { PARAMETERS } from "../../parameters.js";
 import {
   breakable,
@@ -21,11 +21,11 @@ import {
   stateBadge,
   time,
 } from "../../parts.js";
-import { scalingBadge } from "../../scaling.js";
+import { scalingBadge } from "../../instances/scaling.js";
 import { toast } from "../../toast.js";
-import { loaded, waiting } from "../../waiting.js";
-import { editWorker } from "../../worker-edit.js";
-import { canGrow, fieldsOf, shownValue } from "../../worker-fields.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
+import { editWorker } from "../../instances/worker-edit.js";
+import { canGrow, fieldsOf, shownValue } from "../../instances/worker-fields.js";
 import { runningTasks } from "./running.js";
 import { earlierWorkers } from "./earlier.js";
 

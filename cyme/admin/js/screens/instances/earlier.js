@@ -2,10 +2,10 @@
 
    const { node, pidsOn, close } = earlierWorkers(context, instance) */
 
-import { confirm } from "../../dialog.js";
+import { confirm } from "../../widgets/dialog.js";
 import { h, keepFocus, refill } from "../../dom.js";
 import { bytes, plural } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, link, notice, panel, time } from "../../parts.js";
 import { toast } from "../../toast.js";
 

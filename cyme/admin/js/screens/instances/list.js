@@ -2,17 +2,17 @@
 
    /admin/instances/?q=mail&state=running,disabled&app=shop&branch=b1&label=zone=a */
 
-import { actionButton } from "../../action-dialogs.js";
-import { anApp } from "../../app-names.js";
+import { actionButton } from "../../instances/action-dialogs.js";
+import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill, write } from "../../dom.js";
-import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../filters.js";
+import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../widgets/filters.js";
 import { bytes, count, duration, figure, NOTHING, queuesTold } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
-import { createInstance } from "../../instance-create.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
+import { createInstance } from "../../instances/instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
-import { scalingBadge } from "../../scaling.js";
-import { createTable } from "../../table.js";
-import { selectionBar, tally } from "../../table-bars.js";
+import { scalingBadge } from "../../instances/scaling.js";
+import { createTable } from "../../table/table.js";
+import { selectionBar, tally } from "../../table/table-bars.js";
 import { earlierWorkers } from "./earlier.js";
 import { unmanagedWorkers } from "./unmanaged.js";
 

@@ -3,9 +3,9 @@
    const running = runningTasks(context, name);   running.node   running.update() */
 
 import { h, refill } from "../../dom.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, link, panel, time } from "../../parts.js";
-import { cancelTask, showStack } from "../../task-actions.js";
+import { cancelTask, showStack } from "../../tasks/task-actions.js";
 
 const SHOWN_MAX = 100;
 

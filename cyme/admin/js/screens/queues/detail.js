@@ -1,10 +1,10 @@
 /* One queue: its figures, consumers and declaration. */
 
-import { diagnosisView } from "../../diagnosis.js";
+import { diagnosisView } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { count, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
-import { limitedTasks } from "../../limited-tasks.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
+import { limitedTasks } from "../../apps/limited-tasks.js";
 import {
   button,
   code,
@@ -19,11 +19,11 @@ import {
   select,
   stateBadge,
 } from "../../parts.js";
-import { declareQueue, purgeQueue, removeQueue } from "../../queue-actions.js";
-import { scalingBadge, workerStepper } from "../../scaling.js";
+import { declareQueue, purgeQueue, removeQueue } from "../../tasks/queue-actions.js";
+import { scalingBadge, workerStepper } from "../../instances/scaling.js";
 import { toast } from "../../toast.js";
-import { queueUrl } from "../../url-form.js";
-import { loaded, waiting } from "../../waiting.js";
+import { queueUrl } from "../../tasks/url-form.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
 
 const LOOK_MS = 5_000;
 

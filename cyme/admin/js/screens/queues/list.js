@@ -1,17 +1,17 @@
 /* All queues, with their waiting tasks, rates and consumers. */
 
-import { anApp } from "../../app-names.js";
-import { openDiagnosis } from "../../diagnosis.js";
+import { anApp } from "../../apps/app-names.js";
+import { openDiagnosis } from "../../diagnosis/diagnosis.js";
 import { fill, h, refill } from "../../dom.js";
-import { wordTest } from "../../filters.js";
+import { wordTest } from "../../widgets/filters.js";
 import { allWaiting, count, NOTHING, oldestWait, rate, waitingText } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
-import { limitedTasks } from "../../limited-tasks.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
+import { limitedTasks } from "../../apps/limited-tasks.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select } from "../../parts.js";
-import { declareQueue, purgeQueue } from "../../queue-actions.js";
-import { workerStepper } from "../../scaling.js";
-import { createTable } from "../../table.js";
-import { tally } from "../../table-bars.js";
+import { declareQueue, purgeQueue } from "../../tasks/queue-actions.js";
+import { workerStepper } from "../../instances/scaling.js";
+import { createTable } from "../../table/table.js";
+import { tally } from "../../table/table-bars.js";
 
 /** A queue is highlighted if a message has waited longer than this many seconds. */
 const LONG_S = 300;

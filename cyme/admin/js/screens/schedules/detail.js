@@ -3,13 +3,13 @@
 import { fill, h, refill } from "../../dom.js";
 import { dayIn, duration } from "../../format.js";
 import { button, code, empty, facts, failed, link, notice, panel, screenHead, time } from "../../parts.js";
-import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedule-actions.js";
-import { editSchedule, followed } from "../../schedule-form.js";
-import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedule-runs.js";
-import { isOver, whenTold } from "../../schedule-words.js";
-import { createTable } from "../../table.js";
-import { TaskFollow } from "../../task-follow.js";
-import { loaded, waiting } from "../../waiting.js";
+import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedules/schedule-actions.js";
+import { editSchedule, followed } from "../../schedules/schedule-form.js";
+import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedules/schedule-runs.js";
+import { isOver, whenTold } from "../../schedules/schedule-words.js";
+import { createTable } from "../../table/table.js";
+import { TaskFollow } from "../../tasks/task-follow.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
 
 const LOOK_MS = 2_000;
 const NOT_FOUND = 404;

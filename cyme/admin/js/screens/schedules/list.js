@@ -2,18 +2,18 @@
 
    /admin/schedules/?q=report&app=shop&state=trouble */
 
-import { anApp } from "../../app-names.js";
+import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill } from "../../dom.js";
-import { wordTest } from "../../filters.js";
+import { wordTest } from "../../widgets/filters.js";
 import { dayIn, duration, millis, NOTHING } from "../../format.js";
 import { badge, button, code, empty, failed, link, screenHead, searchBox, select, time } from "../../parts.js";
-import { runNow } from "../../schedule-actions.js";
-import { editSchedule } from "../../schedule-form.js";
-import { delayOf, isStale, runBadge, troubleOf, UnsentRuns } from "../../schedule-runs.js";
-import { takeOver } from "../../schedule-take-over.js";
-import { isOver, whenTold } from "../../schedule-words.js";
-import { createTable } from "../../table.js";
-import { tally } from "../../table-bars.js";
+import { runNow } from "../../schedules/schedule-actions.js";
+import { editSchedule } from "../../schedules/schedule-form.js";
+import { delayOf, isStale, runBadge, troubleOf, UnsentRuns } from "../../schedules/schedule-runs.js";
+import { takeOver } from "../../schedules/schedule-take-over.js";
+import { isOver, whenTold } from "../../schedules/schedule-words.js";
+import { createTable } from "../../table/table.js";
+import { tally } from "../../table/table-bars.js";
 import { toast } from "../../toast.js";
 
 const LOOK_MS = 3_000;

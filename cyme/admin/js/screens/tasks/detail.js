@@ -1,11 +1,11 @@
 /* One task: follows it to its result, and offers to retry it, cancel it or show its stack. */
 
 import { fill, h, write } from "../../dom.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, panel, screenHead } from "../../parts.js";
-import { cancelTask, retryTask, showStack } from "../../task-actions.js";
-import { TaskFollow } from "../../task-follow.js";
-import { isFinal } from "../../task-view.js";
+import { cancelTask, retryTask, showStack } from "../../tasks/task-actions.js";
+import { TaskFollow } from "../../tasks/task-follow.js";
+import { isFinal } from "../../tasks/task-view.js";
 import { taskLog } from "./log.js";
 
 const FAILED = new Set(["FAILURE", "FAILED", "LOST", "REJECTED"]);

@@ -5,7 +5,7 @@
 
 import { h, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, failed, link, panel, time } from "../../parts.js";
 
 const SHOWN_FIRST = 5;

@@ -2,18 +2,18 @@
 
    /admin/tasks/?q=mail&state=FAILURE&app=shop&queue=orders&name=shop.pay&hours=24 */
 
-import { anApp } from "../../app-names.js";
-import { seriesChart } from "../../chart.js";
+import { anApp } from "../../apps/app-names.js";
+import { seriesChart } from "../../widgets/chart.js";
 import { fill, h, icon, refill, write } from "../../dom.js";
 import { count, plural } from "../../format.js";
-import { roleRefusal } from "../../instance-actions.js";
+import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
-import { periodOf, periodQuery, periodText } from "../../periods.js";
-import { releaseMarks } from "../../release-marks.js";
-import { sendTask } from "../../task-actions.js";
-import { retryMany } from "../../task-retries.js";
-import { queueUrl } from "../../url-form.js";
-import { loaded, waiting } from "../../waiting.js";
+import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
+import { releaseMarks } from "../../apps/release-annotations.js";
+import { sendTask } from "../../tasks/task-actions.js";
+import { retryMany } from "../../tasks/task-retries.js";
+import { queueUrl } from "../../tasks/url-form.js";
+import { loaded, waiting } from "../../widgets/waiting.js";
 import { failureGroups } from "./failures.js";
 import { taskNames } from "./names.js";
 import { privateApps, privateArguments } from "./private-arguments.js";

@@ -4,8 +4,8 @@
 
 import { fill, h } from "../../dom.js";
 import { millis } from "../../format.js";
-import { levelOf } from "../../log-lines.js";
-import { readChunk } from "../../log-stream.js";
+import { levelOf } from "../../logs/log-lines.js";
+import { readChunk } from "../../logs/log-stream.js";
 import { code, link, panel } from "../../parts.js";
 
 /** At most this many chunks of 256 KiB are searched in one update. */

@@ -6,7 +6,7 @@
 import { fill, h } from "../../dom.js";
 import { count, duration, percent } from "../../format.js";
 import { failed } from "../../parts.js";
-import { createTable } from "../../table.js";
+import { createTable } from "../../table/table.js";
 
 const TROUBLED = 0.05;
 

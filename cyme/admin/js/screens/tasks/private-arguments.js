@@ -1,7 +1,7 @@
 /* Explains why a search does not look at the arguments of tasks, and offers the setting. */
 
-import { confirm } from "../../dialog.js";
-import { namesTold } from "../../diff-view.js";
+import { confirm } from "../../widgets/dialog.js";
+import { namesTold } from "../../widgets/diff-view.js";
 import { button, notice } from "../../parts.js";
 import { toast } from "../../toast.js";
 

@@ -3,8 +3,8 @@
 import { h } from "../../dom.js";
 import { duration, NOTHING } from "../../format.js";
 import { link, time } from "../../parts.js";
-import { createTable } from "../../table.js";
-import { taskBadge } from "../../task-view.js";
+import { createTable } from "../../table/table.js";
+import { taskBadge } from "../../tasks/task-view.js";
 
 const TONES = { FAILURE: "bad", REJECTED: "bad", LOST: "bad", RETRY: "warn" };
 

@@ -1,0 +1,75 @@
+/* The dialog that deploys new code, as "cyme deploy" does.
+
+   deployButton(context, name, { small: true })    opens it, and then shows the app with its releases */
+
+import { check, field, openDialog } from "../widgets/dialog.js";
+import { h } from "../dom.js";
+import { roleRefusal } from "../instances/instance-actions.js";
+import { button } from "../parts.js";
+import { toast } from "../toast.js";
+
+export function deployButton(context, name, props = {}) {
+  const refusal = roleRefusal(context.session);
+  const run = async () => (await deploy(context, name)) && context.go(context.href("apps", name));
+  return button("Deploy", { icon: "move", disabled: Boolean(refusal), title: refusal, run, ...props });
+}
+
+async function deploy({ api, session }, name) {
+  const { data: app, tag } = await api.request("GET", api.path(name));
+  const isAdmin = session.may("admin");
+  const fields = {
+    workdir: field({
+      name: "workdir",
+      label: "Directory of the code",
+      value: app.workdir ?? "",
+      hint: isAdmin
+        ? "Leave it unchanged if the new code is in the same place, for example after git pull."
+        : "The release uses the code that is now in this directory. Only an administrator can choose another.",
+      attributes: { readonly: !isAdmin, autocapitalize: "none" },
+    }),
+    gate: field({
+      name: "gate",
+      label: "Gate task",
+      hint: "A task without arguments that must succeed on the first worker.",
+    }),
+    at_a_time: field({
+      name: "at_a_time",
+      label: "Instances at a time",
+      placeholder: "1",
+      hint: "A number, a percentage such as 25%, or all.",
+    }),
+    watch: field({
+      name: "watch",
+      label: "Watch the first worker, in seconds",
+      placeholder: "120",
+      hint: "The release continues after this long if too few tasks have arrived.",
+    }),
+  };
+  const start = async () => {
+    const given = Object.values(fields).map((each) => [each.name, each.value().trim()]);
+    check({ workdir: app.workdir && !fields.workdir.value().trim() && "Enter the directory of the code." });
+    const query = Object.fromEntries(given.filter(([parameter, text]) => text !== app[parameter]));
+    const release = await api.post(api.path(name, "releases"), { query, ifMatch: tag });
+    toast(`Release ${release.number} of ${name} has started`);
+    return release;
+  };
+  const words =
+    "One worker gets the new code first. If it passes, the others restart one after the other. " +
+    "If it fails, Cyme takes the release back.";
+  return openDialog({
+    title: `Deploy ${name}`,
+    body: h(
+      "div",
+      { class: "form" },
+      h("p", { class: "lead" }, words),
+      fields.workdir.node,
+      h(
+        "details",
+        {},
+        h("summary", {}, "Gate and speed"),
+        h("div", { class: "form" }, fields.gate.node, fields.at_a_time.node, fields.watch.node),
+      ),
+    ),
+    actions: [{ label: "Cancel" }, { label: "Deploy", kind: "primary", run: start, fields }],
+  }).done;
+}

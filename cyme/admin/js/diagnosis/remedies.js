@@ -1,0 +1,133 @@
+/* The remedy of a finding as a button, or as a link if it only shows something.
+
+   remedyButton(finding.remedy, context, done)    null if this page cannot do it; done() follows a change
+
+   The actions are those of cyme/features/diagnosis/rules/remedies.py. */
+
+import { plural } from "../format.js";
+import { roleRefusal } from "../instances/instance-actions.js";
+import { button, link } from "../parts.js";
+import { toast } from "../toast.js";
+
+// Overview shows remedies, and must stay small: the code behind a button loads when it is pressed.
+const doTo = async (...given) => (await import("../instances/action-dialogs.js")).doTo.apply(null, given);
+const confirm = async (question) => (await import("../widgets/dialog.js")).confirm(question);
+const copyInstance = async (context, model) => (await import("../instances/scaling.js")).copyInstance(context, model);
+const taskActions = () => import("../tasks/task-actions.js");
+
+const named = ({ instances }) => (instances.length === 1 ? instances[0] : plural(instances.length, "instance"));
+const rowsOf = ({ live }, { instances }) => instances.map((name) => live.instances.get(name)).filter(Boolean);
+const taskOf = ({ api }, { task }) => api.get(api.path("cluster", "tasks", task)).catch(() => ({ uuid: task }));
+
+/**
+ * By action: the label and the click handler, whose result is truthy if it changed something. An empty label omits the
+ * button, because the remedy lacks an argument that the user must choose.
+ * @type {Record<string, (remedy: any) => [string, (context: any) => Promise<any>]>}
+ */
+const CHANGES = {
+  start: (remedy) => [
+    remedy.instances.length && `Start ${named(remedy)}`,
+    (context) => doTo(context, "start", rowsOf(context, remedy)),
+  ],
+  restart: (remedy) => [
+    remedy.instances.length && `Restart ${named(remedy)}`,
+    (context) => doTo(context, "restart", rowsOf(context, remedy), { isSure: false }),
+  ],
+  "restart-now": (remedy) => [
+    remedy.instances.length && `Restart ${named(remedy)} at once`,
+    (context) => restartNow(context, remedy),
+  ],
+  "restart-app": ({ app }) => [
+    app && `Restart the workers of ${app}`,
+    (context) => doTo(context, "restart", context.live.instances.ofApp(app), { isSure: false }),
+  ],
+  scale: (remedy) => [
+    remedy.instances.length && `Scale ${remedy.app} to ${plural(remedy.size, "worker")}`,
+    (context) => scale(context, remedy),
+  ],
+  resume: ({ app, queue }) => [
+    app && `Resume ${queue}`,
+    ({ api }) => api.post(api.path(app, "queues", queue, "resume")).then(() => toast(`${queue} is resumed`)),
+  ],
+  consume: (remedy) => [consumeLabel(remedy), (context) => consume(context, remedy, false)],
+  "declare-and-consume": (remedy) => [consumeLabel(remedy), (context) => consume(context, remedy, true)],
+  cancel: (remedy) => [
+    "Cancel the task",
+    async (context) => (await taskActions()).cancelTask(context, await taskOf(context, remedy)),
+  ],
+  retry: (remedy) => [
+    remedy.task ? "Run the task again" : "Run the failed tasks again",
+    async (context) => {
+      if (remedy.task) return (await taskActions()).retryTask(context, await taskOf(context, remedy));
+      const { retryMany } = await import("../tasks/task-retries.js");
+      return retryMany(context, { app: remedy.app, name: remedy.name });
+    },
+  ],
+  stack: (remedy) => [
+    "Show the stack",
+    async (context) => {
+      const { showStack } = await taskActions();
+      await showStack(context, remedy.task ? await taskOf(context, remedy) : { instance: remedy.instances[0] });
+      return false;
+    },
+  ],
+};
+
+/** By action: the label, and the arguments of href. */
+const PLACES = {
+  logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
+  "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
+  "test-alerts": () => ["Open the alert targets", "alerts"],
+  "describe-instance": ({ instances }) => ["Open the instance", "instances", instances[0] ?? ""],
+  "describe-app": ({ app }) => ["Open the app", "apps", app],
+  "describe-branch": ({ branch }) => ["Open the branch", "branches", branch],
+  "describe-queue": ({ app, queue }) => ["Open the queue", "queues", app, queue],
+  "describe-schedule": ({ app, name }) => ["Open the schedule", "schedules", app, name],
+};
+
+export function remedyButton(remedy, context, done = () => {}) {
+  if (PLACES[remedy?.action]) {
+    const [label, ...address] = PLACES[remedy.action](remedy);
+    return link(label, context.href(...address), { class: "button small primary" });
+  }
+  const [label, change] = CHANGES[remedy?.action]?.(remedy) ?? [];
+  if (!label) return null;
+  const refusal = roleRefusal(context.session);
+  const run = async () => (await change(context)) && done();
+  return button(label, { kind: "primary", small: true, run, disabled: Boolean(refusal), title: refusal });
+}
+
+async function restartNow(context, remedy) {
+  const { api } = context;
+  const body = "Running tasks are interrupted. Celery delivers a task again only if it acknowledges late.";
+  if (!(await confirm({ title: `Restart ${named(remedy)} at once?`, body, action: "Restart", danger: true })))
+    return false;
+  for (const row of rowsOf(context, remedy)) {
+    await api.post(api.path(row.app, "instances", row.name, "restart"), { query: { stop_timeout: 0 } });
+  }
+  return toast(`Restarting ${named(remedy)}`);
+}
+
+async function scale(context, remedy) {
+  const [model] = rowsOf(context, remedy);
+  const missing = remedy.size - context.live.instances.ofApp(remedy.app).filter((row) => !row.scaling?.is_added).length;
+  if (!model || missing < 1) return toast(`${remedy.app} has changed since the diagnosis`, { kind: "info" });
+  const added = plural(missing, "worker");
+  const body = `Each new instance gets the settings and the queues of ${model.name}.`;
+  if (!(await confirm({ title: `Add ${added}?`, body, action: "Add" }))) return false;
+  for (let made = 0; made < missing; made += 1) await copyInstance(context, model);
+  return toast(`Added ${added} to ${remedy.app}`);
+}
+
+function consumeLabel({ app, instances, queue }) {
+  if (instances.length) return `Add ${queue} to ${instances[0]}`;
+  return app && `Start a worker for ${queue}`;
+}
+
+async function consume(context, { app, instances: [instance], queue }, isUndeclared) {
+  const { api, live } = context;
+  if (isUndeclared) await api.put(api.path(app, "queues", queue));
+  if (!instance) return toast(`${(await copyInstance(context, { app, own: [], queues: [queue] })).name} starts`);
+  await api.put(api.path(live.instances.get(instance)?.app ?? app, "instances", instance, "queues", queue));
+  return toast(`${instance} consumes from ${queue}`);
+}

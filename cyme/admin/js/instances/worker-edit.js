@@ -1,0 +1,107 @@
+/* Edits an app or an instance: a form, a review of the effects, then the write.
+
+   await editWorker({ noun: "app", path, name, api, live, session })   -> the new representation,
+   or undefined if nothing was changed.
+
+   The write uses If-Match. If another user wrote first, both changes
+   are shown side by side. */
+
+import { Problem } from "../api.js";
+import { check, openDialog } from "../widgets/dialog.js";
+import { conflictTable, consequenceList, diffTable } from "../widgets/diff-view.js";
+import { h } from "../dom.js";
+import { changesBetween, consequences, differences } from "./worker-diff.js";
+import { WorkerForm } from "./worker-form.js";
+
+const CONFLICT = 412;
+
+export async function editWorker({ noun, path, name, api, live, session }) {
+  const read = await api.request("GET", path);
+  const before = toldOf(read.data);
+  // The review compares the values of both, and the row of the app has masks.
+  const app = noun === "instance" ? await api.get(api.path(before.app)) : null;
+  const home = noun === "instance" ? before.app : name;
+  const queues = live.queues.ofApp(home).map((queue) => queue.name);
+  const form = new WorkerForm({ noun, before, app, role: session.role, queues });
+  const note = h("p", { class: "worker-form-note", role: "status" });
+  const edit = { noun, path, name, app, api, live, form, note, tag: read.tag, before };
+  return openDialog({
+    title: `Edit ${name}`,
+    size: "large",
+    body: [form.element, note],
+    busy: false,
+    actions: [
+      { label: "Cancel" },
+      { label: "Review changes", kind: "primary", fields: form.fields, run: () => review(edit) },
+    ],
+  }).done;
+}
+
+/** Removes a broker that was not set in Cyme, so that saving the form does not set it. */
+function toldOf(row) {
+  return row.told && !row.told.includes("broker") ? { ...row, broker: null } : row;
+}
+
+/** Reviews the changes. Returns the new representation, or false to keep the form open. */
+async function review(edit) {
+  const { values, faults } = edit.form.read();
+  check(faults);
+  const diffs = differences(edit.noun, edit.before, values, edit.app);
+  edit.note.textContent = diffs.length ? "" : "You have not changed anything.";
+  if (!diffs.length) return false;
+  const answer = await openDialog({
+    title: `Change ${edit.name}?`,
+    size: "large",
+    body: [diffTable(diffs), consequenceList(fate(edit, diffs))],
+    actions: [{ label: "Back" }, { label: "Apply", kind: "primary", run: () => apply(edit, values, diffs) }],
+  }).done;
+  // The form shows the branch's validation errors at its fields.
+  if (answer instanceof Problem) throw answer;
+  return answer ?? false;
+}
+
+function fate(edit, diffs) {
+  if (edit.noun === "instance") return consequences(diffs, [edit.before], { ofApp: false });
+  return consequences(diffs, edit.live.instances.ofApp(edit.name), { ofApp: true });
+}
+
+async function apply(edit, changes, diffs) {
+  try {
+    return await edit.api.put(edit.path, { body: changes, ifMatch: edit.tag });
+  } catch (error) {
+    if (error.status === CONFLICT) return settle(edit, changes, diffs);
+    if (error.errors?.length) return error;
+    throw error;
+  }
+}
+
+/** Another user wrote first: shows both changes, and asks which to keep. */
+async function settle(edit, changes, mine) {
+  const now = await edit.api.request("GET", edit.path);
+  const theirs = differences(
+    edit.noun,
+    edit.before,
+    changesBetween(edit.noun, edit.before, toldOf(now.data)),
+    edit.app,
+  );
+  Object.assign(edit, { before: toldOf(now.data), tag: now.tag });
+  return openDialog({
+    title: "Conflicting changes",
+    size: "large",
+    body: [
+      h("p", {}, `Another user changed ${edit.name} while you edited it. Your changes are not saved yet.`),
+      theirs.length
+        ? conflictTable(mine, theirs)
+        : h("p", {}, "The other change affects none of these settings, so yours can be applied."),
+    ],
+    actions: [
+      { label: "Back to the form" },
+      { label: "Keep theirs", run: () => now.data },
+      {
+        label: "Apply mine",
+        kind: "primary",
+        run: () => edit.api.put(edit.path, { body: changes, ifMatch: now.tag }),
+      },
+    ],
+  }).done;
+}

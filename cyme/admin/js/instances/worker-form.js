@@ -1,0 +1,124 @@
+/* The form for the worker settings of an app or an instance.
+
+   const form = new WorkerForm({ noun: "app", before, app, role, queues, lead });
+       before: the edited object, {} for a new one; app: an instance's app, if known;
+       queues: names to suggest; lead: elements that come first
+   form.element
+   form.fields      by parameter, as dialogs take them
+   form.read()      { values, faults }: the changed values and their errors, by parameter */
+
+import { field } from "../widgets/dialog.js";
+import { h } from "../dom.js";
+import { GROUPS } from "../parameters.js";
+import { editedValue, fieldsOf, readText, shownValue, textOf } from "./worker-fields.js";
+
+const FLAGS = [
+  ["true", "Yes"],
+  ["false", "No"],
+];
+const WIDE = new Set(["env", "text", "broker", "url", "names", "choices", "path"]);
+const BROKER_PARTS = ["hostname", "port", "userid", "password", "virtual_host", "vhost"];
+
+const TITLES = {
+  Connections: "Broker and results",
+  Celery: "Celery options and settings",
+  Place: "Placement",
+  Code: "Code",
+};
+
+export class WorkerForm {
+  #noun;
+  #before;
+  #app;
+
+  constructor({ noun, before, app = null, role, queues = [], lead = [] }) {
+    this.#noun = noun;
+    this.#before = before;
+    this.#app = app;
+    this.fields = Object.fromEntries(fieldsOf(noun).map((each) => [each.name, this.#field(each, queues)]));
+    // A new app begins with the user's own Celery application.
+    const isNewApp = noun === "app" && !before.name;
+    const groups = isNewApp ? ["Code", ...GROUPS.filter((group) => group !== "Code")] : GROUPS;
+    this.element = h(
+      "div",
+      { class: "worker-form" },
+      isNewApp && h("div", { class: "form-grid" }, lead),
+      groups.map((group) =>
+        this.#group(group, group === "Work" && !isNewApp ? lead : [], role, isNewApp && group === "Code"),
+      ),
+    );
+    for (const part of BROKER_PARTS) this.fields[part] = this.fields.broker;
+  }
+
+  read() {
+    const values = {};
+    const faults = {};
+    for (const each of fieldsOf(this.#noun)) {
+      const { input } = this.fields[each.name];
+      if (input.value === input.dataset.before) continue;
+      const { value, fault } = readText(each, input.value, this.#before[each.name]);
+      if (fault) faults[each.name] = fault;
+      else values[each.name] = value;
+    }
+    return { values, faults };
+  }
+
+  #group(group, lead, role, isOpen) {
+    const fields = fieldsOf(this.#noun).filter((each) => each.group === group);
+    const isLocked = fields.every((each) => each.role === "admin") && role !== "admin";
+    const body = h(
+      "fieldset",
+      { class: "form-grid", disabled: isLocked },
+      h("legend", { class: "hidden" }, group),
+      isLocked && h("p", { class: "worker-form-note" }, "Log in with an admin token to change these settings."),
+      lead,
+      fields.map((each) => this.fields[each.name].node),
+    );
+    if (group === "Work") return body;
+    return h(
+      "details",
+      { open: isOpen || fields.some((each) => this.#text(each)) },
+      h("summary", {}, TITLES[group]),
+      body,
+    );
+  }
+
+  #field(spec, queues) {
+    const { name, label, hint, kind } = spec;
+    const usual = this.#usual(spec);
+    const text = this.#text(spec);
+    const made = field({
+      name,
+      label,
+      hint,
+      value: text,
+      type: { choice: "select", flag: "select", env: "textarea" }[kind],
+      options: [
+        ["", this.#noun === "app" ? `Default: ${usual}` : usual[0]?.toUpperCase() + usual.slice(1)],
+        ...(spec.choices ?? FLAGS),
+      ],
+      placeholder: { queues: queues.slice(0, 3).join(", "), unset_env: "none" }[name] ?? usual,
+      attributes: { autocapitalize: "none", inputmode: kind === "number" && "numeric" },
+    });
+    made.input.classList.toggle("is-secret", kind === "env" && text !== "");
+    made.node.classList.toggle("field-wide", WIDE.has(kind));
+    // Store the value as the browser normalized it, so that an untouched field is not sent.
+    made.input.dataset.before = made.input.value;
+    return made;
+  }
+
+  /** The initial text of a field. It is empty if the value comes from the app. */
+  #text(spec) {
+    const { own } = this.#before;
+    if (own !== undefined && spec.kind !== "names" && !own.includes(spec.name)) return "";
+    return textOf(spec, editedValue(this.#before, spec.name));
+  }
+
+  /** Returns the value that applies if the field is empty. */
+  #usual(spec) {
+    if (this.#noun === "app") return spec.usual ?? "";
+    const said = this.#app?.[spec.name] ?? this.#before[spec.name];
+    const shown = said === null || said === undefined ? spec.usual : shownValue(spec, said);
+    return `from the app${shown ? `: ${shown.split("\n")[0]}` : ""}`;
+  }
+}

@@ -1,0 +1,85 @@
+/* Follows one log by polling, so that a followed log takes none of the browser's six connections.
+
+   const stream = new LogStream({ api, instance, lines, since, take, told });
+   stream.renew()     aborts the current request, which may hang after a network loss
+   stream.close()
+
+   take(lines) gets whole lines, each of them once. told(state, problem) gets "opening", "following",
+   "retrying" or "failed". */
+
+import { LineCutter } from "./log-lines.js";
+import { pause } from "../widgets/waiting.js";
+
+const POLL_MS = 700;
+const RETRY_MS = [1_000, 2_000, 5_000, 10_000];
+/** A tab that is further behind than this many chunks skips to the end of the log. */
+const CATCH_UP_CHUNKS_MAX = 16;
+const SKIPPED = "-- cyme: the page fell behind and skips to the last lines --";
+
+export class LogStream {
+  #reading = null;
+  #cursor = null;
+  #state = "";
+  #given;
+
+  constructor(given) {
+    this.#given = given;
+    this.#report("opening");
+    this.renew();
+  }
+
+  renew() {
+    this.close();
+    this.#reading = new AbortController();
+    void this.#follow(this.#reading.signal);
+  }
+
+  close() {
+    this.#reading?.abort();
+  }
+
+  async #follow(signal) {
+    let failures = 0;
+    while (!signal.aborted) {
+      try {
+        await this.#catchUp(signal);
+        failures = 0;
+        await pause(POLL_MS);
+      } catch (error) {
+        if (signal.aborted) return;
+        const isFinal = error.status >= 400 && error.status < 500;
+        this.#report(isFinal ? "failed" : "retrying", error);
+        if (isFinal) return;
+        await pause(RETRY_MS[Math.min(failures++, RETRY_MS.length - 1)]);
+      }
+    }
+  }
+
+  async #catchUp(signal) {
+    const { api, instance, lines, since, take } = this.#given;
+    for (let chunks = 0; chunks < CATCH_UP_CHUNKS_MAX; chunks += 1) {
+      const query = this.#cursor ? { cursor: this.#cursor } : { lines, since };
+      const chunk = await readChunk(api, instance, query, signal);
+      signal.throwIfAborted();
+      this.#cursor = chunk.cursor;
+      this.#report("following");
+      if (chunk.lines.length) take(chunk.lines);
+      if (!chunk.hasMore) return;
+    }
+    take([SKIPPED]);
+    this.#cursor = null;
+  }
+
+  #report(state, problem) {
+    if (state === this.#state && !problem) return;
+    this.#state = state;
+    this.#given.told(state, problem);
+  }
+}
+
+/** Returns the next lines of a log, and the cursor after them. */
+export async function readChunk(api, instance, query, signal) {
+  const chunk = await api.get(api.path("instances", instance, "log", "chunk"), { query, signal });
+  const cutter = new LineCutter();
+  return { lines: [...cutter.take(chunk.text), ...cutter.end()], cursor: chunk.cursor, hasMore: chunk.has_more };
+}

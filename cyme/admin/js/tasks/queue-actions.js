@@ -1,0 +1,202 @@
+/* Actions on queues: declare, change, purge and delete.
+
+   await declareQueue(context, { app, before, tag })   -> the declaration, undefined if none
+   await purgeQueue(context, row)                      -> how many messages are gone, or undefined
+   await removeQueue(context, row)                     -> true if it is deleted */
+
+import { appNames } from "../apps/app-names.js";
+import { check, confirm, field, openDialog } from "../widgets/dialog.js";
+import { namesTold } from "../widgets/diff-view.js";
+import { h } from "../dom.js";
+import { count, duration, plural } from "../format.js";
+import { isMap, readJson } from "./task-fields.js";
+import { toast } from "../toast.js";
+import { nameFault } from "../instances/worker-fields.js";
+
+const CONFLICT = 409;
+const TYPES = ["direct", "topic", "fanout", "headers"];
+
+export async function declareQueue({ api, live }, { app = "", before = null, tag = null } = {}) {
+  await live.ready;
+  const fields = declarationFields(live, app, before);
+  const declare = async () => {
+    const [home, name] = before ? [before.app, before.name] : [fields.app.value(), fields.name.value().trim()];
+    // A queue of the application has no record yet, so the whole declaration is sent.
+    const known = before?.is_own ? null : before;
+    const { body, faults } = readDeclaration(fields, known);
+    check({ name: before ? "" : nameFault(name), ...faults });
+    const headers = known ? { "If-Match": tag } : { "If-None-Match": "*" };
+    const row = { app: home, ...(await api.put(api.path(home, "queues", name), { body, headers })) };
+    live.queues.put(row);
+    toast(`The queue ${name} was ${before ? "changed" : "declared"}`);
+    return row;
+  };
+  return openDialog({
+    title: before ? `Change ${before.name}` : "Declare a queue",
+    body: [
+      h(
+        "p",
+        { class: "lead" },
+        before
+          ? "Workers that consume from this queue restart to apply the change, " +
+              "because a worker keeps the first declaration that it received."
+          : "Most queues need only a name. The exchange and the routing key default to it.",
+      ),
+      h(
+        "div",
+        { class: "form" },
+        !before && [fields.app.node, fields.name.node],
+        h(
+          "details",
+          { open: Boolean(before) },
+          h("summary", {}, "Exchange, routing and options"),
+          h(
+            "div",
+            { class: "form" },
+            fields.exchange.node,
+            fields.exchange_type.node,
+            fields.routing_key.node,
+            fields.options.node,
+          ),
+        ),
+      ),
+    ],
+    actions: [
+      { label: "Cancel" },
+      {
+        label: before ? "Change" : "Declare",
+        kind: "primary",
+        run: declare,
+        fields,
+        taken: !before && "The app already has a queue with this name.",
+      },
+    ],
+  }).done;
+}
+
+function declarationFields(live, app, before) {
+  const apps = appNames(live);
+  return {
+    app: field({ name: "app", label: "App", type: "select", options: apps, value: app || apps[0] || "" }),
+    name: field({ name: "name", label: "Name", required: true, placeholder: "orders", hint: "Unique in its app." }),
+    exchange: field({
+      name: "exchange",
+      label: "Exchange",
+      value: before?.exchange ?? "",
+      placeholder: "the queue's name",
+    }),
+    exchange_type: field({
+      name: "exchange_type",
+      label: "Exchange type",
+      type: "select",
+      value: before?.exchange_type ?? "",
+      // RabbitMQ plugins add other types.
+      options: [["", "Default: direct"], ...new Set([...TYPES, before?.exchange_type].filter(Boolean))],
+    }),
+    routing_key: field({
+      name: "routing_key",
+      label: "Routing key",
+      value: before?.routing_key ?? "",
+      placeholder: "the queue's name",
+    }),
+    options: field({
+      name: "options",
+      label: "Options, as JSON",
+      type: "textarea",
+      rows: 3,
+      value: before?.options ? JSON.stringify(before.options, null, 2) : "",
+      placeholder: '{"durable": true, "max_priority": 9}',
+      hint: "Such as durable, auto_delete, expires, message_ttl, max_length, max_priority.",
+    }),
+  };
+}
+
+function readDeclaration(fields, before) {
+  const body = {};
+  for (const member of ["exchange", "exchange_type", "routing_key"]) {
+    const text = fields[member].value().trim();
+    if (text !== (before?.[member] ?? "")) body[member] = text || null;
+  }
+  const { value: options = null, fault } = readJson(
+    fields.options,
+    isMap,
+    'Enter a JSON object, such as {"durable": true}.',
+  );
+  if (JSON.stringify(options) !== JSON.stringify(before?.options ?? null)) body.options = options;
+  return { body, faults: { options: fault } };
+}
+
+/** The user confirms the current count. The branch refuses the purge if the queue has grown. */
+export async function purgeQueue({ api }, { app, name }) {
+  const path = api.path(app, "queues", name);
+  const now = await api.get(`${path}stats/`);
+  if (now.error) {
+    toast(`The queue ${name} cannot be counted`, { kind: "error", detail: now.error });
+    return undefined;
+  }
+  if (!now.depth) {
+    toast(`No message waits in ${name}`, {
+      kind: "info",
+      detail: "There is nothing to purge. Workers keep the tasks that they have already taken.",
+    });
+    return undefined;
+  }
+  const isSure = await confirm({
+    title: `Purge ${plural(now.depth, "message")} from ${name}?`,
+    body: h(
+      "div",
+      {},
+      h(
+        "p",
+        {},
+        h("strong", {}, plural(now.depth, "message")),
+        ` ${now.depth === 1 ? "waits" : "wait"} in the queue`,
+        now.oldest_s === null ? ". " : `, the oldest for ${duration(now.oldest_s)}. `,
+        "A purge cannot be undone. Tasks that workers have already taken still run.",
+      ),
+    ),
+    action: `Purge ${count(now.depth)}`,
+    danger: true,
+    typed: name,
+  });
+  if (!isSure) return undefined;
+  try {
+    const { purged } = await api.post(`${path}purge/`, { query: { expect: now.depth } });
+    toast(`${plural(purged, "message")} purged from ${name}`);
+    return purged;
+  } catch (error) {
+    toast.problem(
+      error,
+      error.status === CONFLICT ? "Nothing was purged: the queue grew meanwhile" : `${name} was not purged`,
+    );
+    return undefined;
+  }
+}
+
+export async function removeQueue({ api, live }, { app, name }) {
+  const consumers = live.instances.ofApp(app).filter((row) => row.queues.includes(name));
+  const isSure = await confirm({
+    title: `Delete the queue ${name}?`,
+    body: h(
+      "div",
+      {},
+      h("p", {}, `Its declaration in the app ${app} is deleted. Messages that wait in the broker stay there.`),
+      consumers.length
+        ? h(
+            "p",
+            {},
+            `${plural(consumers.length, "instance stops", "instances stop")} consuming from it: ` +
+              `${namesTold(consumers.map((row) => row.name))}.`,
+          )
+        : null,
+    ),
+    action: "Delete",
+    danger: true,
+    typed: consumers.length ? name : "",
+  });
+  if (!isSure) return false;
+  await api.delete(api.path(app, "queues", name), { query: consumers.length ? { force: true } : {} });
+  live.queues.drop(`${app}/${name}`);
+  toast(`The queue ${name} was deleted`);
+  return true;
+}

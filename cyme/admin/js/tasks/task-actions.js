@@ -1,0 +1,119 @@
+/* Actions on tasks.
+
+   await sendTask(context, { app })            -> { app, uuid }, undefined if none was sent
+   await retryTask(context, task)              -> true if it was sent again
+   await cancelTask(context, task)             -> true if it was cancelled
+   await showStack(context, task)              -> true if the user ended it; without a uuid, of task.instance */
+
+import { appNames } from "../apps/app-names.js";
+import { check, confirm, field, openDialog } from "../widgets/dialog.js";
+import { fill, h } from "../dom.js";
+import { code, failed } from "../parts.js";
+import { argumentFields, readArguments, taskField } from "./task-fields.js";
+import { toast } from "../toast.js";
+import { waiting } from "../widgets/waiting.js";
+
+export const IN_CHORD = "The callback of a chord that has failed does not run. Send the chord again to run it.";
+
+const nameOf = (task) => task.url || task.name || task.uuid || task.instance;
+
+export async function sendTask({ api, live }, { app: wantedApp = "" } = {}) {
+  await live.ready;
+  const apps = appNames(live);
+  const fields = {
+    app: field({ name: "app", label: "App", type: "select", options: apps, value: wantedApp || apps[0] || "" }),
+    name: taskField({ name: "name" }),
+    ...argumentFields(),
+    queue: field({ name: "queue", label: "Queue", placeholder: "the application's route" }),
+    countdown: field({ name: "countdown", label: "Countdown, in seconds", attributes: { inputmode: "decimal" } }),
+  };
+  const suggest = () => void fields.name.suggest(api, fields.app.value());
+  fields.app.input.addEventListener("change", suggest);
+  suggest();
+  const send = async () => {
+    const [app, name, queue, countdown] = ["app", "name", "queue", "countdown"].map((each) =>
+      fields[each].value().trim(),
+    );
+    const { values, faults } = readArguments(fields);
+    check({
+      name: !name && "Enter the task's name, such as shop.tasks.report.",
+      ...faults,
+      countdown: !(Number(countdown) >= 0) && "Enter a number of seconds, 0 or more.",
+    });
+    const body = { name, ...values, queue: queue || undefined, countdown: countdown ? Number(countdown) : undefined };
+    const { uuid } = await api.post(api.path(app, "tasks"), { body });
+    return { app, uuid };
+  };
+  return openDialog({
+    title: "Send a task",
+    body: [
+      h("p", { class: "lead" }, "The application sends the task with its own routes and settings."),
+      h(
+        "div",
+        { class: "form" },
+        Object.values(fields).map((each) => each.node),
+      ),
+    ],
+    actions: [{ label: "Cancel" }, { label: "Send", kind: "primary", run: send, fields }],
+  }).done;
+}
+
+export async function retryTask({ api }, task) {
+  const { retries = [] } = await api.post(api.path("cluster", "tasks", task.uuid, "retry"));
+  const isInChord = retries.some((each) => each.in_chord);
+  toast(`${nameOf(task)} runs again`, isInChord ? { kind: "warn", detail: IN_CHORD } : {});
+  return true;
+}
+
+export async function cancelTask({ api }, task) {
+  const isRunning = task.state === "STARTED";
+  const isSure = await confirm({
+    title: `Cancel ${nameOf(task)}?`,
+    body: isRunning
+      ? "The task is running. Cyme ends it at once, even in the middle of its work."
+      : "Workers discard the task when they receive it.",
+    action: "Cancel the task",
+    dismiss: "Keep it",
+    danger: true,
+  });
+  return isSure && cancel(api, task);
+}
+
+async function cancel(api, task) {
+  const path = api.path("cluster", "tasks", task.uuid, "cancel");
+  const { count, warnings = [] } = await api.post(path, { query: { terminate: task.state === "STARTED" || "" } });
+  const outcome = `${nameOf(task)} was ${count || !warnings.length ? "" : "not "}cancelled`;
+  toast(outcome, warnings.length ? { kind: "warn", detail: warnings.join(" "), timeoutMs: 0 } : {});
+  return true;
+}
+
+export function showStack({ api }, task) {
+  const place = h("div", {}, waiting());
+  const ask = async () => {
+    fill(place, waiting());
+    try {
+      fill(place, stackView(await api.get(api.path("cluster", "tasks", task.uuid ?? task.instance, "stack"))));
+    } catch (error) {
+      fill(place, failed(error, ask));
+    }
+  };
+  void ask();
+  return openDialog({
+    title: `Stack of ${nameOf(task)}`,
+    size: "large",
+    body: place,
+    actions: [
+      { label: "Refresh", run: async () => (await ask(), false) },
+      task.state === "STARTED" && { label: "End the task now", kind: "danger", run: () => cancel(api, task) },
+      { label: "Close", kind: "primary" },
+    ].filter(Boolean),
+  }).done;
+}
+
+/** The threads that run tasks come first, and the others are seldom of interest. */
+function stackView({ threads }) {
+  const text = ({ frames }) => frames.map((frame) => `${frame.function}  ${frame.file}:${frame.line}`).join("\n");
+  return threads.map((thread, index) =>
+    h("details", { open: index === 0 }, h("summary", {}, thread.name || "Thread"), code(text(thread), { copy: true })),
+  );
+}

@@ -1,0 +1,73 @@
+/* The form fields for a task's name and arguments.
+
+   const task = taskField({ name: "task", value: "" })     suggests an app's tasks after:
+   await task.suggest(api, app)
+   const fields = argumentFields({ args: [7], kwargs: {} })
+   readArguments(fields)                        { values, faults }, by parameter
+   readJson(field, isRight, "A JSON list.")     { value, fault }: both undefined for an empty field */
+
+import { field } from "../widgets/dialog.js";
+import { fill, h, optionNodes, uniqueId } from "../dom.js";
+
+export const isMap = (value) => value !== null && typeof value === "object" && !Array.isArray(value);
+
+/** @type {[name: string, isRight: (value: any) => boolean, words: string][]} */
+const KINDS = [
+  ["args", Array.isArray, "Enter a JSON list, such as [7]."],
+  ["kwargs", isMap, 'Enter a JSON object, such as {"order": 7}.'],
+];
+
+export function taskField({ name, value = "" }) {
+  const names = h("datalist", { id: uniqueId("known-tasks") });
+  const made = field({
+    name,
+    label: "Task",
+    value,
+    required: true,
+    placeholder: "shop.tasks.report",
+    attributes: { list: names.id },
+  });
+  made.node.append(names);
+  made.suggest = async (api, app) => {
+    const known = app ? await api.get(api.path(app, "tasks")).catch(() => []) : [];
+    fill(names, optionNodes(known.map((each) => each.name)));
+  };
+  return made;
+}
+
+export function argumentFields({ args = undefined, kwargs = undefined } = {}) {
+  const text = (value) => (value && Object.keys(value).length ? JSON.stringify(value) : "");
+  return {
+    args: field({
+      name: "args",
+      label: "Positional arguments, as JSON",
+      value: text(args),
+      placeholder: '[7, "late"]',
+    }),
+    kwargs: field({
+      name: "kwargs",
+      label: "Keyword arguments, as JSON",
+      value: text(kwargs),
+      placeholder: '{"order": 7}',
+    }),
+  };
+}
+
+export function readArguments(fields) {
+  const read = KINDS.map(([name, isRight, words]) => ({ name, ...readJson(fields[name], isRight, words) }));
+  return {
+    values: Object.fromEntries(read.filter(({ value }) => value).map(({ name, value }) => [name, value])),
+    faults: Object.fromEntries(read.map(({ name, fault }) => [name, fault])),
+  };
+}
+
+export function readJson(place, isRight, words) {
+  const text = place.value().trim();
+  if (!text) return {};
+  try {
+    const value = JSON.parse(text);
+    return isRight(value) ? { value } : { fault: words };
+  } catch {
+    return { fault: words };
+  }
+}

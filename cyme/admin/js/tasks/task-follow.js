@@ -1,0 +1,198 @@
+/* Follows one task until it reaches a final state.
+
+   const follow = new TaskFollow({ api, app, uuid, changed(state) {} });    app: "" where it is not known
+   follow.node          the state, the history, and finally the result
+   follow.close() */
+
+import { fill, h } from "../dom.js";
+import { duration } from "../format.js";
+import { code, facts, failed, link, notice, time } from "../parts.js";
+import { href } from "../router.js";
+import { taskTimeline } from "./task-timeline.js";
+import { isFinal, resultView, taskBadge } from "./task-view.js";
+import { pause } from "../widgets/waiting.js";
+
+/** A request waits only briefly for the result, as all tabs share six connections. */
+const WAIT_S = 0.3;
+const PAUSE_MS = 2_000;
+const LOOK_MS = 1_000;
+const LOOKS_MAX = 5;
+const DEADLINE = 504;
+const FORBIDDEN = 403;
+
+export class TaskFollow {
+  #abort = new AbortController();
+  #refusal = null;
+
+  constructor({ api, app, uuid, changed = (_state) => {} }) {
+    this.api = api;
+    this.app = app;
+    this.uuid = uuid;
+    this.changed = changed;
+    this.state = "PENDING";
+    this.sighting = null;
+    this.badge = h("span", { class: "task-state", role: "status" }, taskBadge("PENDING"));
+    this.story = h("div", { class: "task-story" });
+    this.outcome = h("div", { class: "task-outcome" });
+    this.timeline = taskTimeline();
+    this.node = h("div", { class: "task-follow" }, this.badge, this.timeline.node, this.story, this.outcome);
+    if (app) void this.#wait();
+    void this.#look();
+  }
+
+  close() {
+    this.#abort.abort();
+  }
+
+  async #wait() {
+    while (!this.#abort.signal.aborted) {
+      try {
+        const result = await this.api.get(this.api.path(this.app, "query", this.uuid, "wait"), {
+          query: { timeout: WAIT_S },
+          signal: this.#abort.signal,
+        });
+        this.#end(result);
+        return;
+      } catch (error) {
+        if (this.#abort.signal.aborted) return;
+        if (error.status === DEADLINE) {
+          this.#tell(error.rest?.state);
+          await this.#untilAskedAgain();
+        } else if (error.status === FORBIDDEN) {
+          this.#refusal = notice({
+            title: "Viewers do not see results",
+            body: "Log in with an operator's token to see the result of this task.",
+          });
+          fill(this.outcome, this.#refusal);
+          return;
+        } else if (error.status >= 400 && error.status < 500) {
+          fill(this.outcome, failed(error));
+          this.close();
+          return;
+        } else {
+          fill(this.outcome, failed(error));
+          await pause(PAUSE_MS);
+        }
+      }
+    }
+  }
+
+  /** Reading a result costs the branch more than reading events, which also report the end. */
+  async #untilAskedAgain() {
+    for (let looks = 0; looks < LOOKS_MAX; looks += 1) {
+      await pause(LOOK_MS);
+      if (!this.sighting || isFinal(this.state) || this.#abort.signal.aborted) return;
+    }
+  }
+
+  /** Polls the task's history until the task has ended. */
+  async #look() {
+    if (this.#abort.signal.aborted) return;
+    try {
+      this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
+      this.#tell(this.sighting?.state);
+    } catch {
+      // The task may have no events. Its result is still read by its id.
+    }
+    if (isFinal(this.state)) return;
+    await pause(LOOK_MS);
+    void this.#look();
+  }
+
+  /** Returns the task from the history, or undefined if it has no events. */
+  async #seen(signal) {
+    const found = await this.api.get("/cluster/tasks/", { query: { q: this.uuid, limit: 1 }, signal });
+    if (!found.some((task) => task.uuid === this.uuid)) return undefined;
+    return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
+  }
+
+  #tell(state) {
+    if (state && !isFinal(this.state)) this.state = state;
+    this.#draw();
+    if (!isFinal(this.state)) fill(this.outcome, this.#waiting());
+    else if (!this.app) fill(this.outcome, this.#traceback());
+  }
+
+  #draw() {
+    fill(this.badge, taskBadge(this.state));
+    if (this.sighting) this.timeline.update(this.sighting);
+    fill(this.story, this.#facts());
+    this.changed(this.state);
+  }
+
+  #traceback() {
+    const { traceback } = this.sighting ?? {};
+    return traceback ? code(traceback, { copy: true }) : null;
+  }
+
+  #waiting() {
+    if (this.#refusal) return this.#refusal;
+    if (this.state !== "PENDING" || this.sighting) return null;
+    return notice({
+      kind: "info",
+      title: "No worker has reported this task yet",
+      body: "The task is still in its queue, or the id is wrong. The page keeps checking.",
+    });
+  }
+
+  #facts() {
+    const seen = this.sighting;
+    const rows = [];
+    if (seen) {
+      rows.push(
+        seen.app ? ["App", link(seen.app, href("apps", seen.app))] : null,
+        seen.queue ? ["Queue", this.app ? link(seen.queue, href("queues", this.app, seen.queue)) : seen.queue] : null,
+        seen.instance ? ["Instance", link(seen.instance, href("instances", seen.instance))] : null,
+        seen.release ? ["Release", seen.release] : null,
+        seen.url ? ["URL", h("span", { class: "mono wrap-anywhere" }, seen.url)] : null,
+        ["Last event", time(seen.at)],
+        seen.runtime_s === null || seen.runtime_s === undefined ? null : ["Took", duration(seen.runtime_s)],
+        // A result shows the exception in full, but an app may keep its results elsewhere.
+        seen.exception && !this.hasResult
+          ? ["Failed with", h("span", { class: "problem-text" }, seen.exception)]
+          : null,
+        seen.retries ? ["Retries", seen.retries] : null,
+        seen.args || seen.kwargs
+          ? ["Arguments", h("code", { class: "wrap-anywhere" }, [seen.args, seen.kwargs].filter(Boolean).join(" "))]
+          : null,
+        seen.parent ? ["Sent by", this.#task(seen.parent)] : null,
+        seen.siblings?.total > 1 ? [seen.group ? "Group" : "Sibling tasks", progress(seen.siblings)] : null,
+        seen.root && seen.workflow.total > 1 ? ["Workflow", progress(seen.workflow)] : null,
+        seen.children?.length
+          ? [
+              "Child tasks",
+              h(
+                "ul",
+                { class: "plain-list" },
+                seen.children.map((child) =>
+                  h("li", {}, this.#task(child.uuid, child.name), " ", taskBadge(child.state)),
+                ),
+              ),
+            ]
+          : null,
+      );
+    }
+    return facts(rows);
+  }
+
+  #task(uuid, name = "") {
+    return link(name || uuid.slice(0, 8), href("tasks", this.app || "-", uuid), { class: "mono", title: uuid });
+  }
+
+  async #end(result) {
+    this.state = result.state;
+    this.hasResult = true;
+    try {
+      this.sighting = (await this.#seen()) ?? this.sighting;
+    } catch {
+      // The history is optional once the result has arrived.
+    }
+    this.close();
+    this.#draw();
+    fill(this.outcome, resultView(result));
+  }
+}
+
+function progress({ total, succeeded, failed: lost }) {
+  return `${succeeded} of ${total} done${lost ? `, ${lost} failed` : ""}`;
+}

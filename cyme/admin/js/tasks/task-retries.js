@@ -1,0 +1,174 @@
+/* Runs many failed tasks again: counts them, asks for a speed, and shows the progress.
+
+   await retryMany(context, filters, "last hour")    -> true if a retry was started */
+
+import { check, field, openDialog } from "../widgets/dialog.js";
+import { h, write } from "../dom.js";
+import { count, duration, plural } from "../format.js";
+import { button, meter } from "../parts.js";
+import { IN_CHORD } from "./task-actions.js";
+import { toast } from "../toast.js";
+
+const POLL_MS = 1_000;
+/** Grouping failures costs more than reading the progress. */
+const POLLS_PER_OUTCOME = 3;
+const RATE = 100;
+const RATE_MAX = 10_000;
+
+export async function retryMany({ api }, filters, period = "") {
+  const path = api.path("cluster", "tasks", "retry");
+  const trial = await api.post(path, { query: { ...filters, dry_run: true } });
+  const found = await counted(api, path, trial);
+  // Tasks that fail while the dialog is open are not in its number, so they are not sent.
+  const until = filters.until ?? trial[0]?.began_at;
+  if (!found.kept) {
+    toast("No failed task can be run again", { kind: "info", detail: notes(found) });
+    return false;
+  }
+  const rate = field({
+    name: "rate",
+    label: "Tasks a second",
+    type: "number",
+    value: RATE,
+    attributes: { min: "0", step: "any" },
+  });
+  const lasting = h("p", { class: "quiet-note", role: "status" });
+  const estimate = () =>
+    write(lasting, rate.value() > 0 ? `Sending takes about ${duration(found.kept / rate.value())}.` : "");
+  rate.input.addEventListener("input", estimate);
+  estimate();
+  const start = () => {
+    check({
+      rate: !(rate.value() > 0 && rate.value() <= RATE_MAX) && `Enter a number over 0, up to ${count(RATE_MAX)}.`,
+    });
+    return api.post(path, { query: { ...filters, until, rate: rate.value() } });
+  };
+  const words = `${selection(filters, period)} Each task is sent again with its original arguments. ${notes(found)}`;
+  const begun = await openDialog({
+    title: `Run ${plural(found.kept, "task")} again?`,
+    size: "small",
+    body: h("div", { class: "form" }, h("p", {}, words), rate.node, lasting),
+    actions: [
+      { label: "Cancel" },
+      { label: `Run ${count(found.kept)} again`, kind: "primary", run: start, fields: { rate } },
+    ],
+  }).done;
+  if (!begun) return false;
+  await followRetries(api, path, begun, { filters, total: found.kept });
+  return true;
+}
+
+/** Returns a sentence that names the filters which choose the tasks. */
+function selection({ q, app, queue, name, instance, failure }, period) {
+  const parts = [
+    name && `named ${name}`,
+    app && `of the app ${app}`,
+    queue && `from the queue ${queue}`,
+    instance && `on the instance ${instance}`,
+    q && `with “${q}”`,
+    failure && "of this group",
+    period && `that failed in the ${period}`,
+  ].filter(Boolean);
+  return parts.length ? `These are the tasks ${parts.join(" ")}.` : "";
+}
+
+/** Waits until each broker has been searched, and returns the sums. */
+async function counted(api, path, begun) {
+  let retries = begun;
+  while (retries.some((each) => each.state === "running")) {
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    retries = await latest(api, path, begun);
+  }
+  return sumOf(retries);
+}
+
+/** Returns the progress of this page's retries. Other users may have started more. */
+async function latest(api, path, begun) {
+  const now = new Map((await api.get(path)).map((each) => [each.id, each]));
+  return begun.map((each) => now.get(each.id) ?? { ...each, state: "stopped" });
+}
+
+function sumOf(retries) {
+  const sum = (member) => retries.reduce((all, each) => all + (each[member] ?? 0), 0);
+  return {
+    kept: sum("kept"),
+    sent: sum("sent"),
+    succeeded: sum("succeeded"),
+    cancelled: sum("cancelled"),
+    notKept: sum("not_kept"),
+    inChord: sum("in_chord"),
+    reason: retries
+      .map((each) => each.reason)
+      .filter(Boolean)
+      .join(" "),
+  };
+}
+
+function notes({ succeeded, cancelled, notKept, inChord }) {
+  return [
+    succeeded && `${plural(succeeded, "task")} succeeded since, and will not run again.`,
+    cancelled && `${plural(cancelled, "task was", "tasks were")} cancelled, and will not run again.`,
+    notKept && `The message of ${plural(notKept, "task")} was not kept.`,
+    inChord && `${plural(inChord, "task is", "tasks are")} in a chord. ${IN_CHORD}`,
+  ]
+    .filter(Boolean)
+    .join(" ");
+}
+
+function followRetries(api, path, begun, { filters, total }) {
+  const bar = meter(0, 1, "Progress");
+  const words = h("p", { role: "status" });
+  const outcome = h("p", { role: "status" });
+  const stop = button("Stop", {
+    icon: "stop",
+    small: true,
+    title: "Stop all retries that are under way",
+    run: () => api.delete(path),
+  });
+  let retries = begun;
+  let polls = 0;
+  let timer = 0;
+  const show = () => {
+    const now = sumOf(retries);
+    const isOver = retries.every((each) => each.state !== "running");
+    bar.update(now.sent, Math.max(total, now.sent));
+    bar.node.dataset.tone = "ok"; // a full meter is a warning elsewhere
+    stop.hidden = isOver;
+    const sent = isOver ? `${plural(now.sent, "task")} sent again.` : `${count(now.sent)} of ${count(total)} sent.`;
+    write(words, `${sent} ${notes(now)} ${now.reason}`.trim());
+  };
+  const look = async () => {
+    try {
+      if (!stop.hidden) retries = await latest(api, path, begun);
+      show();
+      if (++polls % POLLS_PER_OUTCOME === 0) write(outcome, await failuresSince(api, filters, begun[0].began_at));
+    } catch (error) {
+      write(outcome, error.message);
+    }
+    if (words.isConnected) timer = setTimeout(look, POLL_MS);
+  };
+  show();
+  timer = setTimeout(look, POLL_MS);
+  return openDialog({
+    title: "Running tasks again",
+    size: "small",
+    body: h(
+      "div",
+      { class: "form" },
+      words,
+      bar.node,
+      outcome,
+      h("p", { class: "quiet-note" }, "The retry continues if you close this dialog."),
+      h("div", {}, stop),
+    ),
+    actions: [{ label: "Close", kind: "primary" }],
+    onClose: () => clearTimeout(timer),
+  }).done;
+}
+
+async function failuresSince(api, { failure, until: _, ...filters }, since) {
+  const { groups } = await api.get("/cluster/failures/", { query: { ...filters, since } });
+  const number = groups.filter(({ id }) => !failure || id === failure).reduce((sum, each) => sum + each.count, 0);
+  const how = failure ? "failed in this way" : "failed";
+  return `${number ? plural(number, "task has", "tasks have") : "No task has"} ${how} since the retry began.`;
+}

@@ -1,0 +1,36 @@
+/* A stacked bar of a task's time in the queue, at the worker, and running.
+
+   const line = taskTimeline();   line.node   line.update(task) */
+
+import { shareBar } from "../widgets/chart.js";
+import { duration, millis } from "../format.js";
+
+const PARTS = [
+  ["Waited in the queue", "sent_at", "received_at", "info"],
+  ["Waited at the worker", "received_at", "started_at", "warn"],
+  ["Ran", "started_at", "ended_at", "ok"],
+];
+
+export function taskTimeline() {
+  const bar = shareBar({ label: "Time spent" });
+  return {
+    node: bar.node,
+    update: (task) => {
+      const parts = partsOf(task);
+      bar.node.hidden = !parts.length;
+      bar.update(parts);
+    },
+  };
+}
+
+function partsOf(task) {
+  const isOver = Boolean(task.ended_at);
+  return PARTS.flatMap(([name, from, to, tone]) => {
+    const began = millis(task[from]);
+    const ended = task[to] ? millis(task[to]) : isOver ? NaN : Date.now();
+    // The phases after the current one have no start, and are skipped.
+    if (Number.isNaN(began) || Number.isNaN(ended) || ended < began) return [];
+    const seconds = (ended - began) / 1000;
+    return [{ name, value: Math.max(seconds, 0.001), text: duration(seconds), tone }];
+  });
+}

@@ -1,0 +1,216 @@
+/* SVG charts.
+
+   const chart = seriesChart({
+     label: "Tasks a second",                       for screen readers
+     series: [{ name: "Succeeded", tone: "ok" }, { name: "Failed", tone: "bad" }],
+     unit: "/s", height: 180, isPast: false,        isPast: the last point is not now
+   });
+   chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
+   chart.mark([{ at: unix_s, label, text, tone }])   draws a line at each moment, such as a release
+   chart.node
+   const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a stacked bar
+
+   Hovering or pressing the arrow keys shows the values of a point. */
+
+import { fill, h, refill, svg, write } from "../dom.js";
+import { clock, count, figure, shortly } from "../format.js";
+
+const WIDTH = 720;
+const BOTTOM = 22;
+const TOP = 8;
+/** The label of a mark needs this part of the width. */
+const LABEL_PART = 0.12;
+
+export function seriesChart({ label, series, unit = "", height = 180, isPast = false }) {
+  const drawing = svg("svg", {
+    viewBox: `0 0 ${WIDTH} ${height}`,
+    class: "chart-drawing",
+    aria: { hidden: "true" },
+    preserveAspectRatio: "none",
+  });
+  const axis = h("div", { class: "chart-axis", aria: { hidden: "true" } });
+  const feet = h("div", { class: "chart-feet", aria: { hidden: "true" } });
+  const tip = h("div", { class: "chart-tip", hidden: true });
+  const flags = h("div", { class: "chart-flags" });
+  const words = h("p", { class: "hidden", role: "status" });
+  const plot = h(
+    "div",
+    { class: "chart-plot", tabindex: "0", role: "img", aria: { label } },
+    drawing,
+    axis,
+    flags,
+    tip,
+  );
+  const legend = h(
+    "ul",
+    { class: "legend" },
+    series.map((each) => h("li", {}, h("span", { class: "swatch", dataset: { tone: each.tone } }), each.name)),
+  );
+  const node = h("figure", { class: "chart" }, plot, feet, words, legend);
+  plot.style.setProperty("--chart-height", `${height}px`);
+  let points = [];
+  let moments = [];
+  let at = null;
+
+  /** A mark in the unfinished step is drawn at the right edge. */
+  const partOf = (moment) => Math.min(1, (moment.at - points[0][0]) / (points.at(-1)[0] - points[0][0]));
+  const visible = () => (points.length > 1 ? moments.filter((each) => partOf(each) >= 0) : []);
+  const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);
+  const mark = (fresh) => {
+    moments = fresh;
+    let labelledAt = Infinity;
+    const flagOf = (each) => {
+      const hasRoom = labelledAt - partOf(each) > LABEL_PART;
+      if (hasRoom) labelledAt = partOf(each);
+      const props = { class: "chart-flag", dataset: { tone: each.tone }, style: { "--at": String(partOf(each)) } };
+      return h("span", props, hasRoom && h("span", {}, each.label));
+    };
+    fill(
+      flags,
+      visible()
+        .toSorted((one, other) => other.at - one.at)
+        .map(flagOf),
+    );
+  };
+
+  const tell = (index, aloud) => {
+    at = index;
+    const point = points[index];
+    if (!point) {
+      tip.hidden = true;
+      return;
+    }
+    tip.hidden = false;
+    const part = points.length > 1 ? index / (points.length - 1) : 0;
+    tip.style.setProperty("--at", String(part));
+    tip.dataset.side = part > 0.6 ? "left" : "right";
+    fill(
+      tip,
+      h("strong", {}, clock(point[0])),
+      series.map((each, nth) =>
+        h(
+          "span",
+          {},
+          h("span", { class: "swatch", dataset: { tone: each.tone } }),
+          `${each.name} ${figure(point[nth + 1])}${unit}`,
+        ),
+      ),
+      momentsAt(index).map((each) => h("span", {}, each.text)),
+    );
+    const values = series.map((each, nth) => `${each.name} ${figure(point[nth + 1])}${unit}`);
+    if (aloud)
+      write(words, `${clock(point[0])}: ${[...values, ...momentsAt(index).map((each) => each.text)].join(", ")}`);
+  };
+  plot.addEventListener("pointermove", (event) => {
+    const box = plot.getBoundingClientRect();
+    const part = (event.clientX - box.left) / box.width;
+    tell(Math.max(0, Math.min(points.length - 1, Math.round(part * (points.length - 1)))), false);
+  });
+  plot.addEventListener("pointerleave", () => tell(null, false));
+  plot.addEventListener("blur", () => tell(null, false));
+  plot.addEventListener("keydown", (event) => {
+    const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
+    if (!step || !points.length) return;
+    event.preventDefault();
+    tell(Math.max(0, Math.min(points.length - 1, (at ?? points.length - 1) + step)), true);
+  });
+
+  const update = (fresh) => {
+    points = fresh;
+    const sums = points.map((point) => series.reduce((sum, _, nth) => sum + (point[nth + 1] ?? 0), 0));
+    const most = niceCeiling(Math.max(0, ...sums));
+    const room = height - TOP - BOTTOM;
+    const x = (index) => (points.length > 1 ? (index / (points.length - 1)) * WIDTH : 0);
+    const y = (value) => TOP + room - (most ? (value / most) * room : 0);
+    const lines = [0, 0.5, 1].map((part) =>
+      svg("line", { x1: 0, x2: WIDTH, y1: y(most * part), y2: y(most * part), class: "grid" }),
+    );
+    const floors = points.map(() => 0);
+    const areas = series.map((each, nth) => {
+      const roofs = points.map((point, index) => floors[index] + (point[nth + 1] ?? 0));
+      const up = roofs.map((value, index) => `${x(index).toFixed(1)},${y(value).toFixed(1)}`);
+      const down = floors.map((value, index) => `${x(index).toFixed(1)},${y(value).toFixed(1)}`).toReversed();
+      roofs.forEach((value, index) => {
+        floors[index] = value;
+      });
+      if (points.length < 2 || !points.some((point) => point[nth + 1])) return null;
+      return [
+        svg("path", { d: `M${[...up, ...down].join("L")}Z`, class: "area", "data-tone": each.tone }),
+        svg("path", { d: `M${up.join("L")}`, class: "line", "data-tone": each.tone }),
+      ];
+    });
+    fill(drawing, lines, areas);
+    mark(moments);
+    fill(
+      axis,
+      [1, 0.5, 0].map((part) =>
+        h("span", { style: { "--top": `${y(most * part)}px` } }, `${figure(most * part)}${part === 1 ? unit : ""}`),
+      ),
+    );
+    const marks =
+      points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
+    fill(
+      feet,
+      marks.map((each, index) =>
+        h("span", {}, isPast ? shortly(each) : index === marks.length - 1 ? "now" : clock(each).slice(0, 5)),
+      ),
+    );
+    const totals = series.map(
+      (each, nth) => `${each.name} ${figure(points.at(-1)?.[nth + 1] ?? 0)}${unit} ${isPast ? "at the end" : "now"}`,
+    );
+    plot.setAttribute(
+      "aria-label",
+      `${label}: ${totals.join(", ")}. Use the arrow keys to move through the last ${points.length} points.`,
+    );
+    if (at !== null) tell(Math.min(at, points.length - 1), false);
+  };
+  return { node, update, mark };
+}
+
+export function shareBar({ label }) {
+  const node = h("div", { class: "share" });
+  return { node, update: (parts) => refill(node, parts, () => share(label, parts)) };
+}
+
+function share(label, parts) {
+  const total = parts.reduce((sum, part) => sum + part.value, 0);
+  const told = parts.map((part) => `${part.text ?? part.value} ${part.name}`).join(", ");
+  const shown = parts.filter((part) => part.value > 0);
+  return [
+    h(
+      "div",
+      {
+        class: "share-bar",
+        role: "img",
+        aria: { label: `${label}: ${told}` },
+        dataset: { empty: String(!shown.length) },
+      },
+      shown.map((part) =>
+        h("span", {
+          class: "share-part",
+          dataset: { tone: part.tone },
+          style: { "flex-grow": (100 * part.value) / total },
+        }),
+      ),
+    ),
+    h(
+      "ul",
+      { class: "legend wide" },
+      parts.map((part) => {
+        const inside = [
+          h("span", { class: "swatch", dataset: { tone: part.tone } }),
+          h("span", {}, part.name),
+          h("strong", {}, part.text ?? count(part.value)),
+        ];
+        return h("li", {}, part.href ? h("a", { href: part.href, class: "legend-link" }, inside) : inside);
+      }),
+    ),
+  ];
+}
+
+function niceCeiling(value) {
+  if (value <= 0) return 1;
+  const power = 10 ** Math.floor(Math.log10(value));
+  for (const step of [1, 2, 3, 4, 5, 6, 8, 10]) if (value <= step * power) return step * power;
+  return 10 * power;
+}
