@@ -163,7 +163,7 @@ def test_a_log_that_cannot_be_shown_says_why(workshop, open_page):
 _FLOOD = """async () => {
   const { LogView } = await fromPage("logs/log-view");
   let told = {};
-  const view = new LogView({ told: (state) => { told = state; } });
+  const view = new LogView({ onState: (state) => { told = state; } });
   document.querySelector("#main").append(view.element);
   const line = (n) => `[2026-11-21 10:00:00,000: INFO/MainProcess] line ${n}`;
   for (let n = 0; n < 14000; n += 2000) {

@@ -233,7 +233,7 @@ def test_jobs_go_on_past_those_that_fail_and_begin_no_more_when_stopped(page):
     run = """(async () => {
         const stop = new AbortController();
         let atOnce = 0, most = 0;
-        const outcome = await m.inTurn([...Array(12).keys()], async (item) => {
+        const outcome = await m.runConcurrently([...Array(12).keys()], async (item) => {
           most = Math.max(most, ++atOnce);
           await new Promise((resolve) => setTimeout(resolve));
           atOnce -= 1;
@@ -280,11 +280,11 @@ def test_when_something_runs_is_said_in_words_where_it_is_simple(page):
         "*/5 8-17 * * *": "",
         "no expression": "",
     }
-    assert ask(page, "schedules/schedule-words", "given.map(m.cronTold)", list(words)) == [
+    assert ask(page, "schedules/schedule-words", "given.map(m.describeCron)", list(words)) == [
         *words.values()
     ]
     seconds = [60, 300, 90, 86_400, 1.5]
-    assert ask(page, "schedules/schedule-words", "given.map(m.everyTold)", seconds) == [
+    assert ask(page, "schedules/schedule-words", "given.map(m.describeInterval)", seconds) == [
         "every minute", "every 5 minutes", "every 90 seconds", "every day", "every 1.5 seconds",
     ]  # fmt: skip
 

@@ -141,8 +141,8 @@ async function read(response) {
 
 async function problemOf(response) {
   try {
-    const told = await response.json();
-    return new Problem({ ...told, status: response.status });
+    const problem = await response.json();
+    return new Problem({ ...problem, status: response.status });
   } catch {
     return new Problem({
       status: response.status,

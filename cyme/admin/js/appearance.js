@@ -31,8 +31,8 @@ function choose(theme) {
 }
 
 export function nextTheme() {
-  const place = CHOICES.findIndex(([theme]) => theme === chosen());
-  const [theme, label] = CHOICES[(place + 1) % CHOICES.length];
+  const index = CHOICES.findIndex(([theme]) => theme === chosen());
+  const [theme, label] = CHOICES[(index + 1) % CHOICES.length];
   choose(theme);
   return label;
 }

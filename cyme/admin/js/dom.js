@@ -4,7 +4,8 @@
    h("div", { dataset: { state: "ok" }, aria: { label: "State" } }, [child, child])
    svg("path", { d: "..." })
    fill(node, ...children)      replaces the children of a node
-   refill(node, mark, make)     fills it with what make() returns if the mark (any data) has changed;
+   refill(node, signature, make)
+                                fills it with what make() returns if the signature (any data) has changed;
                                 keeps the focus
    keepFocus(node, redraw)      redraws a part and keeps the focus in it
    write(node, text)            sets a text only where it differs
@@ -30,13 +31,13 @@ export function fill(node, ...children) {
   return node;
 }
 
-const marks = new WeakMap();
+const signatures = new WeakMap();
 
 /** Unchanged content is not rebuilt, so it keeps its focus and selection. */
-export function refill(node, mark, make) {
-  const told = JSON.stringify(mark);
-  if (marks.get(node) === told) return;
-  marks.set(node, told);
+export function refill(node, signature, make) {
+  const text = JSON.stringify(signature);
+  if (signatures.get(node) === text) return;
+  signatures.set(node, text);
   keepFocus(node, () => fill(node, make()));
 }
 
@@ -97,12 +98,12 @@ function set(node, name, value) {
   if (value === null || value === undefined || value === false) return;
   if (name === "dataset") Object.assign(node.dataset, value);
   else if (name === "aria") {
-    for (const [each, told] of Object.entries(value)) {
-      if (told !== null && told !== undefined) node.setAttribute(`aria-${each}`, String(told));
+    for (const [each, item] of Object.entries(value)) {
+      if (item !== null && item !== undefined) node.setAttribute(`aria-${each}`, String(item));
     }
   } else if (name === "style") {
     // The content security policy forbids style attributes, but allows setting properties.
-    for (const [each, told] of Object.entries(value)) node.style.setProperty(each, String(told));
+    for (const [each, item] of Object.entries(value)) node.style.setProperty(each, String(item));
   } else if (name.startsWith("on")) node.addEventListener(name.slice(2), value);
   else if (name === "value" || name === "checked" || name === "indeterminate") node[name] = value;
   else node.setAttribute(name, value === true ? "" : String(value));

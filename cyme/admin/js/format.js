@@ -15,7 +15,7 @@
    moment(iso)             "21 Nov 2026, 14:03:07 GMT+1"; local time, and its zone
    dayIn(iso, zone)        "Tue 24 Nov 14:03"; in a zone, or local time
    plural(2, "instance")   "2 instances"
-   queuesTold(instance)    "mails, orders"; what it consumes from
+   formatQueues(instance)  "mails, orders"; what it consumes from
    NOTHING                 "–"
 
    Moments are ISO 8601 texts, Dates, or seconds since 1970. */
@@ -196,7 +196,7 @@ export function plural(value, noun, many = `${noun}s`) {
   return `${count(value)} ${value === 1 ? noun : many}`;
 }
 
-export function queuesTold({ queues, celery_app }) {
+export function formatQueues({ queues, celery_app }) {
   // An instance without queues consumes from those of its application.
   return queues.join(", ") || (celery_app ? "the application's queues" : "own queue only");
 }

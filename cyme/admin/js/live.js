@@ -28,7 +28,7 @@
 import { api } from "./api.js";
 import { debounce } from "./dom.js";
 import { SharedStream } from "./shared-stream.js";
-import { Events, Store, tellSoon, Value } from "./stores.js";
+import { Events, Store, notifySoon, Value } from "./stores.js";
 
 const POLL_MS = 5_000;
 const RETRY_STREAM_MS = 15_000;
@@ -144,7 +144,7 @@ class Live {
     } catch (error) {
       this.failures[name] = error;
     }
-    if (before !== this.failures[name]) tellSoon(this[name]);
+    if (before !== this.failures[name]) notifySoon(this[name]);
   }
 
   /** The reply is compressed, and a frame of the stream is not. On a slow network, requests do not pile up. */

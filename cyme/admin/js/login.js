@@ -2,9 +2,9 @@
 
    loginView(root, { done, back, canGoBack }) */
 
-import { tellFault } from "./widgets/dialog.js";
+import { showFault } from "./widgets/dialog.js";
 import { fill, h, icon } from "./dom.js";
-import { button, mark } from "./parts.js";
+import { button, logo } from "./parts.js";
 import { session } from "./session.js";
 import { themeSwitch } from "./appearance.js";
 
@@ -32,8 +32,8 @@ export function loginView(root, { done, back, canGoBack }) {
     readonly: true,
   });
   const submit = button("Log in", { kind: "primary", type: "submit" });
-  const say = (trouble) => {
-    tellFault(input, fault, trouble);
+  const setFault = (trouble) => {
+    showFault(input, fault, trouble);
     if (trouble) input.focus();
   };
   const form = h(
@@ -58,14 +58,14 @@ export function loginView(root, { done, back, canGoBack }) {
   form.addEventListener("submit", async (event) => {
     event.preventDefault();
     const token = input.value.trim();
-    if (!token) return say("Paste a token first.");
-    say("");
+    if (!token) return setFault("Paste a token first.");
+    setFault("");
     submit.setAttribute("aria-busy", "true");
     try {
       await session.begin(token);
       await done();
     } catch (error) {
-      say(error.detail ?? error.message);
+      setFault(error.detail ?? error.message);
     } finally {
       submit.removeAttribute("aria-busy");
     }
@@ -79,7 +79,7 @@ export function loginView(root, { done, back, canGoBack }) {
       h(
         "div",
         { class: "login-card" },
-        h("div", { class: "login-head" }, mark(), h("h1", {}, "Log in to Cyme")),
+        h("div", { class: "login-head" }, logo(), h("h1", {}, "Log in to Cyme")),
         form,
         h(
           "details",

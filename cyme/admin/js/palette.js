@@ -51,7 +51,7 @@ export function openPalette(text = "") {
   );
   let matches = [];
   let at = 0;
-  const mark = () => {
+  const highlight = () => {
     [...list.querySelectorAll("[role=option]")].forEach((option, index) => {
       option.setAttribute("aria-selected", String(index === at));
       if (index === at) {
@@ -115,13 +115,13 @@ export function openPalette(text = "") {
       }),
     );
     count.textContent = `${matches.length} matches`;
-    mark();
+    highlight();
   };
   const point = (command) => {
     const index = matches.indexOf(command);
     if (index === at) return;
     at = index;
-    mark();
+    highlight();
   };
   input.addEventListener("input", find);
   input.addEventListener("keydown", (event) => {
@@ -129,7 +129,7 @@ export function openPalette(text = "") {
     if (step && matches.length) {
       event.preventDefault();
       at = (at + step + matches.length) % matches.length;
-      mark();
+      highlight();
     } else if (event.key === "Enter" && matches[at]) {
       event.preventDefault();
       choose(matches[at]);

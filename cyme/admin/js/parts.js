@@ -13,8 +13,8 @@
    empty({ icon, title, body, actions })        the empty state of a screen
    failed(error, retry)       a load error with a retry button
    facts([["Branch", node], ...])               a list of names and values
-   liveFacts([["Load", () => value, () => mark], ...])      the same, updatable: { node, update() };
-                              a value is written again when its mark (itself, if a text) changes
+   liveFacts([["Load", () => value, () => signature], ...])      the same, updatable: { node, update() };
+                              a value is written again when its signature (itself, if a text) changes
    meter(value, max, label)   a bar; -> { node, update(value, max) }
    searchBox({ label, value, placeholder, run(text), ms })      "/" focuses it
    select({ label, value, options, run })       -> label and select in one; options as of optionNodes
@@ -23,7 +23,7 @@
    breakable(text)            a text that may break after @ or _, such as a broker's URL
    time(at, "ago" | "until" | "clock" | "moment")    a <time>; the first two update
                               themselves, and also show the clock time
-   tabs({ label, value, options: [[value, label]], run })      .mark(value) shows another one
+   tabs({ label, value, options: [[value, label]], run })      .select(value) shows another one
    refreshTimes()             called every few seconds by the shell */
 
 import { debounce, fill, h, icon, optionNodes, uniqueId, write } from "./dom.js";
@@ -64,7 +64,7 @@ export function toneOf(state) {
 }
 
 /** @param {{ title: any, lead?: any, actions?: any, back?: { href: string, label: string }, badge?: any }} head */
-export function screenHead({ title, lead, actions = [], back = null, badge: mark = null }) {
+export function screenHead({ title, lead, actions = [], back = null, badge: titleBadge = null }) {
   return h(
     "header",
     { class: "screen-head" },
@@ -72,7 +72,7 @@ export function screenHead({ title, lead, actions = [], back = null, badge: mark
       "div",
       { class: "screen-title" },
       back && h("a", { class: "back", href: back.href }, icon("chevron", { class: "flipped" }), back.label),
-      h("div", { class: "screen-name" }, h("h1", { tabindex: "-1" }, title), mark),
+      h("div", { class: "screen-name" }, h("h1", { tabindex: "-1" }, title), titleBadge),
       lead && h("p", { class: "lead" }, lead),
     ),
     h("div", { class: "screen-actions" }, actions),
@@ -226,18 +226,18 @@ export function facts(pairs) {
 export function liveFacts(pairs) {
   const kept = pairs
     .filter(Boolean)
-    .map(([name, value, markOf = value]) => ({ value, markOf, mark: null, place: h("dd"), name }));
+    .map(([name, value, signatureOf = value]) => ({ value, signatureOf, signature: null, node: h("dd"), name }));
   const node = h(
     "dl",
     { class: "facts" },
-    kept.map((each) => h("div", {}, h("dt", {}, each.name), each.place)),
+    kept.map((each) => h("div", {}, h("dt", {}, each.name), each.node)),
   );
   const update = () => {
     for (const each of kept) {
-      const mark = String(each.markOf());
-      if (mark === each.mark) continue;
-      each.mark = mark;
-      fill(each.place, each.value() ?? NOTHING);
+      const signature = String(each.signatureOf());
+      if (signature === each.signature) continue;
+      each.signature = signature;
+      fill(each.node, each.value() ?? NOTHING);
     }
   };
   update();
@@ -302,18 +302,18 @@ export function select({ label, value = "", options, run, hideLabel = true }) {
 }
 
 export function tabs({ label, value, options, run }) {
-  const mark = (wanted) => {
+  const select = (wanted) => {
     for (const tab of node.children) tab.setAttribute("aria-pressed", String(tab.value === wanted));
   };
   const node = h(
     "div",
     { class: "tabs", role: "group", aria: { label } },
     options.map(([each, words]) =>
-      h("button", { type: "button", class: "tab", value: each, onclick: () => (mark(each), run(each)) }, words),
+      h("button", { type: "button", class: "tab", value: each, onclick: () => (select(each), run(each)) }, words),
     ),
   );
-  node.mark = mark;
-  mark(value);
+  node.select = select;
+  select(value);
   return node;
 }
 
@@ -413,6 +413,6 @@ export function problemBox(error) {
   );
 }
 
-export function mark() {
-  return h("img", { src: "/admin/static/icon.svg", alt: "", width: 32, height: 32, class: "mark" });
+export function logo() {
+  return h("img", { src: "/admin/static/icon.svg", alt: "", width: 32, height: 32, class: "logo" });
 }

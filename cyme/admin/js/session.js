@@ -44,16 +44,16 @@ class Session {
     this.isLoggedIn = false;
   }
 
-  #take(told) {
-    api.csrf = told.csrf;
+  #take(reply) {
+    api.csrf = reply.csrf;
     Object.assign(this, {
-      name: told.name,
-      role: told.role,
-      open: told.open,
-      branch: told.branch,
-      cluster: told.cluster,
-      version: told.version,
-      isLoggedIn: Boolean(told.csrf),
+      name: reply.name,
+      role: reply.role,
+      open: reply.open,
+      branch: reply.branch,
+      cluster: reply.cluster,
+      version: reply.version,
+      isLoggedIn: Boolean(reply.csrf),
     });
   }
 }

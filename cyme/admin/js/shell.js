@@ -1,5 +1,5 @@
 /* The frame of every screen: the navigation, the user and the branch, the state of the stream, and
-   the place where screens are mounted. */
+   the element in which screens are mounted. */
 
 import { api } from "./api.js";
 import { nextTheme, themeSwitch } from "./appearance.js";
@@ -9,7 +9,7 @@ import { plural } from "./format.js";
 import { addKey, keysInUse, shown } from "./keys.js";
 import { live } from "./live.js";
 import { openPalette } from "./palette.js";
-import { badge, button, failed, iconButton, mark, refreshTimes } from "./parts.js";
+import { badge, button, failed, iconButton, logo, refreshTimes } from "./parts.js";
 import { current, go, href, setQuery, startRouting } from "./router.js";
 import { SCREENS, screenNamed } from "./screens.js";
 import { session } from "./session.js";
@@ -34,7 +34,7 @@ export class Shell {
   #removers = [];
   #unmount = null;
   #gone = null;
-  #turn = 0;
+  #navigation = 0;
   #positions = new Map();
   #bannerTimer = 0;
 
@@ -47,11 +47,11 @@ export class Shell {
     this.#build();
     this.#keys();
     this.#removers.push(addEverything({ session, actions: this.#actions, help: () => this.#help() }));
-    this.#removers.push(live.status.subscribe((status) => this.#tellStatus(status)));
-    this.#removers.push(live.vitals.subscribe((vitals) => this.#tellAlerts(vitals)));
+    this.#removers.push(live.status.subscribe((status) => this.#showStatus(status)));
+    this.#removers.push(live.vitals.subscribe((vitals) => this.#showAlerts(vitals)));
     const timer = setInterval(refreshTimes, REFRESH_MS);
     this.#removers.push(() => clearInterval(timer));
-    this.#tellStatus(live.status.get());
+    this.#showStatus(live.status.get());
     if (!isRouting) startRouting((how) => route(how));
     isRouting = true;
     route = (how) => void this.#show(how);
@@ -84,7 +84,7 @@ export class Shell {
       "header",
       { class: "topbar" },
       this.menu,
-      h("a", { class: "brand small", href: href(), aria: { label: "Cyme, overview" } }, mark()),
+      h("a", { class: "brand small", href: href(), aria: { label: "Cyme, overview" } }, logo()),
       h(
         "div",
         { class: "where" },
@@ -111,7 +111,7 @@ export class Shell {
     const side = h(
       "aside",
       { class: "side", id: "side", aria: { label: "Cyme" } },
-      h("a", { class: "brand", href: href() }, mark(), h("span", {}, "Cyme")),
+      h("a", { class: "brand", href: href() }, logo(), h("span", {}, "Cyme")),
       this.nav,
       h("div", { class: "side-foot" }, themeSwitch(), h("span", { class: "version" }, `Cyme ${session.version}`)),
     );
@@ -222,7 +222,7 @@ export class Shell {
 
   async #show({ isFirst = false, isBack = false }) {
     const { screen: name, params, query } = current();
-    const turn = ++this.#turn;
+    const navigation = ++this.#navigation;
     this.#takeDown();
     // A dialog belongs to the screen that opened it.
     for (const dialog of document.querySelectorAll("dialog")) dialog.close();
@@ -238,11 +238,11 @@ export class Shell {
     let module;
     try {
       module = screen ? await screen.load() : await import("./screens/missing.js");
-      if (turn !== this.#turn) return;
+      if (navigation !== this.#navigation) return;
       fill(this.main, root);
-      await this.#mount(module, root, { params, query }, turn);
+      await this.#mount(module, root, { params, query }, navigation);
     } catch (error) {
-      if (turn !== this.#turn || error.name === "AbortError") return;
+      if (navigation !== this.#navigation || error.name === "AbortError") return;
       // After an upgrade of the branch, the page may mix old and new modules, so reload it.
       if (!isFirst && (await api.get("/admin/session/").catch(() => null))) return void location.reload();
       console.error(`The screen ${name} failed`, error);
@@ -251,14 +251,14 @@ export class Shell {
         broken(error, name, () => void this.#show({})),
       );
     }
-    if (turn !== this.#turn) return;
+    if (navigation !== this.#navigation) return;
     this.main.removeAttribute("aria-busy");
     this.main.scrollTop = isBack ? (this.#positions.get(location.pathname + location.search) ?? 0) : 0;
     if (!isFirst && !this.main.contains(document.activeElement))
       (this.main.querySelector("h1") ?? this.main).focus({ preventScroll: true });
   }
 
-  async #mount(module, root, address, turn) {
+  async #mount(module, root, address, navigation) {
     const gone = new AbortController();
     this.#gone = gone;
     const unmount = await module.mount(root, {
@@ -277,7 +277,7 @@ export class Shell {
       logIn: () => this.#actions.onLogIn({ canGoBack: true }),
       signal: gone.signal,
     });
-    if (turn === this.#turn) this.#unmount = unmount;
+    if (navigation === this.#navigation) this.#unmount = unmount;
     else unmount?.();
   }
 
@@ -330,9 +330,9 @@ export class Shell {
     else this.menu.focus();
   }
 
-  #tellStatus(status) {
+  #showStatus(status) {
     const [word, tone] = CONNECTION[status];
-    const fresh = badge(word, tone, TOLD[status]);
+    const fresh = badge(word, tone, STATUS_HINTS[status]);
     fresh.classList.add("connection");
     this.connection.replaceWith(fresh);
     this.connection = fresh;
@@ -367,7 +367,7 @@ export class Shell {
       : null;
   }
 
-  #tellAlerts(vitals) {
+  #showAlerts(vitals) {
     const number = vitals?.alerts?.filter((alert) => alert.holds !== false).length ?? 0;
     this.alerts.hidden = number === 0;
     write(this.alerts, number);
@@ -380,7 +380,7 @@ export class Shell {
   }
 }
 
-const TOLD = {
+const STATUS_HINTS = {
   connecting: "The page is connecting to the event stream.",
   live: "The page receives changes as they happen.",
   polling: "The event stream is not available, so the page polls every few seconds.",

@@ -6,7 +6,7 @@ const due = new Set();
 let isScheduled = false;
 
 /** Notifies the subscribers of a store at the next frame. A hidden page has no frames, and uses a timer. */
-export function tellSoon(part) {
+export function notifySoon(part) {
   due.add(part);
   if (isScheduled) return;
   isScheduled = true;
@@ -15,7 +15,7 @@ export function tellSoon(part) {
     isScheduled = false;
     const parts = [...due];
     due.clear();
-    for (const each of parts) each.tell();
+    for (const each of parts) each.notify();
   };
   if (document.hidden) setTimeout(flush, 250);
   else {
@@ -24,7 +24,7 @@ export function tellSoon(part) {
   }
 }
 
-class Told {
+class Observable {
   #subscribers = new Set();
 
   subscribe(subscriber) {
@@ -43,7 +43,7 @@ class Told {
   }
 }
 
-export class Store extends Told {
+export class Store extends Observable {
   #rows = new Map();
   #changed = new Set();
   #gone = new Set();
@@ -80,7 +80,7 @@ export class Store extends Told {
     this.#rows.set(key, row);
     this.#changed.add(key);
     this.#gone.delete(key);
-    tellSoon(this);
+    notifySoon(this);
   }
 
   drop(key) {
@@ -88,10 +88,10 @@ export class Store extends Told {
     if (!this.#rows.delete(key)) return;
     this.#changed.delete(key);
     this.#gone.add(key);
-    tellSoon(this);
+    notifySoon(this);
   }
 
-  /** Marks the start of a request for the list. Changes that arrive before its reply are newer. */
+  /** Records the start of a request for the list. Changes that arrive before its reply are newer. */
   expect() {
     this.#newer = new Set();
   }
@@ -112,11 +112,11 @@ export class Store extends Told {
     for (const key of [...this.#rows.keys()]) if (!kept.has(key)) this.drop(key);
     if (!this.loaded) {
       this.loaded = true;
-      tellSoon(this);
+      notifySoon(this);
     }
   }
 
-  tell() {
+  notify() {
     const news = { changed: this.#changed, gone: this.#gone };
     this.#changed = new Set();
     this.#gone = new Set();
@@ -124,7 +124,7 @@ export class Store extends Told {
   }
 }
 
-export class Value extends Told {
+export class Value extends Observable {
   #value;
 
   constructor(value) {
@@ -139,15 +139,15 @@ export class Value extends Told {
   set(value) {
     if (value === this.#value) return;
     this.#value = value;
-    tellSoon(this);
+    notifySoon(this);
   }
 
-  tell() {
+  notify() {
     this.call(this.#value);
   }
 }
 
-export class Events extends Told {
+export class Events extends Observable {
   #events = [];
   #ids = new Set();
   #fresh = [];
@@ -164,10 +164,10 @@ export class Events extends Told {
     this.#events = [...fresh.toReversed(), ...this.#events];
     for (const old of this.#events.splice(EVENTS_MAX)) this.#ids.delete(idOf(old));
     this.#fresh = [...fresh.toReversed(), ...this.#fresh].slice(0, EVENTS_MAX);
-    tellSoon(this);
+    notifySoon(this);
   }
 
-  tell() {
+  notify() {
     const fresh = this.#fresh;
     this.#fresh = [];
     if (fresh.length) this.call(fresh);

@@ -14,8 +14,8 @@ export function applicationView({ api, signal }, name) {
   const load = async () => {
     fill(node, waiting());
     try {
-      const told = await api.get(api.path(name, "application"), { signal });
-      fill(node, view(told, load));
+      const application = await api.get(api.path(name, "application"), { signal });
+      fill(node, view(application, load));
     } catch (error) {
       if (!signal?.aborted) fill(node, failed(error, load));
     }
@@ -24,19 +24,19 @@ export function applicationView({ api, signal }, name) {
   return node;
 }
 
-function view(told, load) {
+function view(application, load) {
   const again = button("Read again", { icon: "restart", small: true, run: load });
-  const isRepeated = told.load_failures.some(({ error }) => error === told.error);
+  const isRepeated = application.load_failures.some(({ error }) => error === application.error);
   return [
-    told.error && !isRepeated
-      ? notice({ kind: "error", title: "The application cannot be loaded", body: told.error })
+    application.error && !isRepeated
+      ? notice({ kind: "error", title: "The application cannot be loaded", body: application.error })
       : null,
-    told.load_failures.map(({ since, summary }) =>
+    application.load_failures.map(({ since, summary }) =>
       notice({ kind: "error", title: `The application has failed to load since ${moment(since)}`, body: summary }),
     ),
-    told.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
+    application.doubts.map((doubt) => notice({ kind: "warn", body: doubt })),
     facts([
-      ...told.settings
+      ...application.settings
         .filter(({ value }) => value !== null)
         .map(({ name, value, origin }) => [
           breakable(name),
@@ -47,11 +47,11 @@ function view(told, load) {
             h("span", { class: "row-note" }, ` ${ORIGINS[origin]}`),
           ),
         ]),
-      ["Restart order", `${told.restart_order}: ${told.restart_order_reason}`],
-      told.celery && ["Celery", told.celery],
-      told.consumed.length > 0 && ["Default queues", told.consumed.join(", ")],
-      told.worker_options.length > 0 && ["Application's worker options", told.worker_options.join(", ")],
-      told.tasks.length > 0 && ["Tasks", h("span", { class: "setting-value" }, told.tasks.join(", "))],
+      ["Restart order", `${application.restart_order}: ${application.restart_order_reason}`],
+      application.celery && ["Celery", application.celery],
+      application.consumed.length > 0 && ["Default queues", application.consumed.join(", ")],
+      application.worker_options.length > 0 && ["Application's worker options", application.worker_options.join(", ")],
+      application.tasks.length > 0 && ["Tasks", h("span", { class: "setting-value" }, application.tasks.join(", "))],
     ]),
     h("p", { class: "row-more" }, again),
   ];

@@ -1,12 +1,12 @@
-/* Releases as marks on a chart of tasks. */
+/* Releases as annotations on a chart of tasks. */
 
 import { millis } from "../format.js";
 
 const TONES = { done: "ok", reverting: "warn", reverted: "warn", failed: "bad" };
 export const toneOf = (release) => TONES[release.state] ?? "info";
 
-/** Returns the releases that began in the last `since` seconds, as `chart.mark` takes them. */
-export async function releaseMarks({ api, signal }, { app = "", since }) {
+/** Returns the releases that began in the last `since` seconds, as `chart.annotate` takes them. */
+export async function releaseAnnotations({ api, signal }, { app = "", since }) {
   const releases = await api.get("/cluster/releases/", { query: { app, since }, signal }).catch(() => []);
   return releases.map((each) => ({
     at: millis(each.created_at) / 1000,

@@ -22,7 +22,7 @@ export function diagnosisView(context) {
       const diagnosis = await api.get("/cluster/why/", { query: { subject }, signal });
       fill(
         node,
-        told(diagnosis, context, () => askSoon(subject)),
+        renderDiagnosis(diagnosis, context, () => askSoon(subject)),
       );
     } catch (error) {
       if (error.name !== "AbortError")
@@ -54,7 +54,7 @@ export function openDiagnosis(context, subject) {
   return opened.done;
 }
 
-function told({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
+function renderDiagnosis({ findings, is_whole: isWhole, summary, ruled_out: ruledOut, unknown }, context, done) {
   return [
     findings.length ? findingList(findings, context, done) : notice({ kind: isWhole ? "ok" : "warn", title: summary }),
     textList("Could not be checked", unknown, true),

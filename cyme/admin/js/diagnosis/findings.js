@@ -35,7 +35,7 @@ function findingView(finding, context, done) {
       : null,
     finding.command ? code(finding.command, { copy: true }) : null,
     finding.advice ? h("p", { class: "quiet" }, finding.advice) : null,
-    placesOf(finding, context.href, remedyButton(finding.remedy, context, done)),
+    linksOf(finding, context.href, remedyButton(finding.remedy, context, done)),
   ];
 }
 
@@ -43,18 +43,18 @@ function age({ age_s: seconds }) {
   return seconds > FRESH_S ? h("span", { class: "quiet" }, ` ${duration(seconds)} ago`) : null;
 }
 
-function placesOf({ app, queue, instances, tasks }, href, remedy) {
-  const places = [
+function linksOf({ app, queue, instances, tasks }, href, remedy) {
+  const links = [
     ...instances.slice(0, INSTANCES_SHOWN).map((name) => [name, href("instances", name)]),
     ...(queue && app ? [[queue, href("queues", app, queue)]] : []),
     ...tasks.slice(0, 1).map((uuid) => ["Open the task", href("tasks", app || "-", uuid)]),
   ];
-  return remedy || places.length
+  return remedy || links.length
     ? h(
         "p",
-        { class: "finding-places" },
+        { class: "finding-links" },
         remedy,
-        places.map(([label, address]) => link(label, address, { class: "button small" })),
+        links.map(([label, address]) => link(label, address, { class: "button small" })),
       )
     : null;
 }

@@ -1,14 +1,14 @@
 /* The guide of a new cluster: three steps to the first task, each ticked off as it is taken.
 
-   const guide = firstSteps(context, place);   guide.update() */
+   const guide = firstSteps(context, container);   guide.update() */
 
 import { appNames } from "../apps/app-names.js";
 import { h, icon, refill } from "../dom.js";
 import { badge, code, link, panel } from "../parts.js";
 
-export function firstSteps({ live, href, session }, place) {
+export function firstSteps({ live, href, session }, container) {
   const list = h("ol", { class: "steps" });
-  place.append(panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list));
+  container.append(panel({ title: "First steps", note: "Take them on this page or in a terminal." }, list));
   return {
     update: () => {
       const steps = stepsOf(live, href);
@@ -28,21 +28,21 @@ function stepsOf(live, href) {
         "Cyme uses the application's own broker, queues and settings.",
       command: "cyme create app shop celery_app=shop workdir=/srv/shop python=/srv/shop/venv/bin/python",
       isDone: live.apps.size > 0,
-      place: ["Create an app", href("apps", { create: 1 })],
+      link: ["Create an app", href("apps", { create: 1 })],
     },
     {
       title: "Start a worker",
       words: "An instance is a Celery worker that Cyme keeps running.",
       command: `cyme scale ${app} 1 --wait`,
       isDone: live.instances.size > 0,
-      place: ["Start an instance", href("instances", { create: 1 })],
+      link: ["Start an instance", href("instances", { create: 1 })],
     },
     {
       title: "Send a task",
       words: "Send it from your own code as always, or from here.",
       command: `cyme send ${app} TASK --wait`,
       isDone: false,
-      place: ["Send a task", href("tasks", { create: 1 })],
+      link: ["Send a task", href("tasks", { create: 1 })],
     },
   ];
 }
@@ -51,7 +51,7 @@ function stepRow(step, index, isNext, session) {
   return h(
     "li",
     { class: "step", dataset: { state: step.isDone ? "done" : isNext ? "next" : "later" } },
-    h("span", { class: "step-mark", aria: { hidden: "true" } }, step.isDone ? icon("check") : index + 1),
+    h("span", { class: "step-number", aria: { hidden: "true" } }, step.isDone ? icon("check") : index + 1),
     h(
       "div",
       { class: "step-text" },
@@ -59,6 +59,6 @@ function stepRow(step, index, isNext, session) {
       h("p", { class: "quiet" }, step.words),
       !step.isDone && code(step.command, { copy: true }),
     ),
-    isNext && session.may("operator") && link(step.place[0], step.place[1], { class: "button primary" }),
+    isNext && session.may("operator") && link(step.link[0], step.link[1], { class: "button primary" }),
   );
 }

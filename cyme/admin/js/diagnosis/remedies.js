@@ -74,7 +74,7 @@ const CHANGES = {
 };
 
 /** By action: the label, and the arguments of href. */
-const PLACES = {
+const LINKS = {
   logs: ({ instances }) => ["Read the log", "logs", { instance: instances.join(",") }],
   "failed-tasks": ({ app, name }) => ["Show the failed tasks", "tasks", { state: "FAILURE", app, name }],
   "test-alerts": () => ["Open the alert targets", "alerts"],
@@ -86,8 +86,8 @@ const PLACES = {
 };
 
 export function remedyButton(remedy, context, done = () => {}) {
-  if (PLACES[remedy?.action]) {
-    const [label, ...address] = PLACES[remedy.action](remedy);
+  if (LINKS[remedy?.action]) {
+    const [label, ...address] = LINKS[remedy.action](remedy);
     return link(label, context.href(...address), { class: "button small primary" });
   }
   const [label, change] = CHANGES[remedy?.action]?.(remedy) ?? [];

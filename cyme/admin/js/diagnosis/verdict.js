@@ -19,7 +19,7 @@ export function verdictPanel(context) {
   let timer = 0;
   let dueAt = Infinity;
   let isOver = false;
-  let mark = "";
+  let signature = "";
 
   const askIn = (ms) => {
     if (isOver || Date.now() + ms >= dueAt) return;
@@ -49,9 +49,9 @@ export function verdictPanel(context) {
     );
   };
   const update = () => {
-    const before = mark;
-    mark = changes(live);
-    if (mark !== before) askIn(before ? SOON_MS : 0);
+    const before = signature;
+    signature = changes(live);
+    if (signature !== before) askIn(before ? SOON_MS : 0);
   };
   const destroy = () => {
     isOver = true;

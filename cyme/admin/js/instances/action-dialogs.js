@@ -5,10 +5,10 @@
    actionButton(context, "restart", () => rows)    a button that says why it cannot be pressed */
 
 import { confirm, field, openDialog } from "../widgets/dialog.js";
-import { namesTold } from "../widgets/diff-view.js";
+import { formatNames } from "../widgets/diff-view.js";
 import { fill, h, write } from "../dom.js";
 import { plural } from "../format.js";
-import { inTurn } from "../widgets/concurrently.js";
+import { runConcurrently } from "../widgets/concurrently.js";
 import { ACTIONS, roleRefusal } from "./instance-actions.js";
 import { button, meter } from "../parts.js";
 import { toast } from "../toast.js";
@@ -68,7 +68,7 @@ async function asked(context, name, rows, isSure) {
       "div",
       {},
       h("p", {}, WARNINGS[name][isOne ? 0 : 1]),
-      !isOne && h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),
+      !isOne && h("p", { class: "quiet-note" }, formatNames(rows.map((row) => row.name))),
     ),
     action: title,
     danger: name === "stop",
@@ -103,7 +103,7 @@ function confirmRemoval(rows) {
           : "The workers finish their tasks and stop. The instances' settings and events are deleted. " +
               "Their queues and the messages stay.",
       ),
-      isOne ? null : h("p", { class: "quiet-note" }, namesTold(rows.map((row) => row.name))),
+      isOne ? null : h("p", { class: "quiet-note" }, formatNames(rows.map((row) => row.name))),
     ),
     action: "Delete",
     danger: true,
@@ -181,10 +181,10 @@ async function many({ api, live }, action, rows, options) {
     keep(live, action, row, await action.run(api, row, options));
     await action.finish?.(api, before, stop.signal);
   };
-  const outcome = await inTurn(rows, job, {
+  const outcome = await runConcurrently(rows, job, {
     signal: stop.signal,
     isOneByOne: Boolean(action.finish),
-    told: (done, failures) => {
+    onProgress: (done, failures) => {
       bar.update(done + failures, rows.length);
       write(words, `${done} of ${rows.length} ${action.done}${failures ? `, ${failures} failed` : ""}`);
     },

@@ -26,7 +26,7 @@ export async function adopt({ api, live }, { node, pid }) {
     value: "",
     hint: "By default, the twin joins the app with the same code, or a new app.",
   });
-  const place = h("div", { role: "status" });
+  const container = h("div", { role: "status" });
   const ask = (more) =>
     api.post(api.path("cluster", "adoptions"), {
       body: { node, pid, app: choice.value() || null, ...more },
@@ -34,9 +34,9 @@ export async function adopt({ api, live }, { node, pid }) {
     });
   const look = async () => {
     const wanted = choice.value();
-    fill(place, waiting());
+    fill(container, waiting());
     const found = await ask({ dry_run: true }).then(twinView, (error) => failed(error, look));
-    if (wanted === choice.value()) fill(place, found);
+    if (wanted === choice.value()) fill(container, found);
   };
   choice.input.addEventListener("change", look);
   void look();
@@ -44,7 +44,7 @@ export async function adopt({ api, live }, { node, pid }) {
   return openDialog({
     title: `Adopt ${node}`,
     size: "large",
-    body: h("div", { class: "form" }, h("p", { class: "lead" }, lead), choice.node, place),
+    body: h("div", { class: "form" }, h("p", { class: "lead" }, lead), choice.node, container),
     actions: [{ label: "Cancel" }, { label: "Adopt", kind: "primary", run: () => ask({}) }],
   }).done;
 }

@@ -15,7 +15,7 @@ const EFFECTS = {
  *
  * Args: noun `app` or `instance`; before the representation; changes by name; app the app of an
  *   instance, null if it is not known.
- * Returns: `[{ field, from, to, value, effect, told }]`, from and to as people read them; value is
+ * Returns: `[{ field, from, to, value, effect, effectText }]`, from and to as people read them; value is
  *   the one that applies afterwards, null for the default.
  */
 export function differences(noun, before, changes, app = null) {
@@ -27,7 +27,7 @@ export function differences(noun, before, changes, app = null) {
       const value = after ?? (before.own === undefined ? null : (app?.[field.name] ?? null));
       const effect = effectOf(field, pool, before, value);
       const [from, to] = shownPair(field, before, after, app);
-      return { field, from, to, value, effect, told: EFFECTS[effect] };
+      return { field, from, to, value, effect, effectText: EFFECTS[effect] };
     });
 }
 
@@ -66,8 +66,8 @@ function shownPair(field, before, after, app) {
   if (field.kind === "env") return envPair(was ?? {}, after ?? {});
   const from = isOwn(field, before) ? shownValue(field, was) : `${shownValue(field, was)} (from the app)`;
   if (after === null && before.own !== undefined) {
-    const said = app?.[field.name] ?? null;
-    return [from, said === null ? "from the app" : `${shownValue(field, said)} (from the app)`];
+    const appValue = app?.[field.name] ?? null;
+    return [from, appValue === null ? "from the app" : `${shownValue(field, appValue)} (from the app)`];
   }
   if (field.kind === "broker" && typeof after === "string") return [from, maskedUrl(after)];
   return [from, shownValue(field, after)];
@@ -108,9 +108,9 @@ function envPair(was, after) {
  */
 export function consequences(diffs, instances, { ofApp }) {
   const found = { restarting: [], starting: [], stopping: [], adjusting: [], waiting: [] };
-  const telling = diffs.filter((diff) => diff.effect !== "none");
+  const effective = diffs.filter((diff) => diff.effect !== "none");
   for (const instance of instances) {
-    const touching = ofApp ? telling.filter((diff) => inherits(diff.field, instance)) : telling;
+    const touching = ofApp ? effective.filter((diff) => inherits(diff.field, instance)) : effective;
     found[fate(touching, instance)]?.push(instance.name);
   }
   return found;

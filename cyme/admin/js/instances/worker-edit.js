@@ -17,7 +17,7 @@ const CONFLICT = 412;
 
 export async function editWorker({ noun, path, name, api, live, session }) {
   const read = await api.request("GET", path);
-  const before = toldOf(read.data);
+  const before = withoutInheritedBroker(read.data);
   // The review compares the values of both, and the row of the app has masks.
   const app = noun === "instance" ? await api.get(api.path(before.app)) : null;
   const home = noun === "instance" ? before.app : name;
@@ -38,7 +38,7 @@ export async function editWorker({ noun, path, name, api, live, session }) {
 }
 
 /** Removes a broker that was not set in Cyme, so that saving the form does not set it. */
-function toldOf(row) {
+function withoutInheritedBroker(row) {
   return row.told && !row.told.includes("broker") ? { ...row, broker: null } : row;
 }
 
@@ -81,10 +81,10 @@ async function settle(edit, changes, mine) {
   const theirs = differences(
     edit.noun,
     edit.before,
-    changesBetween(edit.noun, edit.before, toldOf(now.data)),
+    changesBetween(edit.noun, edit.before, withoutInheritedBroker(now.data)),
     edit.app,
   );
-  Object.assign(edit, { before: toldOf(now.data), tag: now.tag });
+  Object.assign(edit, { before: withoutInheritedBroker(now.data), tag: now.tag });
   return openDialog({
     title: "Conflicting changes",
     size: "large",

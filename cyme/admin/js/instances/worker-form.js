@@ -117,8 +117,8 @@ export class WorkerForm {
   /** Returns the value that applies if the field is empty. */
   #usual(spec) {
     if (this.#noun === "app") return spec.usual ?? "";
-    const said = this.#app?.[spec.name] ?? this.#before[spec.name];
-    const shown = said === null || said === undefined ? spec.usual : shownValue(spec, said);
+    const inherited = this.#app?.[spec.name] ?? this.#before[spec.name];
+    const shown = inherited === null || inherited === undefined ? spec.usual : shownValue(spec, inherited);
     return `from the app${shown ? `: ${shown.split("\n")[0]}` : ""}`;
   }
 }

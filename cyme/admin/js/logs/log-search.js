@@ -58,10 +58,10 @@ export class PatternSearch {
   #timer = 0;
   #isReady = false;
   #worker = new Worker(new URL("./log-search-worker.js", import.meta.url), { type: "module" });
-  #told;
+  #listener;
 
-  constructor({ source, flags }, told) {
-    this.#told = told;
+  constructor({ source, flags }, listener) {
+    this.#listener = listener;
     this.#worker.onmessage = ({ data }) => this.#hear(data);
     this.#worker.onerror = () => this.#fail(NOT_LOADED);
     this.#worker.postMessage({ source, flags });
@@ -94,13 +94,13 @@ export class PatternSearch {
     const lines = this.#under;
     this.#under = null;
     // The first message only reports that the worker runs.
-    if (this.#isReady) this.#told.found(lines, matches);
+    if (this.#isReady) this.#listener.found(lines, matches);
     this.#isReady = true;
     this.#ask();
   }
 
   #fail(words) {
     this.close();
-    this.#told.failed(words);
+    this.#listener.failed(words);
   }
 }

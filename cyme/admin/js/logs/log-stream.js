@@ -1,10 +1,10 @@
 /* Follows one log by polling, so that a followed log takes none of the browser's six connections.
 
-   const stream = new LogStream({ api, instance, lines, since, take, told });
+   const stream = new LogStream({ api, instance, lines, since, take, onState });
    stream.renew()     aborts the current request, which may hang after a network loss
    stream.close()
 
-   take(lines) gets whole lines, each of them once. told(state, problem) gets "opening", "following",
+   take(lines) gets whole lines, each of them once. onState(state, problem) gets "opening", "following",
    "retrying" or "failed". */
 
 import { LineCutter } from "./log-lines.js";
@@ -73,7 +73,7 @@ export class LogStream {
   #report(state, problem) {
     if (state === this.#state && !problem) return;
     this.#state = state;
-    this.#given.told(state, problem);
+    this.#given.onState(state, problem);
   }
 }
 

@@ -16,11 +16,11 @@ const HUES = 4;
 
 export class LogView {
   /**
-   * Args: told(state) is called when something changes that controls show: `{ paused, waiting,
+   * Args: onState(state) is called when something changes that controls show: `{ paused, waiting,
    * shown, kept, dropped }`; faulted(words) when a pattern search fails.
    */
-  constructor({ told, faulted = (_words) => {} }) {
-    this.told = told;
+  constructor({ onState, faulted = (_words) => {} }) {
+    this.onState = onState;
     this.faulted = faulted;
     this.shownLines = new LogBuffer(LINES_MAX);
     this.waiting = new LogBuffer(LINES_MAX);
@@ -62,7 +62,7 @@ export class LogView {
     if (!texts.length) return;
     if (this.isPaused) {
       this.waiting.add(source, texts);
-      this.#tell();
+      this.#notify();
       return;
     }
     this.undrawn.push(...this.shownLines.add(source, texts));
@@ -73,7 +73,7 @@ export class LogView {
     if (this.isPaused) return;
     this.#draw();
     this.isPaused = true;
-    this.#tell();
+    this.#notify();
   }
 
   /** Shows the buffered lines, and scrolls to the end. */
@@ -131,7 +131,7 @@ export class LogView {
     this.waiting.clear();
     this.undrawn = [];
     this.list.replaceChildren();
-    this.#tell();
+    this.#notify();
   }
 
   /** Returns all buffered lines as the text of a file. */
@@ -171,7 +171,7 @@ export class LogView {
     return lines.map((line) => (this.regexp ? matchesOf(this.regexp, line.text) : []));
   }
 
-  /** Appends lines. `matches` has the ranges to mark in each, or null for no match. */
+  /** Appends lines. `matches` has the ranges to highlight in each, or null for no match. */
   #append(lines, matches) {
     const rows = [];
     lines.forEach((line, index) => {
@@ -180,7 +180,7 @@ export class LogView {
     this.list.append(...rows);
     this.#trim();
     if (!this.isPaused && rows.length) this.#toEnd();
-    this.#tell();
+    this.#notify();
   }
 
   #trim() {
@@ -198,7 +198,7 @@ export class LogView {
       "li",
       { class: line.level ? `log-line log-${line.level}` : "log-line" },
       source,
-      marked(line.text, ranges),
+      highlighted(line.text, ranges),
     );
     row.dataset.number = line.number;
     return row;
@@ -216,8 +216,8 @@ export class LogView {
     if (wentBack && scrollHeight - scrollTop - clientHeight > NEAR_END_PX) this.pause();
   }
 
-  #tell() {
-    this.told({
+  #notify() {
+    this.onState({
       paused: this.isPaused,
       waiting: this.waiting.lines.length + this.waiting.dropped,
       shown: this.list.childElementCount,
@@ -227,7 +227,7 @@ export class LogView {
   }
 }
 
-function marked(text, ranges) {
+function highlighted(text, ranges) {
   const parts = [];
   let at = 0;
   for (const [from, to] of ranges) {

@@ -8,7 +8,7 @@ import { check, field, openDialog } from "../widgets/dialog.js";
 import { fill, h, optionNodes, uniqueId, write } from "../dom.js";
 import { argumentFields, readArguments, taskField } from "../tasks/task-fields.js";
 import { notice, tabs } from "../parts.js";
-import { cronTold, unitOf, UNITS } from "./schedule-words.js";
+import { describeCron, unitOf, UNITS } from "./schedule-words.js";
 import { toast } from "../toast.js";
 import { nameFault } from "../instances/worker-fields.js";
 
@@ -275,7 +275,7 @@ function whenFields(before) {
   };
   fields.timezone.node.append(zones);
   const hint = fields.cron.node.querySelector(".field-hint");
-  const explain = () => write(hint, cronTold(fields.cron.value()) || CRON_HINT);
+  const explain = () => write(hint, describeCron(fields.cron.value()) || CRON_HINT);
   fields.cron.input.addEventListener("input", explain);
   explain();
   const groups = {

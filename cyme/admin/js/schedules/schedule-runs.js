@@ -7,7 +7,7 @@
    isStale(row)             whether its runs need a reload
 
    const unsent = new UnsentRuns(context, changed)       changed() is called when there are more of them
-   unsent.marked(row)       the row, with the state SKIPPED or REFUSED and the reason at runs that were
+   unsent.annotated(row)    the row, with the state SKIPPED or REFUSED and the reason at runs that were
                             not sent
    unsent.close()
 
@@ -74,7 +74,7 @@ export class UnsentRuns {
     api.get("/events/", { query, signal }).then(hear, () => {});
   }
 
-  marked(row) {
+  annotated(row) {
     if (!this.#reasons.size) return row;
     const runs = row.last_runs.map((run) => ({
       ...run,

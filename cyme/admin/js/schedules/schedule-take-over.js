@@ -26,13 +26,13 @@ export async function takeOver({ api, live }, { app = "" } = {}) {
   await live.ready;
   const apps = appNames(live);
   const choice = field({ name: "app", label: "App", type: "select", options: apps, value: app || apps[0] || "" });
-  const place = h("div", { role: "status" });
+  const container = h("div", { role: "status" });
   const ask = (query) => api.post(api.path(choice.value(), "schedules", "take-over"), { query, timeoutMs: TIMEOUT_MS });
   const look = async () => {
     const wanted = choice.value();
-    fill(place, waiting());
+    fill(container, waiting());
     const found = await ask({ dry_run: true }).then(entryList, (error) => failed(error, look));
-    if (wanted === choice.value()) fill(place, found);
+    if (wanted === choice.value()) fill(container, found);
   };
   choice.input.addEventListener("change", look);
   if (apps.length) void look();
@@ -49,7 +49,7 @@ export async function takeOver({ api, live }, { app = "" } = {}) {
           "tables of django-celery-beat. Stop Celery beat first, or each task is sent twice.",
       ),
       choice.node,
-      place,
+      container,
     ),
     actions: [
       { label: "Cancel" },

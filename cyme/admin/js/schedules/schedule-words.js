@@ -1,12 +1,12 @@
 /* Describes the timing of schedules in words.
 
-   whenTold(row)              { text: "30 2 * * *", hint: "every day at 02:30", phrase }; phrase: the hint,
-                              or the text if it has no wording
-   cronTold("0 8 * * mon")    "on Monday at 08:00"; "" for a complex expression
-   everyTold(300)             "every 5 minutes"
-   solarTold("dusk_civil 48.2 16.4")    "at civil dusk (48.2, 16.4)"
-   isOver(row)                true for a one-time schedule that has run
-   unitOf(300)                ["minutes", 60]: the largest unit that divides the seconds */
+   describeTiming(row)            { text: "30 2 * * *", hint: "every day at 02:30", phrase }; phrase: the hint,
+                                  or the text if it has no wording
+   describeCron("0 8 * * mon")    "on Monday at 08:00"; "" for a complex expression
+   describeInterval(300)          "every 5 minutes"
+   describeSolar("dusk_civil 48.2 16.4")    "at civil dusk (48.2, 16.4)"
+   isOver(row)                    true for a one-time schedule that has run
+   unitOf(300)                    ["minutes", 60]: the largest unit that divides the seconds */
 
 import { dayIn } from "../format.js";
 
@@ -50,20 +50,20 @@ export function isOver(row) {
   return Boolean(row.at && row.last_runs.length);
 }
 
-export function whenTold(row) {
+export function describeTiming(row) {
   if (row.at) {
     const text = `once at ${row.at.replace("T", " ")}`;
     return { text, hint: row.timezone, phrase: `${text}, in ${row.timezone}` };
   }
   if (!row.cron) {
-    const text = row.every ? everyTold(row.every) : solarTold(row.solar);
+    const text = row.every ? describeInterval(row.every) : describeSolar(row.solar);
     return { text, hint: "", phrase: text };
   }
-  const words = cronTold(row.cron);
+  const words = describeCron(row.cron);
   const at = row.next_runs[0]?.at ?? Date.now() / 1000;
   // Name the zone if it differs from the user's.
   const isElsewhere = /\d:|^$/.test(words) && dayIn(at) !== dayIn(at, row.timezone);
-  const inZone = (told) => [told, isElsewhere && `in ${row.timezone}`].filter(Boolean).join(", ");
+  const inZone = (text) => [text, isElsewhere && `in ${row.timezone}`].filter(Boolean).join(", ");
   return { text: row.cron, hint: inZone(words), phrase: inZone(words || row.cron) };
 }
 
@@ -71,32 +71,32 @@ export function unitOf(seconds) {
   return UNITS.find(([, size]) => seconds % size === 0) ?? UNITS.at(-1);
 }
 
-export function everyTold(seconds) {
+export function describeInterval(seconds) {
   const [unit, size] = unitOf(seconds);
   return frequency(seconds / size, unit.slice(0, -1));
 }
 
-export function solarTold(solar) {
-  const [event, ...place] = solar.trim().split(/\s+/);
+export function describeSolar(solar) {
+  const [event, ...coordinates] = solar.trim().split(/\s+/);
   const words = event.split("_");
-  return `at ${(event === "solar_noon" ? words : words.reverse()).join(" ")} (${place.join(", ")})`;
+  return `at ${(event === "solar_noon" ? words : words.reverse()).join(" ")} (${coordinates.join(", ")})`;
 }
 
-export function cronTold(cron) {
+export function describeCron(cron) {
   const text = cron.trim().toLowerCase();
   const [minute, hour, day, month, weekday, ...more] = (SHORT_FORMS[text] ?? text).split(/\s+/);
   if (weekday === undefined || more.length) return "";
-  const days = daysTold(day, month, weekday);
-  const often = oftenTold(minute, hour);
+  const days = describeDays(day, month, weekday);
+  const often = describeFrequency(minute, hour);
   if (days === null) return "";
   if (often) return days ? `${often}, ${days}` : often;
-  const times = timesTold(minute, hour);
+  const times = describeTimes(minute, hour);
   return times && `${days || "every day"} at ${times}`;
 }
 
 const frequency = (number, unit) => (number === 1 ? `every ${unit}` : `every ${number} ${unit}s`);
 
-function oftenTold(minute, hour) {
+function describeFrequency(minute, hour) {
   const minutes = stepOf(minute, 60);
   if (hour === "*" && minutes) return frequency(minutes, "minute");
   const hours = stepOf(hour, 24);
@@ -109,15 +109,15 @@ function stepOf(text, whole) {
   return whole % step === 0 ? step : 0;
 }
 
-function timesTold(minute, hour) {
+function describeTimes(minute, hour) {
   const hours = hour.split(",");
   if (!isNumber(minute) || !hours.every(isNumber) || hours.length > TIMES_MAX) return "";
   return listed(hours.map((each) => `${each.padStart(2, "0")}:${minute.padStart(2, "0")}`));
 }
 
 /** Returns "" for every day, and null for a complex expression. */
-function daysTold(day, month, weekday) {
-  if (day === "*" && month === "*") return weekday === "*" ? "" : weekdaysTold(weekday);
+function describeDays(day, month, weekday) {
+  if (day === "*" && month === "*") return weekday === "*" ? "" : describeWeekdays(weekday);
   if (!isNumber(day) || weekday !== "*") return null;
   if (month === "*") return `on day ${Number(day)} of every month`;
   const name = MONTHS.find(
@@ -126,7 +126,7 @@ function daysTold(day, month, weekday) {
   return name ? `every ${Number(day)} ${name}` : null;
 }
 
-function weekdaysTold(text) {
+function describeWeekdays(text) {
   const names = text.split(",").map((part) => {
     const ends = part
       .split("-")

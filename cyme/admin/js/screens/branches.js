@@ -195,11 +195,11 @@ function textOf(row) {
 
 async function mountOne(root, { api, live, href, session, setTitle, signal }, id) {
   setTitle(id);
-  const place = h("div", { class: "stack" });
+  const container = h("div", { class: "stack" });
   const buttons = h("div", { class: "button-row" });
   root.append(
     screenHead({ title: id, back: { href: href("branches"), label: "Branches" }, actions: [buttons] }),
-    place,
+    container,
   );
   await live.ready;
   if (signal.aborted) return undefined;
@@ -217,11 +217,11 @@ async function mountOne(root, { api, live, href, session, setTitle, signal }, id
         parts.map((part) => part.panel),
       );
     } else if (row) for (const part of parts) part.update();
-    const mark = row ? [row.state, row.drained, row.accused_by, row.url] : [live.failures.branches];
-    refill(buttons, mark, () => row && actions(row, { api, session, live }));
-    refill(news, mark, () => (row ? story(row) : absent(id, { href, live })));
+    const signature = row ? [row.state, row.drained, row.accused_by, row.url] : [live.failures.branches];
+    refill(buttons, signature, () => row && actions(row, { api, session, live }));
+    refill(news, signature, () => (row ? story(row) : absent(id, { href, live })));
   };
-  fill(place, news, details);
+  fill(container, news, details);
   show();
   const ends = [live.branches.subscribe(show), live.vitals.subscribe(show)];
   return () => ends.forEach((end) => end());
@@ -328,10 +328,10 @@ function detailsOf(row, { live, href, session }) {
 
 function workersMemory(live, id) {
   const all = live.instances.all().filter((each) => each.branch === id && each.pids.length);
-  const told = all
+  const known = all
     .map((each) => live.usage(each.name)?.memory_bytes)
     .filter((each) => each !== null && each !== undefined);
-  return all.length && !told.length ? null : told.reduce((sum, each) => sum + each, 0);
+  return all.length && !known.length ? null : known.reduce((sum, each) => sum + each, 0);
 }
 
 function quoted(text) {
@@ -381,7 +381,7 @@ async function drain(branch, api, live) {
   if (!sure) return;
   const moves = await api.put(path);
   live.branches.put({ ...branch, drained: true });
-  tellMoves(moves, `${branch.id} drains`);
+  reportMoves(moves, `${branch.id} drains`);
 }
 
 async function remove(branch, api, live) {
@@ -404,7 +404,7 @@ async function remove(branch, api, live) {
   if (!sure) return;
   const moves = await api.delete(api.path("branches", branch.id));
   live.branches.drop(branch.id);
-  tellMoves(moves, `${branch.id} is deleted`);
+  reportMoves(moves, `${branch.id} is deleted`);
 }
 
 async function undrain(branch, api, live) {
@@ -430,7 +430,7 @@ async function rebalance(api) {
       {
         label: `Move ${plural(moves.filter((move) => move.target).length, "instance")}`,
         kind: "primary",
-        run: async () => tellMoves(await api.put("/cluster/rebalance/"), "Rebalancing"),
+        run: async () => reportMoves(await api.put("/cluster/rebalance/"), "Rebalancing"),
       },
     ],
   });
@@ -471,7 +471,7 @@ function moveTable(moves) {
   );
 }
 
-function tellMoves(moves, what) {
+function reportMoves(moves, what) {
   const staying = moves.filter((move) => !move.target);
   const moving = moves.length - staying.length;
   if (!staying.length) {

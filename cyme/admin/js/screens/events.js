@@ -332,7 +332,7 @@ class EventsScreen {
     this.#context.setQuery(this.#filters);
     for (const each of [this.kind, this.app, this.branch, this.since]) each.input.value = "";
     this.search.input.value = "";
-    this.show.mark("");
+    this.show.select("");
     this.#filter();
     void this.#load();
   }
@@ -422,10 +422,10 @@ function kindOptions(chosen) {
   return [["", "All kinds"], ...new Set([...KINDS.map((kind) => `${kind}.*`), chosen].filter(Boolean))];
 }
 
-function offer(place, all, names, chosen) {
+function offer(select, all, names, chosen) {
   const wanted = [...new Set([...names, chosen])].filter(Boolean).sort();
-  refill(place.input, wanted, () => optionNodes([["", all], ...wanted]));
-  place.input.value = chosen;
+  refill(select.input, wanted, () => optionNodes([["", all], ...wanted]));
+  select.input.value = chosen;
 }
 
 function oldest(events, number) {

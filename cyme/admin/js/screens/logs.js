@@ -3,7 +3,7 @@
    /admin/logs/?instance=w1,w2&lines=200&since=900&q=/timeout|refused/&only=1&wrap=0 */
 
 import { anApp } from "../apps/app-names.js";
-import { openDialog, tellFault } from "../widgets/dialog.js";
+import { openDialog, showFault } from "../widgets/dialog.js";
 import { fill, h, icon, write } from "../dom.js";
 import { download } from "../widgets/download.js";
 import { wordTest } from "../widgets/filters.js";
@@ -90,7 +90,10 @@ class Logs {
   }
 
   #build() {
-    this.view = new LogView({ told: (state) => this.#tell(state), faulted: (words) => this.#tellFault(words) });
+    this.view = new LogView({
+      onState: (state) => this.#showStatus(state),
+      faulted: (words) => this.#showFault(words),
+    });
     this.troubles = h("div", { class: "log-troubles" });
     this.status = h("p", { class: "log-status", role: "status" });
     this.resumeButton = h("button", {
@@ -213,10 +216,10 @@ class Logs {
     const followed = this.names.slice(0, FOLLOWED_MAX);
     this.view.setSources(followed);
     this.view.setWrap(this.wraps);
-    this.#tellFault(this.view.find(this.query, this.isOnly));
+    this.#showFault(this.view.find(this.query, this.isOnly));
     this.#gather(followed);
     this.#streams = followed.map((name) => this.#stream(name)).filter(Boolean);
-    this.#tellTroubles();
+    this.#showTroubles();
   }
 
   #stream(instance) {
@@ -231,10 +234,10 @@ class Logs {
       lines: this.since ? LINES.at(-1) : this.lines,
       since: this.since,
       take: (lines) => this.#take(instance, lines),
-      told: (state, problem) => {
+      onState: (state, problem) => {
         this.#states.set(instance, { state, problem });
-        this.#tellTroubles();
-        this.#tell();
+        this.#showTroubles();
+        this.#showStatus();
       },
     });
   }
@@ -270,7 +273,7 @@ class Logs {
     return this.#gatherOn();
   }
 
-  #tell(state = this.state) {
+  #showStatus(state = this.state) {
     this.state = state ?? { paused: false, waiting: 0, shown: 0, kept: 0, dropped: 0 };
     const { paused, waiting, shown, kept, dropped } = this.state;
     const states = [...this.#states.values()].map((each) => each.state);
@@ -291,7 +294,7 @@ class Logs {
     write(this.resumeButton, waiting ? `${plural(waiting, "new line")} · Resume` : "Paused · Resume");
   }
 
-  #tellTroubles() {
+  #showTroubles() {
     const rows = [...this.#states].filter(([, { state }]) => state === "failed" || state === "retrying");
     const surplus = this.names.length - FOLLOWED_MAX;
     fill(
@@ -344,12 +347,12 @@ class Logs {
     this.query = text;
     this.isOnly = this.onlyBox.checked;
     const fault = this.view.find(text, this.isOnly);
-    this.#tellFault(fault);
+    this.#showFault(fault);
     if (!fault) this.context.setQuery({ q: text, only: this.isOnly });
   }
 
-  #tellFault(words) {
-    tellFault(this.findInput, this.findFault, words);
+  #showFault(words) {
+    showFault(this.findInput, this.findFault, words);
   }
 
   #wrap() {
@@ -392,7 +395,7 @@ function chooseInstances({ live, go, href }, chosen) {
       .filter(wordTest(text, (row) => `${row.name} ${row.app} ${row.branch} ${row.state}`))
       .sort((a, b) => Number(picked.has(b.name)) - Number(picked.has(a.name)) || (a.name < b.name ? -1 : 1));
     fill(list, rows.slice(0, CHOICES_MAX).map(choice));
-    tell(rows.length);
+    showCount(rows.length);
   };
   const choice = (row) =>
     h(
@@ -415,9 +418,9 @@ function chooseInstances({ live, go, href }, chosen) {
     if (box.checked && picked.size >= FOLLOWED_MAX) box.checked = false;
     if (box.checked) picked.add(name);
     else picked.delete(name);
-    tell();
+    showCount();
   };
-  const tell = (found = list.childElementCount) => {
+  const showCount = (found = list.childElementCount) => {
     const more =
       found > CHOICES_MAX ? ` The first ${CHOICES_MAX} of ${count(found)} are listed: search for the others.` : "";
     write(note, `${picked.size} of at most ${FOLLOWED_MAX} chosen.${more}`);

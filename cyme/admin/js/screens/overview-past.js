@@ -8,7 +8,7 @@ import { eventRow } from "../widgets/event-row.js";
 import { count, millis, percent, plural, shortly } from "../format.js";
 import { link, notice, panel } from "../parts.js";
 import { periodQuery } from "../widgets/periods.js";
-import { releaseMarks } from "../apps/release-annotations.js";
+import { releaseAnnotations } from "../apps/release-annotations.js";
 
 const ROWS_SHOWN = 8;
 const EVENTS_MAX = 1_000;
@@ -27,18 +27,18 @@ export async function pastOverview(context, period) {
   const [figures, events, releases] = await Promise.all([
     api.get("/cluster/period/", { query, signal }),
     api.get("/events/", { query: { ...query, kind: KINDS.join(), limit: EVENTS_MAX }, signal }),
-    releaseMarks(context, { since: query.since }),
+    releaseAnnotations(context, { since: query.since }),
   ]);
-  const marks = releases.filter(({ at }) => at * 1000 >= period.since && at * 1000 < period.until);
+  const annotations = releases.filter(({ at }) => at * 1000 >= period.since && at * 1000 < period.until);
   const tasks = (filters) => href("tasks", { ...filters, ...query });
   return [
     gaps(figures, events),
-    tiles(figures, events, marks, tasks),
-    chart(figures, marks, "Throughput", "tasks a minute", [
+    tiles(figures, events, annotations, tasks),
+    chart(figures, annotations, "Throughput", "tasks a minute", [
       { name: "Failed", tone: "bad", value: (point) => (point.failed * 60) / figures.step_s },
       { name: "Succeeded", tone: "accent", value: (point) => ((point.ended - point.failed) * 60) / figures.step_s },
     ]),
-    chart(figures, marks, "Depth", "messages in all queues, measured once a minute", [
+    chart(figures, annotations, "Depth", "messages in all queues, measured once a minute", [
       { name: "Waiting", tone: "accent", value: (point) => point.depth },
     ]),
     h(
@@ -96,7 +96,7 @@ function tiles({ points, queues: [deepest] }, events, releases, tasks) {
   );
 }
 
-function chart({ points, since, until, step_s: step }, marks, title, note, series) {
+function chart({ points, since, until, step_s: step }, annotations, title, note, series) {
   const known = new Map(points.map((point) => [millis(point.at) / 1000, point]));
   const rows = [];
   for (let at = Math.floor(millis(since) / 1000 / step) * step; at < millis(until) / 1000; at += step) {
@@ -104,7 +104,7 @@ function chart({ points, since, until, step_s: step }, marks, title, note, serie
   }
   const drawn = seriesChart({ label: `${title}, ${note}`, height: 150, series, isPast: true });
   drawn.update(rows);
-  drawn.mark(marks);
+  drawn.annotate(annotations);
   return panel({ title, note }, drawn.node);
 }
 

@@ -6,7 +6,7 @@ import { eventRow } from "../widgets/event-row.js";
 import { allWaiting, bytes, count, figure, millis, oldestWait, percent, plural, rate, waitingText } from "../format.js";
 import { limitedTasks } from "../apps/limited-tasks.js";
 import { failed, link, meter, notice, panel, screenHead } from "../parts.js";
-import { releaseMarks } from "../apps/release-annotations.js";
+import { releaseAnnotations } from "../apps/release-annotations.js";
 import { periodOf, periodSelect, periodText } from "../widgets/periods.js";
 import { shortTable } from "../table/table-short.js";
 import { verdictPanel } from "../diagnosis/verdict.js";
@@ -41,12 +41,12 @@ const STATE_TONES = {
 export async function mount(root, context) {
   const { live, signal } = context;
   const lead = h("p", { class: "lead" });
-  const place = h("div", { class: "stack" });
+  const container = h("div", { class: "stack" });
   const head = screenHead({ title: "Overview", actions: [periodSelect(context)] });
   head.querySelector(".screen-title").append(lead);
-  root.append(head, place);
+  root.append(head, container);
   const period = periodOf(context.query);
-  if (period) return showPast(context, period, lead, place);
+  if (period) return showPast(context, period, lead, container);
   await live.ready;
   if (signal.aborted) return undefined;
   const verdict = verdictPanel(context);
@@ -63,7 +63,7 @@ export async function mount(root, context) {
   ];
   const [guide, alerting, missing, figures, chart, bar, deepest, latest] = parts;
   fill(
-    place,
+    container,
     alerting.node,
     guide.node,
     missing.node,
@@ -85,15 +85,15 @@ export async function mount(root, context) {
   };
 }
 
-async function showPast(context, period, lead, place) {
+async function showPast(context, period, lead, container) {
   write(lead, `Cluster ${context.session.cluster}, ${periodText(period)}.`);
   const [{ pastOverview }, { waiting }] = await Promise.all([
     import("./overview-past.js"),
     import("../widgets/waiting.js"),
   ]);
-  fill(place, waiting());
-  const again = () => showPast(context, period, lead, place);
-  fill(place, await pastOverview(context, period).catch((error) => failed(error, again)));
+  fill(container, waiting());
+  const again = () => showPast(context, period, lead, container);
+  fill(container, await pastOverview(context, period).catch((error) => failed(error, again)));
   return undefined;
 }
 
@@ -248,17 +248,17 @@ function throughput(context) {
   });
   const none = h("p", { class: "chart-none" }, "No task has ended in the last ten minutes.");
   const node = panel({ title: "Throughput", note: "tasks a second, the last ten minutes" }, chart.node, none);
-  let marked = null;
-  const mark = async () => {
+  let annotated = null;
+  const annotate = async () => {
     const latest = live.events.all().find((event) => event.kind.startsWith("release."))?.id;
-    if (latest === marked) return;
-    marked = latest;
-    chart.mark(await releaseMarks(context, { since: 600 }));
+    if (latest === annotated) return;
+    annotated = latest;
+    chart.annotate(await releaseAnnotations(context, { since: 600 }));
   };
   return {
     node,
     update: () => {
-      void mark();
+      void annotate();
       const { tasks, as_of } = live.vitals.get() ?? {};
       const step = tasks?.series.length > 1 ? tasks.series[1][0] - tasks.series[0][0] : 10;
       const hasTasks = ([, succeeded, failed]) => succeeded + failed > 0;

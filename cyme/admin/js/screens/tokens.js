@@ -48,7 +48,7 @@ class TokensScreen {
   #root;
   #branch;
   #problem = null;
-  #turn = 0;
+  #generation = 0;
 
   constructor(root, context) {
     this.#root = root;
@@ -155,19 +155,19 @@ class TokensScreen {
   }
 
   stop() {
-    this.#turn += 1;
+    this.#generation += 1;
     this.table.destroy();
   }
 
   async #load() {
-    const turn = ++this.#turn;
+    const generation = ++this.#generation;
     try {
       const rows = await this.#context.api.get(this.#path(""));
-      if (turn !== this.#turn) return;
+      if (generation !== this.#generation) return;
       this.#problem = null;
       this.#show(rows);
     } catch (error) {
-      if (turn !== this.#turn) return;
+      if (generation !== this.#generation) return;
       this.#problem = error;
       this.#show([]);
     }

@@ -3,7 +3,7 @@
    const head = new TableHead({ label, columns, selectable, sorted, selected });
    head.node                              its <tr>
    sorted(column)  selected(isChecked)    are called on a click
-   head.markSort({ by, down })   head.markSelected({ all, some }) */
+   head.showSort({ by, down })   head.showSelected({ all, some }) */
 
 import { h, icon } from "../dom.js";
 import { classOf } from "./table-row.js";
@@ -27,14 +27,14 @@ export class TableHead {
     );
   }
 
-  markSort({ by, down }) {
+  showSort({ by, down }) {
     for (const head of this.node.children) {
       if (head.dataset.column === by) head.setAttribute("aria-sort", down ? "descending" : "ascending");
       else head.removeAttribute("aria-sort");
     }
   }
 
-  markSelected({ all, some }) {
+  showSelected({ all, some }) {
     if (!this.#box) return;
     this.#box.checked = all;
     this.#box.indeterminate = some && !all;
@@ -49,7 +49,7 @@ function headOf(column, sorted) {
           "button",
           { type: "button", class: "sort", onclick: () => sorted(column) },
           column.label,
-          icon("up", { class: "sort-mark" }),
+          icon("up", { class: "sort-indicator" }),
         );
   return h(
     "th",

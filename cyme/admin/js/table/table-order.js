@@ -3,7 +3,7 @@
    const order = new RowOrder();
    order.update(rows, { column, down, passes })      rows: a Map by key; passes null lets all through
    order.keys      the keys of the rows that pass, in their order
-   order.has(key)  order.placeOf(key)
+   order.has(key)  order.indexOf(key)
 
    Laws:
     - a row without a value comes last, whichever way the column is sorted;
@@ -14,29 +14,29 @@ const collator = new Intl.Collator("en", { numeric: true, sensitivity: "base" })
 
 export class RowOrder {
   keys = [];
-  #places = new Map();
+  #indexes = new Map();
   #pairs = [];
-  #mark = "";
+  #signature = "";
   #ranks = new Map();
 
   has(key) {
-    return this.#places.has(key);
+    return this.#indexes.has(key);
   }
 
-  placeOf(key) {
-    return this.#places.get(key);
+  indexOf(key) {
+    return this.#indexes.get(key);
   }
 
   update(rows, { column, down, passes }) {
     const pairs = [];
     for (const [key, row] of rows) if (!passes || passes(row)) pairs.push([column.value(row), key]);
-    const mark = `${column.id} ${down}`;
-    if (mark === this.#mark && isSame(pairs, this.#pairs)) return;
-    this.#mark = mark;
+    const signature = `${column.id} ${down}`;
+    if (signature === this.#signature && isSame(pairs, this.#pairs)) return;
+    this.#signature = signature;
     this.#pairs = pairs;
     this.#rank([...rows.keys()]);
     this.keys = this.#sorted([...pairs], column.compare ?? compare, down ? -1 : 1);
-    this.#places = new Map(this.keys.map((key, place) => [key, place]));
+    this.#indexes = new Map(this.keys.map((key, index) => [key, index]));
   }
 
   #sorted(pairs, order, sign) {
@@ -54,14 +54,14 @@ export class RowOrder {
   #rank(keys) {
     if (keys.length === this.#ranks.size && keys.every((key) => this.#ranks.has(key))) return;
     keys.sort((a, b) => collator.compare(String(a), String(b)));
-    this.#ranks = new Map(keys.map((key, place) => [key, place]));
+    this.#ranks = new Map(keys.map((key, index) => [key, index]));
   }
 }
 
 function isSame(pairs, before) {
   return (
     pairs.length === before.length &&
-    pairs.every(([value, key], place) => value === before[place][0] && key === before[place][1])
+    pairs.every(([value, key], index) => value === before[index][0] && key === before[index][1])
   );
 }
 

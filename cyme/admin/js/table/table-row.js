@@ -3,7 +3,7 @@
    const drawn = new DrawnRow(key, columns, selectable);
    drawn.node                             its <tr>, which knows its key as `node.cymeKey`
    drawn.update(row, tone)
-   drawn.mark(isSelected)   drawn.number(index)      null where all rows are drawn */
+   drawn.setSelected(isSelected)   drawn.number(index)      null where all rows are drawn */
 
 import { fill, h, write } from "../dom.js";
 import { NOTHING } from "../format.js";
@@ -11,7 +11,7 @@ import { NOTHING } from "../format.js";
 export class DrawnRow {
   #columns;
   #cells;
-  #marks = [];
+  #signatures = [];
   #box = null;
 
   constructor(key, columns, selectable) {
@@ -24,9 +24,9 @@ export class DrawnRow {
 
   update(row, tone) {
     this.#columns.forEach((column, index) => {
-      const mark = String(column.watch ? column.watch(row) : column.value(row));
-      if (this.#marks[index] === mark) return;
-      this.#marks[index] = mark;
+      const signature = String(column.watch ? column.watch(row) : column.value(row));
+      if (this.#signatures[index] === signature) return;
+      this.#signatures[index] = signature;
       if (column.render) fill(this.#cells[index], column.render(row));
       else write(this.#cells[index], column.value(row) ?? NOTHING);
     });
@@ -35,7 +35,7 @@ export class DrawnRow {
     else delete this.node.dataset.tone;
   }
 
-  mark(isSelected) {
+  setSelected(isSelected) {
     if (this.#box) this.#box.checked = isSelected;
     this.node.toggleAttribute("data-selected", isSelected);
   }

@@ -12,11 +12,11 @@ export class RowSelection {
   keys = new Set();
   #anchor = null;
   #order;
-  #told;
+  #onChange;
 
-  constructor(order, told) {
+  constructor(order, onChange) {
     this.#order = order;
-    this.#told = told;
+    this.#onChange = onChange;
   }
 
   get isWhole() {
@@ -25,7 +25,7 @@ export class RowSelection {
 
   set(keys) {
     this.keys = new Set([...keys].filter((key) => this.#order.has(key)));
-    this.#told(this.keys);
+    this.#onChange(this.keys);
   }
 
   clear() {
@@ -35,15 +35,15 @@ export class RowSelection {
   toggle(key) {
     if (!this.keys.delete(key)) this.keys.add(key);
     this.#anchor = key;
-    this.#told(this.keys);
+    this.#onChange(this.keys);
   }
 
   extend(key, from = null) {
     this.#anchor ??= from;
     if (this.#anchor === null || !this.#order.has(this.#anchor)) return this.toggle(key);
-    const ends = [this.#order.placeOf(this.#anchor), this.#order.placeOf(key)].sort((a, b) => a - b);
+    const ends = [this.#order.indexOf(this.#anchor), this.#order.indexOf(key)].sort((a, b) => a - b);
     for (const each of this.#order.keys.slice(ends[0], ends[1] + 1)) this.keys.add(each);
-    return this.#told(this.keys);
+    return this.#onChange(this.keys);
   }
 
   trim() {

@@ -8,7 +8,7 @@
    visible.range(total)                  [from, to], the indexes of the rows to draw
    visible.pad([from, to], total)        sizes the spacers
    visible.measure()                     measures the row height
-   visible.scrollTo(place)   visible.close()
+   visible.scrollTo(index)   visible.close()
 
    The rows of one table are equally high, so their positions can be computed. The scroll container is
    the table's ancestor with `data-scroll`. */
@@ -78,10 +78,10 @@ export class VisibleRows {
   }
 
   /** Scrolls the row at an index to the middle of the viewport. */
-  scrollTo(place) {
+  scrollTo(index) {
     if (!this.#scroller) return;
     const view = this.#scroller.getBoundingClientRect();
-    this.#scroller.scrollTop += this.#top() + place * this.#rowPx - view.top - view.height / 2;
+    this.#scroller.scrollTop += this.#top() + index * this.#rowPx - view.top - view.height / 2;
     this.#layout();
   }
 

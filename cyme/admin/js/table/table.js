@@ -19,7 +19,7 @@
      sort: { by: "name", down: false }, onSort: ({ by, down }) => {},
      selectable: true, onSelect: (keys) => {},        a Set of keys; only rows that are shown
      open: (row) => {},                               Enter, or a click on the row
-     tone: (row) => "bad",                            a mark at the row's edge, optional
+     tone: (row) => "bad",                            a stripe at the row's edge, optional
      empty: () => node,                               there are no rows at all
      nothing: () => node,                             the filter hides them all
    });
@@ -69,7 +69,7 @@ class Table {
   #sort;
   #active = null;
   #isSet = false;
-  #told = "";
+  #shownState = "";
   #head;
   #body;
   #visible;
@@ -117,8 +117,8 @@ class Table {
   }
 
   retell() {
-    this.#told = "";
-    this.#tell();
+    this.#shownState = "";
+    this.#showState();
   }
 
   sortBy(by, down = false) {
@@ -145,8 +145,8 @@ class Table {
   focusRow(key) {
     if (!this.#order.has(key)) return;
     this.#active = key;
-    if (!this.#drawn.has(key)) this.#visible.scrollTo(this.#order.placeOf(key));
-    this.#markActive();
+    if (!this.#drawn.has(key)) this.#visible.scrollTo(this.#order.indexOf(key));
+    this.#showActive();
     const node = this.#drawn.get(key)?.node;
     node?.focus({ preventScroll: true });
     node?.scrollIntoView({ block: "nearest" });
@@ -192,9 +192,9 @@ class Table {
       const row = event.target.closest("tr");
       if (!row) return;
       this.#active = row.cymeKey;
-      this.#markActive();
+      this.#showActive();
     });
-    this.#head.markSort(this.#sort);
+    this.#head.showSort(this.#sort);
   }
 
   #sortPressed(column) {
@@ -211,18 +211,18 @@ class Table {
     this.#order.update(this.#rows, { column, down, passes: this.#filter });
     if (!this.#order.has(this.#active)) this.#active = null;
     this.#selection.trim();
-    this.#markSelected();
-    this.#head.markSort(this.#sort);
-    this.#tell();
+    this.#showSelected();
+    this.#head.showSort(this.#sort);
+    this.#showState();
     this.#layout();
   }
 
-  #tell() {
+  #showState() {
     const { empty, nothing } = this.#options;
     const rows = this.#order.keys.length ? "rows" : this.#rows.size ? "nothing" : "empty";
     const state = this.#isSet ? rows : "waiting";
-    if (this.#told === state) return;
-    this.#told = state;
+    if (this.#shownState === state) return;
+    this.#shownState = state;
     this.#table.hidden = state === "empty" || state === "nothing";
     this.node.dataset.state = state;
     fill(
@@ -272,12 +272,12 @@ class Table {
       }
       const row = this.#rows.get(key);
       drawn.update(row, this.#options.tone?.(row) ?? "");
-      drawn.mark(this.selection.has(key));
+      drawn.setSelected(this.selection.has(key));
       drawn.number(from === null ? null : String(from + index + 2));
       if (drawn.node === next) next = next.nextElementSibling;
       else this.#body.insertBefore(drawn.node, next);
     });
-    this.#markActive();
+    this.#showActive();
     if (focused !== undefined && document.activeElement === document.body)
       this.#focusAgain(held, this.#drawn.get(focused));
     return isMoved;
@@ -295,17 +295,17 @@ class Table {
   }
 
   #selected() {
-    for (const [key, drawn] of this.#drawn) drawn.mark(this.selection.has(key));
-    this.#markSelected();
+    for (const [key, drawn] of this.#drawn) drawn.setSelected(this.selection.has(key));
+    this.#showSelected();
     this.#options.onSelect?.(this.selection);
   }
 
-  #markSelected() {
-    this.#head.markSelected({ all: this.#selection.isWhole, some: this.selection.size > 0 });
+  #showSelected() {
+    this.#head.showSelected({ all: this.#selection.isWhole, some: this.selection.size > 0 });
   }
 
   /** Only one row is a tab stop: the active one, or else the first. */
-  #markActive() {
+  #showActive() {
     if (!this.#options.open && !this.#options.selectable) return;
     const active = this.#active ?? this.#body.firstElementChild?.cymeKey;
     for (const [key, { node }] of this.#drawn) {
@@ -344,8 +344,8 @@ class Table {
 
   #walk(event) {
     const { keys } = this.#order;
-    const at = this.#active === null ? -1 : this.#order.placeOf(this.#active);
-    const place = {
+    const at = this.#active === null ? -1 : this.#order.indexOf(this.#active);
+    const target = {
       ArrowDown: at + 1,
       ArrowUp: at - 1,
       PageDown: at + PAGE_ROWS,
@@ -353,8 +353,8 @@ class Table {
       Home: 0,
       End: keys.length - 1,
     }[event.key];
-    if (place === undefined || event.altKey || event.metaKey) return false;
-    const key = keys[Math.max(0, Math.min(keys.length - 1, place))];
+    if (target === undefined || event.altKey || event.metaKey) return false;
+    const key = keys[Math.max(0, Math.min(keys.length - 1, target))];
     if (event.shiftKey && this.#options.selectable) this.#selection.extend(key, this.#active ?? key);
     this.focusRow(key);
     return true;

@@ -6,7 +6,7 @@
 
 import { appNames } from "../apps/app-names.js";
 import { check, confirm, field, openDialog } from "../widgets/dialog.js";
-import { namesTold } from "../widgets/diff-view.js";
+import { formatNames } from "../widgets/diff-view.js";
 import { h } from "../dom.js";
 import { count, duration, plural } from "../format.js";
 import { isMap, readJson } from "./task-fields.js";
@@ -186,7 +186,7 @@ export async function removeQueue({ api, live }, { app, name }) {
             "p",
             {},
             `${plural(consumers.length, "instance stops", "instances stop")} consuming from it: ` +
-              `${namesTold(consumers.map((row) => row.name))}.`,
+              `${formatNames(consumers.map((row) => row.name))}.`,
           )
         : null,
     ),

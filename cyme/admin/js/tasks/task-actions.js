@@ -88,20 +88,20 @@ async function cancel(api, task) {
 }
 
 export function showStack({ api }, task) {
-  const place = h("div", {}, waiting());
+  const container = h("div", {}, waiting());
   const ask = async () => {
-    fill(place, waiting());
+    fill(container, waiting());
     try {
-      fill(place, stackView(await api.get(api.path("cluster", "tasks", task.uuid ?? task.instance, "stack"))));
+      fill(container, stackView(await api.get(api.path("cluster", "tasks", task.uuid ?? task.instance, "stack"))));
     } catch (error) {
-      fill(place, failed(error, ask));
+      fill(container, failed(error, ask));
     }
   };
   void ask();
   return openDialog({
     title: `Stack of ${nameOf(task)}`,
     size: "large",
-    body: place,
+    body: container,
     actions: [
       { label: "Refresh", run: async () => (await ask(), false) },
       task.state === "STARTED" && { label: "End the task now", kind: "danger", run: () => cancel(api, task) },

@@ -61,8 +61,8 @@ export function readArguments(fields) {
   };
 }
 
-export function readJson(place, isRight, words) {
-  const text = place.value().trim();
+export function readJson(control, isRight, words) {
+  const text = control.value().trim();
   if (!text) return {};
   try {
     const value = JSON.parse(text);

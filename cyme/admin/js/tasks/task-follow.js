@@ -56,7 +56,7 @@ export class TaskFollow {
       } catch (error) {
         if (this.#abort.signal.aborted) return;
         if (error.status === DEADLINE) {
-          this.#tell(error.rest?.state);
+          this.#showState(error.rest?.state);
           await this.#untilAskedAgain();
         } else if (error.status === FORBIDDEN) {
           this.#refusal = notice({
@@ -90,7 +90,7 @@ export class TaskFollow {
     if (this.#abort.signal.aborted) return;
     try {
       this.sighting = (await this.#seen(this.#abort.signal)) ?? this.sighting;
-      this.#tell(this.sighting?.state);
+      this.#showState(this.sighting?.state);
     } catch {
       // The task may have no events. Its result is still read by its id.
     }
@@ -106,7 +106,7 @@ export class TaskFollow {
     return this.api.get(this.api.path("cluster", "tasks", this.uuid), { signal });
   }
 
-  #tell(state) {
+  #showState(state) {
     if (state && !isFinal(this.state)) this.state = state;
     this.#draw();
     if (!isFinal(this.state)) fill(this.outcome, this.#waiting());

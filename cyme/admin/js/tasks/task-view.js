@@ -48,16 +48,16 @@ function isResponse(result) {
 }
 
 function failureView(result, traceback) {
-  const told = exceptionTold(result);
+  const message = formatException(result);
   return h(
     "div",
     { class: "task-result" },
-    h("p", { class: "problem-text" }, told || "The task failed without an error message."),
+    h("p", { class: "problem-text" }, message || "The task failed without an error message."),
     traceback ? codeBlock("Traceback", traceback) : null,
   );
 }
 
-function exceptionTold(result) {
+function formatException(result) {
   if (typeof result === "string") return result;
   const { exc_type: kind, exc_message: message = "" } = result ?? {};
   if (!kind) return pretty(result);

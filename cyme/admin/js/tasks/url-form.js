@@ -110,13 +110,13 @@ export async function queueUrl({ api, live, href }, { app: wantedApp = "", queue
 
 /** Returns a notice about the missing app or queue, with a link that creates it. */
 function lackOf(app, href) {
-  const [title, label, place] = app
+  const [title, label, address] = app
     ? [`${app} has no queue yet`, "Declare a queue", href("queues", { app, create: 1 })]
     : ["There is no app yet", "Create an app", href("apps", { create: 1 })];
   return notice({
     title,
     body: "A URL waits in a queue of an app.",
-    actions: [link(label, place, { class: "button small" })],
+    actions: [link(label, address, { class: "button small" })],
   });
 }
 

@@ -6,7 +6,7 @@
      unit: "/s", height: 180, isPast: false,        isPast: the last point is not now
    });
    chart.update([[unix_s, ok, failed], ...])        stacked; the oldest first; null is a gap
-   chart.mark([{ at: unix_s, label, text, tone }])   draws a line at each moment, such as a release
+   chart.annotate([{ at: unix_s, label, text, tone }])  draws a line at each moment, such as a release
    chart.node
    const bars = shareBar({ label })   bars.update([{ name, value, tone, href, text }])   a stacked bar
 
@@ -18,7 +18,7 @@ import { clock, count, figure, shortly } from "../format.js";
 const WIDTH = 720;
 const BOTTOM = 22;
 const TOP = 8;
-/** The label of a mark needs this part of the width. */
+/** The label of an annotation needs this part of the width. */
 const LABEL_PART = 0.12;
 
 export function seriesChart({ label, series, unit = "", height = 180, isPast = false }) {
@@ -52,11 +52,11 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
   let moments = [];
   let at = null;
 
-  /** A mark in the unfinished step is drawn at the right edge. */
+  /** An annotation in the unfinished step is drawn at the right edge. */
   const partOf = (moment) => Math.min(1, (moment.at - points[0][0]) / (points.at(-1)[0] - points[0][0]));
   const visible = () => (points.length > 1 ? moments.filter((each) => partOf(each) >= 0) : []);
   const momentsAt = (index) => visible().filter((each) => Math.round(partOf(each) * (points.length - 1)) === index);
-  const mark = (fresh) => {
+  const annotate = (fresh) => {
     moments = fresh;
     let labelledAt = Infinity;
     const flagOf = (each) => {
@@ -73,7 +73,7 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
     );
   };
 
-  const tell = (index, aloud) => {
+  const showTip = (index, aloud) => {
     at = index;
     const point = points[index];
     if (!point) {
@@ -104,15 +104,15 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
   plot.addEventListener("pointermove", (event) => {
     const box = plot.getBoundingClientRect();
     const part = (event.clientX - box.left) / box.width;
-    tell(Math.max(0, Math.min(points.length - 1, Math.round(part * (points.length - 1)))), false);
+    showTip(Math.max(0, Math.min(points.length - 1, Math.round(part * (points.length - 1)))), false);
   });
-  plot.addEventListener("pointerleave", () => tell(null, false));
-  plot.addEventListener("blur", () => tell(null, false));
+  plot.addEventListener("pointerleave", () => showTip(null, false));
+  plot.addEventListener("blur", () => showTip(null, false));
   plot.addEventListener("keydown", (event) => {
     const step = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
     if (!step || !points.length) return;
     event.preventDefault();
-    tell(Math.max(0, Math.min(points.length - 1, (at ?? points.length - 1) + step)), true);
+    showTip(Math.max(0, Math.min(points.length - 1, (at ?? points.length - 1) + step)), true);
   });
 
   const update = (fresh) => {
@@ -140,19 +140,19 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
       ];
     });
     fill(drawing, lines, areas);
-    mark(moments);
+    annotate(moments);
     fill(
       axis,
       [1, 0.5, 0].map((part) =>
         h("span", { style: { "--top": `${y(most * part)}px` } }, `${figure(most * part)}${part === 1 ? unit : ""}`),
       ),
     );
-    const marks =
+    const ticks =
       points.length > 1 ? [0, 0.25, 0.5, 0.75, 1].map((part) => points[Math.round(part * (points.length - 1))][0]) : [];
     fill(
       feet,
-      marks.map((each, index) =>
-        h("span", {}, isPast ? shortly(each) : index === marks.length - 1 ? "now" : clock(each).slice(0, 5)),
+      ticks.map((each, index) =>
+        h("span", {}, isPast ? shortly(each) : index === ticks.length - 1 ? "now" : clock(each).slice(0, 5)),
       ),
     );
     const totals = series.map(
@@ -162,9 +162,9 @@ export function seriesChart({ label, series, unit = "", height = 180, isPast = f
       "aria-label",
       `${label}: ${totals.join(", ")}. Use the arrow keys to move through the last ${points.length} points.`,
     );
-    if (at !== null) tell(Math.min(at, points.length - 1), false);
+    if (at !== null) showTip(Math.min(at, points.length - 1), false);
   };
-  return { node, update, mark };
+  return { node, update, annotate };
 }
 
 export function shareBar({ label }) {
@@ -174,7 +174,7 @@ export function shareBar({ label }) {
 
 function share(label, parts) {
   const total = parts.reduce((sum, part) => sum + part.value, 0);
-  const told = parts.map((part) => `${part.text ?? part.value} ${part.name}`).join(", ");
+  const summary = parts.map((part) => `${part.text ?? part.value} ${part.name}`).join(", ");
   const shown = parts.filter((part) => part.value > 0);
   return [
     h(
@@ -182,7 +182,7 @@ function share(label, parts) {
       {
         class: "share-bar",
         role: "img",
-        aria: { label: `${label}: ${told}` },
+        aria: { label: `${label}: ${summary}` },
         dataset: { empty: String(!shown.length) },
       },
       shown.map((part) =>

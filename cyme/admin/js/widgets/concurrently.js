@@ -6,16 +6,15 @@ const AT_A_TIME = 4;
 /**
  * Runs a job for each item, a few at a time, and continues after failures.
  *
- * Args: items; job(item) returns a promise; told(done, failed) after each; signal to start no more jobs;
- *   isOneByOne to run one job at a time, and no more after one has failed.
- * Returns: `{ done: [items], failed: [{ item, error }], left: [items] }`.
- */
-/**
  * @param {any[]} items
  * @param {(item: any) => Promise<any>} job
- * @param {{ told?: (done: number, failed: number) => void, signal?: AbortSignal, isOneByOne?: boolean }} [options]
+ * @param {object} [options]
+ * @param {(done: number, failed: number) => void} [options.onProgress] Is called after each job.
+ * @param {AbortSignal} [options.signal] Starts no more jobs.
+ * @param {boolean} [options.isOneByOne] Runs one job at a time, and no more after one has failed.
+ * @returns `{ done: [items], failed: [{ item, error }], left: [items] }`
  */
-export async function inTurn(items, job, { told = () => {}, signal, isOneByOne = false } = {}) {
+export async function runConcurrently(items, job, { onProgress = () => {}, signal, isOneByOne = false } = {}) {
   const outcome = { done: [], failed: [], left: [] };
   const waiting = [...items];
   const work = async () => {
@@ -27,7 +26,7 @@ export async function inTurn(items, job, { told = () => {}, signal, isOneByOne =
       } catch (error) {
         outcome.failed.push({ item, error });
       }
-      told(outcome.done.length, outcome.failed.length);
+      onProgress(outcome.done.length, outcome.failed.length);
     }
   };
   await Promise.all(Array.from({ length: Math.min(isOneByOne ? 1 : AT_A_TIME, waiting.length) }, work));

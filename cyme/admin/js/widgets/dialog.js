@@ -17,7 +17,7 @@
        typed: the text that the user must type to confirm an irreversible action.
 
    field({ name, label, type, value, hint, required, options, placeholder, rows, attributes })
-       -> { name, node, input, value(), say(trouble), focus() }
+       -> { name, node, input, value(), setFault(trouble), focus() }
        type: "text" (default) | "number" | "url" | "select" | "checkbox" | "textarea"
        options: those of a select, as optionNodes takes them */
 
@@ -42,12 +42,12 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
     result = value;
     node.close();
   };
-  const trouble = h("div", { class: "problem-place", role: "alert" });
+  const trouble = h("div", { class: "dialog-problem", role: "alert" });
   let isBusy = false;
   const perform = async (action, button) => {
     if (isBusy) return;
     fill(trouble);
-    for (const each of Object.values(action.fields ?? {})) each.say("");
+    for (const each of Object.values(action.fields ?? {})) each.setFault("");
     isBusy = busy;
     if (busy) setBusy(foot, button, true);
     try {
@@ -55,7 +55,7 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
       if (answer !== false && node.open) close(answer);
     } catch (error) {
       if (!node.open) toast.problem(error);
-      else if (error.name !== "AbortError" && !tellFaults(error, action)) fill(trouble, problemBox(error));
+      else if (error.name !== "AbortError" && !showFaults(error, action)) fill(trouble, problemBox(error));
     } finally {
       isBusy = false;
       if (busy) setBusy(foot, button, false);
@@ -127,15 +127,15 @@ export function openDialog({ title, body, actions = [], size = "medium", onClose
 }
 
 /** Shows errors at their fields, and focuses the first. Returns whether each error has a field. */
-function tellFaults({ status, errors = [] }, { fields = {}, taken }) {
+function showFaults({ status, errors = [] }, { fields = {}, taken }) {
   const faults = status === EXISTS && taken ? [{ parameter: "name", detail: taken }] : errors;
-  const places = faults.map(({ parameter, detail }) => {
-    const place = fields[parameter];
-    place?.say(detail);
-    return place;
+  const faulty = faults.map(({ parameter, detail }) => {
+    const target = fields[parameter];
+    target?.setFault(detail);
+    return target;
   });
-  places.find(Boolean)?.focus();
-  return places.length > 0 && places.every((place) => place?.input.isConnected);
+  faulty.find(Boolean)?.focus();
+  return faulty.length > 0 && faulty.every((target) => target?.input.isConnected);
 }
 
 export function check(faults) {
@@ -161,12 +161,16 @@ export async function confirm({
     spellcheck: "false",
     id: uniqueId("typed"),
   });
-  const say = typeof body === "string" ? h("p", {}, body) : body;
+  const question = typeof body === "string" ? h("p", {}, body) : body;
   const opened = openDialog({
     title,
     body: typed
-      ? [say, h("label", { for: input.id, class: "field-label" }, "Type ", h("code", {}, typed), " to confirm"), input]
-      : say,
+      ? [
+          question,
+          h("label", { for: input.id, class: "field-label" }, "Type ", h("code", {}, typed), " to confirm"),
+          input,
+        ]
+      : question,
     size,
     actions: [
       { label: dismiss },
@@ -224,7 +228,7 @@ export function field({
       if (type === "number") return input.value === "" ? null : Number(input.value);
       return input.value;
     },
-    say: (trouble) => tellFault(input, fault, trouble),
+    setFault: (trouble) => showFault(input, fault, trouble),
     focus: () => {
       const folded = input.closest("details");
       if (folded) folded.open = true;
@@ -234,8 +238,8 @@ export function field({
 }
 
 /** Shows an input's error. Empty words clear it. */
-export function tellFault(input, place, words) {
-  place.textContent = words;
+export function showFault(input, faultNode, words) {
+  faultNode.textContent = words;
   if (words) input.setAttribute("aria-invalid", "true");
   else input.removeAttribute("aria-invalid");
 }

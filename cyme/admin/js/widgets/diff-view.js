@@ -24,7 +24,7 @@ export function diffTable(diffs) {
           h("th", { scope: "row" }, diff.field.label),
           h("td", { class: "diff-from", "data-title": "Current" }, h("del", {}, diff.from)),
           h("td", { class: "diff-to", "data-title": "New" }, h("ins", {}, diff.to)),
-          h("td", { class: "diff-effect", "data-title": "Effect" }, diff.told),
+          h("td", { class: "diff-effect", "data-title": "Effect" }, diff.effectText),
         ),
       ),
     ),
@@ -33,13 +33,13 @@ export function diffTable(diffs) {
 
 /** Returns a list of the effects of a change on the instances. */
 export function consequenceList(found) {
-  const items = TOLD.filter(([member]) => found[member].length > 0).map(([member, words, mark]) =>
+  const items = CONSEQUENCES.filter(([member]) => found[member].length > 0).map(([member, words, className]) =>
     h(
       "li",
-      { class: `consequence ${mark}` },
+      { class: `consequence ${className}` },
       h("strong", {}, words(found[member].length)),
       " ",
-      namesTold(found[member]),
+      formatNames(found[member]),
     ),
   );
   if (!items.length) return h("p", { class: "quiet-note" }, "This change affects no instance.");
@@ -48,8 +48,8 @@ export function consequenceList(found) {
 
 const instances = (count) => (count === 1 ? "1 instance" : `${count} instances`);
 
-/** @type {[member: string, words: (count: number) => string, mark?: string][]} */
-const TOLD = [
+/** @type {[member: string, words: (count: number) => string, className?: string][]} */
+const CONSEQUENCES = [
   ["stopping", (n) => `${instances(n)} will stop:`, "is-grave"],
   ["restarting", (n) => `${instances(n)} will restart gracefully:`, "is-grave"],
   ["starting", (n) => `${instances(n)} will start:`, ""],
@@ -58,7 +58,7 @@ const TOLD = [
 ];
 
 /** Returns the first names, and the number of the rest. */
-export function namesTold(names) {
+export function formatNames(names) {
   const shown = names.slice(0, NAMES_SHOWN_MAX).join(", ");
   const more = names.length - NAMES_SHOWN_MAX;
   return more > 0 ? `${shown} and ${more} more` : shown;

@@ -1,10 +1,10 @@
 /* One app: its worker settings, instances and queues. */
 
 import { applicationView } from "../../apps/application-view.js";
-import { namesTold } from "../../widgets/diff-view.js";
+import { formatNames } from "../../widgets/diff-view.js";
 import { confirm } from "../../widgets/dialog.js";
 import { fill, h, refill } from "../../dom.js";
-import { count, plural, queuesTold } from "../../format.js";
+import { count, plural, formatQueues } from "../../format.js";
 import { createInstance } from "../../instances/instance-create.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { limitList } from "../../apps/limit-list.js";
@@ -26,7 +26,7 @@ import { deployButton } from "../../apps/release-form.js";
 import { releaseList } from "../../apps/release-list.js";
 import { scalingBadge } from "../../instances/scaling.js";
 import { scalingPanel } from "../../apps/scaling-policy.js";
-import { whenTold } from "../../schedules/schedule-words.js";
+import { describeTiming } from "../../schedules/schedule-words.js";
 import { toast } from "../../toast.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
 import { editWorker } from "../../instances/worker-edit.js";
@@ -212,11 +212,11 @@ class AppScreen {
 
   #drawInstances() {
     const rows = this.context.live.instances.ofApp(this.name);
-    const mark = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues, row.scaling]);
-    refill(this.panels.instances, mark, () => this.#instancesTold(rows));
+    const signature = rows.map((row) => [row.name, row.state, row.reason, row.branch, row.queues, row.scaling]);
+    refill(this.panels.instances, signature, () => this.#renderInstances(rows));
   }
 
-  #instancesTold(rows) {
+  #renderInstances(rows) {
     const { href } = this.context;
     if (!rows.length) {
       return empty({
@@ -241,7 +241,7 @@ class AppScreen {
               link(row.name, href("instances", row.name)),
               stateBadge(row.state, row.reason),
               scalingBadge(row),
-              h("span", { class: "row-note" }, row.state === "running" ? queuesTold(row) : row.reason),
+              h("span", { class: "row-note" }, row.state === "running" ? formatQueues(row) : row.reason),
               h("span", { class: "row-end" }, link(row.branch, href("branches", row.branch))),
             ),
           ),
@@ -260,11 +260,11 @@ class AppScreen {
     const rows = this.context.live.queues
       .ofApp(this.name)
       .map((row) => ({ row, usage: this.context.live.queueUsage(row.app, row.name) }));
-    const mark = rows.map(({ row, usage }) => [row.name, usage && [usage.waiting, usage.consumers, usage.error]]);
-    refill(this.panels.queues, mark, () => this.#queuesTold(rows));
+    const signature = rows.map(({ row, usage }) => [row.name, usage && [usage.waiting, usage.consumers, usage.error]]);
+    refill(this.panels.queues, signature, () => this.#renderQueues(rows));
   }
 
-  #queuesTold(rows) {
+  #renderQueues(rows) {
     const { href } = this.context;
     if (!rows.length) {
       return empty({
@@ -299,30 +299,33 @@ class AppScreen {
     const { href, live } = this.context;
     const rows = live.schedules.ofApp(this.name);
     const shown = rows.slice(0, SCHEDULES_SHOWN_MAX);
-    refill(this.panels.schedules, [rows.length, shown.map((row) => [row.name, row.is_enabled, whenTold(row)])], () =>
-      rows.length
-        ? [
-            h(
-              "ul",
-              { class: "row-list" },
-              shown.map((row) =>
-                h(
-                  "li",
-                  {},
-                  link(row.name, href("schedules", row.app, row.name)),
-                  !row.is_enabled && badge("paused"),
-                  h("span", { class: "row-note" }, whenTold(row).phrase),
+    refill(
+      this.panels.schedules,
+      [rows.length, shown.map((row) => [row.name, row.is_enabled, describeTiming(row)])],
+      () =>
+        rows.length
+          ? [
+              h(
+                "ul",
+                { class: "row-list" },
+                shown.map((row) =>
+                  h(
+                    "li",
+                    {},
+                    link(row.name, href("schedules", row.app, row.name)),
+                    !row.is_enabled && badge("paused"),
+                    h("span", { class: "row-note" }, describeTiming(row).phrase),
+                  ),
                 ),
               ),
-            ),
-            rows.length > shown.length &&
-              h(
-                "p",
-                { class: "row-more" },
-                link(`All ${count(rows.length)} schedules`, href("schedules", { app: this.name })),
-              ),
-          ]
-        : h("p", { class: "quiet-note" }, "The app has no schedules."),
+              rows.length > shown.length &&
+                h(
+                  "p",
+                  { class: "row-more" },
+                  link(`All ${count(rows.length)} schedules`, href("schedules", { app: this.name })),
+                ),
+            ]
+          : h("p", { class: "quiet-note" }, "The app has no schedules."),
     );
   }
 
@@ -360,7 +363,7 @@ class AppScreen {
                 { class: "consequence is-grave" },
                 h("strong", {}, plural(instances.length, "instance")),
                 ": ",
-                namesTold(instances.map((row) => row.name)),
+                formatNames(instances.map((row) => row.name)),
                 ". Their workers stop.",
               )
             : null,
@@ -370,7 +373,7 @@ class AppScreen {
                 { class: "consequence" },
                 h("strong", {}, plural(queues.length, "queue declaration")),
                 ": ",
-                namesTold(queues.map((row) => row.name)),
+                formatNames(queues.map((row) => row.name)),
                 ". Messages in the broker stay.",
               )
             : null,
@@ -380,7 +383,7 @@ class AppScreen {
                 { class: "consequence" },
                 h("strong", {}, plural(schedules.length, "schedule")),
                 ": ",
-                namesTold(schedules.map((row) => row.name)),
+                formatNames(schedules.map((row) => row.name)),
                 ". Their tasks are no longer sent.",
               )
             : null,

@@ -36,7 +36,7 @@ export function mount(root, context) {
         card: "wide",
         class: "running-cell",
         watch: (row) => JSON.stringify(counts.get(row.name) ?? 0),
-        render: (row) => instancesTold(counts.get(row.name), () => href("instances", { app: row.name })),
+        render: (row) => renderInstances(counts.get(row.name), () => href("instances", { app: row.name })),
       },
       {
         id: "queues",
@@ -57,7 +57,7 @@ export function mount(root, context) {
       {
         id: "broker",
         label: "Broker",
-        value: (row) => placeOf(row.broker?.url),
+        value: (row) => brokerAddress(row.broker?.url),
         class: "mono broker-cell",
         hide: "medium",
         card: "wide",
@@ -87,7 +87,7 @@ export function mount(root, context) {
     open: (row) => go(href("apps", row.name)),
     empty: () => nothingYet(refusal, create),
   });
-  const told = tally("app");
+  const counter = tally("app");
   const search = searchBox({
     label: "Search apps",
     value: query.get("q") ?? "",
@@ -99,7 +99,7 @@ export function mount(root, context) {
   });
   const filter = (text) => {
     table.filter(text ? wordTest(text, (row) => `${row.name} ${row.celery_app ?? ""} ${row.broker?.url ?? ""}`) : null);
-    told.update(table);
+    counter.update(table);
   };
   const trouble = h("div", { class: "trouble" });
   const show = () => {
@@ -108,7 +108,7 @@ export function mount(root, context) {
     if (!live.apps.loaded) return;
     countUp(counts, live);
     table.setRows(live.apps.all());
-    told.update(table);
+    counter.update(table);
   };
   fill(
     root,
@@ -125,7 +125,7 @@ export function mount(root, context) {
         }),
       ],
     }),
-    h("div", { class: "toolbar" }, search, told.node),
+    h("div", { class: "toolbar" }, search, counter.node),
     trouble,
     table.node,
   );
@@ -155,11 +155,11 @@ function countUp(counts, live) {
 }
 
 /** Returns the URL of a broker without its login. */
-function placeOf(url = "") {
+function brokerAddress(url = "") {
   return url.replace(/\/\/[^/@]*@/, "//");
 }
 
-function instancesTold(mine, address) {
+function renderInstances(mine, address) {
   if (!mine?.all) return h("span", { class: "quiet-note" }, "none");
   return [
     link(`${count(mine.running)} of ${count(mine.all)} running`, address()),

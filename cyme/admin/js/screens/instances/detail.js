@@ -78,7 +78,7 @@ class InstanceScreen {
       return;
     }
     if (!this.panels) this.#build(row);
-    fill(this.mark, stateBadge(row.state), scalingBadge(row));
+    fill(this.badges, stateBadge(row.state), scalingBadge(row));
     write(this.reason, row.reason);
     for (const action of this.actions) action.refresh();
     this.#drawFacts(row);
@@ -112,7 +112,7 @@ class InstanceScreen {
   #build(row) {
     const { context } = this;
     this.path = context.api.path(row.app, "instances", row.name);
-    this.mark = h("span", { class: "instance-state", role: "status" });
+    this.badges = h("span", { class: "instance-state", role: "status" });
     this.reason = h("span", {});
     const rows = () => (this.row ? [this.row] : []);
     this.actions = ["start", "stop", "restart", "move", "remove"].map((action) => actionButton(context, action, rows));
@@ -134,7 +134,7 @@ class InstanceScreen {
       this.root,
       screenHead({
         title: row.name,
-        badge: this.mark,
+        badge: this.badges,
         lead: this.reason,
         back: back(context),
         actions: [
@@ -412,19 +412,19 @@ class InstanceScreen {
 
   async #setLimits(least, most) {
     const { api, live } = this.context;
-    least.say("");
-    most.say("");
+    least.setFault("");
+    most.setFault("");
     const [min, max] = [least.value(), most.value()];
     const wrong = (value) => !Number.isInteger(value) || value < 1;
-    if (wrong(min)) return least.say("Enter a whole number, 1 or more.");
-    if (wrong(max)) return most.say("Enter a whole number, 1 or more.");
-    if (min > max) return least.say("The minimum cannot exceed the maximum.");
+    if (wrong(min)) return least.setFault("Enter a whole number, 1 or more.");
+    if (wrong(max)) return most.setFault("Enter a whole number, 1 or more.");
+    if (min > max) return least.setFault("The minimum cannot exceed the maximum.");
     try {
       await api.put(api.path(this.row.app, "instances", this.name, "autoscale"), { body: { min, max } });
       live.instances.put(await api.get(this.path));
       toast(`${this.name} runs ${min === max ? max : `${min} to ${max}`} at a time`);
     } catch (error) {
-      most.say(error.errors?.[0]?.detail ?? error.detail ?? error.message);
+      most.setFault(error.errors?.[0]?.detail ?? error.detail ?? error.message);
     }
     return undefined;
   }
@@ -432,11 +432,11 @@ class InstanceScreen {
   // --- settings ----------------------------------------------------------------------------------
 
   #drawSettings(row) {
-    const told = fieldsOf("instance")
+    const settings = fieldsOf("instance")
       .filter((each) => !["queues", "min_concurrency", "max_concurrency"].includes(each.name))
       .map((each) => [each.label, shownValue(each, row[each.name])]);
-    refill(this.panels.settings, told, () =>
-      facts(told.map(([label, text]) => [label, h("span", { class: "setting-value" }, breakable(text))])),
+    refill(this.panels.settings, settings, () =>
+      facts(settings.map(([label, text]) => [label, h("span", { class: "setting-value" }, breakable(text))])),
     );
   }
 
@@ -452,14 +452,14 @@ class InstanceScreen {
 
   async #loadEvents() {
     const { api } = this.context;
-    const place = this.panels.events;
+    const container = this.panels.events;
     try {
       const events = await api.get(`${this.path}events/`);
       this.events = events.toReversed();
       this.#drawEvents();
     } catch (error) {
       fill(
-        place,
+        container,
         failed(error, () => this.#loadEvents()),
       );
     }

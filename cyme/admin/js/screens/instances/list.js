@@ -6,7 +6,7 @@ import { actionButton } from "../../instances/action-dialogs.js";
 import { anApp } from "../../apps/app-names.js";
 import { fill, h, refill, write } from "../../dom.js";
 import { instanceTest, isFiltering, readFilters, tally as tallyOf } from "../../widgets/filters.js";
-import { bytes, count, duration, figure, NOTHING, queuesTold } from "../../format.js";
+import { bytes, count, duration, figure, NOTHING, formatQueues } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { createInstance } from "../../instances/instance-create.js";
 import { button, code, empty, failed, link, screenHead, searchBox, select, stateBadge, toneOf } from "../../parts.js";
@@ -28,7 +28,7 @@ const STATES = [
   "unknown",
   "stopped",
 ];
-const MARKED = new Set(["bad", "warn"]);
+const HIGHLIGHTED = new Set(["bad", "warn"]);
 
 export function mount(root, context) {
   const screen = new InstanceList(root, context);
@@ -177,7 +177,7 @@ class InstanceList {
           label: "Busy",
           ...shown("busy", String),
           watch: (row) => `${figureOf("busy")(row)}/${figureOf("slots")(row)}`,
-          render: (row) => slotsTold(usage(row)),
+          render: (row) => renderSlots(usage(row)),
         },
         {
           id: "queues",
@@ -185,8 +185,8 @@ class InstanceList {
           value: (row) => row.queues.join(", "),
           hide: "medium",
           class: "queues-cell",
-          watch: queuesTold,
-          render: queuesTold,
+          watch: formatQueues,
+          render: formatQueues,
         },
       ],
       sort: { by: query.get("sort") ?? "name", down: query.get("down") === "1" },
@@ -194,7 +194,7 @@ class InstanceList {
       selectable: true,
       onSelect: (keys) => this.#selected(keys),
       open: (row) => go(href("instances", row.name)),
-      tone: (row) => (MARKED.has(toneOf(row.state)) ? toneOf(row.state) : ""),
+      tone: (row) => (HIGHLIGHTED.has(toneOf(row.state)) ? toneOf(row.state) : ""),
       empty: () => this.#nothingYet(),
       nothing: () => this.#nothingFound(),
     });
@@ -232,7 +232,7 @@ class InstanceList {
     if (!live.instances.loaded) return;
     this.table.setRows(live.instances.all());
     this.#options();
-    this.#tell();
+    this.#updateTally();
   }
 
   #take({ changed, gone }) {
@@ -244,7 +244,7 @@ class InstanceList {
     this.table.change([...changed].map((key) => instances.get(key)).filter(Boolean), gone);
     fill(this.trouble);
     this.#options();
-    this.#tell();
+    this.#updateTally();
     this.#selected(this.table.selection);
   }
 
@@ -253,7 +253,7 @@ class InstanceList {
     for (const action of this.actions ?? []) action.refresh();
   }
 
-  #tell() {
+  #updateTally() {
     this.tally.update(this.table);
   }
 
@@ -279,7 +279,7 @@ class InstanceList {
   #filter() {
     this.clear.hidden = !isFiltering(this.filters);
     this.table.filter(isFiltering(this.filters) ? instanceTest(this.filters) : null);
-    this.#tell();
+    this.#updateTally();
   }
 
   /** Redraws the filters only if their options changed, so that an open list stays open. */
@@ -320,9 +320,9 @@ class InstanceList {
   #drawStates(states) {
     const counts = new Map(states);
     const wanted = STATES.filter((state) => counts.has(state) || this.filters.state.includes(state));
-    const mark = wanted.join();
-    if (mark !== this.drawnStates) {
-      this.drawnStates = mark;
+    const signature = wanted.join();
+    if (signature !== this.drawnStates) {
+      this.drawnStates = signature;
       this.stateButtons = new Map(wanted.map((state) => [state, stateButton(state, () => this.#toggleState(state))]));
       fill(
         this.states,
@@ -346,7 +346,7 @@ class InstanceList {
   }
 }
 
-function slotsTold(vitals) {
+function renderSlots(vitals) {
   if (vitals?.slots === null || vitals?.slots === undefined) return NOTHING;
   return h(
     "span",

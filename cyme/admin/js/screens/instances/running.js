@@ -11,9 +11,9 @@ const SHOWN_MAX = 100;
 
 export function runningTasks(context, instance) {
   const { api, href, session, signal } = context;
-  const place = h("div");
+  const container = h("div");
   const all = link("All tasks", href("tasks", { instance }), { class: "button small" });
-  const note = (words) => refill(place, words, () => h("p", { class: "quiet-note" }, words));
+  const note = (words) => refill(container, words, () => h("p", { class: "quiet-note" }, words));
   const row = (task) =>
     h(
       "li",
@@ -41,7 +41,7 @@ export function runningTasks(context, instance) {
       if (!tasks.length) note("No task is running.");
       else
         refill(
-          place,
+          container,
           tasks.map((task) => task.uuid),
           () => h("ul", { class: "row-list" }, rows()),
         );
@@ -49,5 +49,5 @@ export function runningTasks(context, instance) {
       if (!signal.aborted) note(`The running tasks cannot be listed. ${error.message}`);
     }
   };
-  return { node: panel({ title: "Running tasks", actions: [all] }, place), update };
+  return { node: panel({ title: "Running tasks", actions: [all] }, container), update };
 }

@@ -260,12 +260,12 @@ class QueueScreen {
       rows.filter((row) => !row.queues.includes(this.name)),
     ];
     const led = others.filter((row) => row.celery_app && !row.queues.length).map((row) => row.name);
-    const mark = [
+    const signature = [
       led,
       mine.map((row) => [row.name, row.state, row.reason, row.scaling]),
       others.map((row) => row.name),
     ];
-    refill(this.panels.consumers, mark, () => [
+    refill(this.panels.consumers, signature, () => [
       mine.length
         ? h(
             "ul",

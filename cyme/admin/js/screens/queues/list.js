@@ -146,7 +146,7 @@ class QueueList {
           label: "Consumers",
           ...figureColumn("consumers", count),
           watch: (row) => JSON.stringify([of("consumers")(row), of("depth")(row)]),
-          render: (row) => consumersTold(usage(row)),
+          render: (row) => renderConsumers(usage(row)),
         },
         {
           id: "note",
@@ -259,7 +259,7 @@ function toneOfQueue(usage) {
   return usage.oldest_s > LONG_S ? "warn" : "";
 }
 
-function consumersTold(usage) {
+function renderConsumers(usage) {
   if (usage?.consumers === 0 && usage.depth > 0)
     return badge("none", "bad", "Messages are waiting, and the queue has no consumer");
   return count(usage?.consumers ?? null);

@@ -6,7 +6,7 @@ import { button, code, empty, facts, failed, link, notice, panel, screenHead, ti
 import { isPausedHere, removeSchedule, sendRun, setPaused } from "../../schedules/schedule-actions.js";
 import { editSchedule, followed } from "../../schedules/schedule-form.js";
 import { delayOf, isSent, isStale, runBadge, UnsentRuns } from "../../schedules/schedule-runs.js";
-import { isOver, whenTold } from "../../schedules/schedule-words.js";
+import { isOver, describeTiming } from "../../schedules/schedule-words.js";
 import { createTable } from "../../table/table.js";
 import { TaskFollow } from "../../tasks/task-follow.js";
 import { loaded, waiting } from "../../widgets/waiting.js";
@@ -99,7 +99,7 @@ class ScheduleScreen {
   #draw() {
     const { row } = this;
     if (!this.panels) this.#build();
-    const { phrase } = whenTold(row);
+    const { phrase } = describeTiming(row);
     refill(this.panels.lead, [row.task, phrase], () => ["Sends ", h("code", {}, row.task), ` ${phrase}`]);
     refill(this.panels.notices, [row.is_enabled, row.source, row.hook], () => [
       !row.is_enabled &&
@@ -122,7 +122,7 @@ class ScheduleScreen {
     ]);
     if (this.pause) this.pause.hidden = !row.is_enabled || !isPausedHere(row);
     this.#drawNext();
-    this.lastRuns.setRows(this.unsent.marked(row).last_runs);
+    this.lastRuns.setRows(this.unsent.annotated(row).last_runs);
     refill(this.panels.settings, row, () => this.#settings());
   }
 
@@ -274,7 +274,7 @@ class ScheduleScreen {
       ["Task", h("span", { class: "mono wrap-anywhere" }, row.task)],
       this.mayChange && ["Arguments", json(row.args)],
       this.mayChange && ["Keyword arguments", json(row.kwargs)],
-      ["When", h("span", { class: row.cron ? "mono" : "" }, whenTold(row).text)],
+      ["When", h("span", { class: row.cron ? "mono" : "" }, describeTiming(row).text)],
       ["Time zone", row.timezone],
       ["Queue", row.queue ? link(row.queue, href("queues", row.app, row.queue)) : "the application's route"],
       row.priority !== null && ["Priority", row.priority],

@@ -11,7 +11,7 @@ import { runNow } from "../../schedules/schedule-actions.js";
 import { editSchedule } from "../../schedules/schedule-form.js";
 import { delayOf, isStale, runBadge, troubleOf, UnsentRuns } from "../../schedules/schedule-runs.js";
 import { takeOver } from "../../schedules/schedule-take-over.js";
-import { isOver, whenTold } from "../../schedules/schedule-words.js";
+import { isOver, describeTiming } from "../../schedules/schedule-words.js";
 import { createTable } from "../../table/table.js";
 import { tally } from "../../table/table-bars.js";
 import { toast } from "../../toast.js";
@@ -141,8 +141,8 @@ class ScheduleList {
         {
           id: "when",
           label: "When",
-          value: (row) => whenTold(row).text,
-          watch: (row) => JSON.stringify(whenTold(row)),
+          value: (row) => describeTiming(row).text,
+          watch: (row) => JSON.stringify(describeTiming(row)),
           card: "wide",
           class: "two-lines",
           render: whenCell,
@@ -238,7 +238,7 @@ class ScheduleList {
     const error = live.failures.schedules;
     fill(this.trouble, error ? failed(error, () => live.reload()) : null);
     if (!live.schedules.loaded) return;
-    this.table.setRows(live.schedules.all().map((row) => this.unsent.marked(row)));
+    this.table.setRows(live.schedules.all().map((row) => this.unsent.annotated(row)));
     this.#filter();
   }
 
@@ -296,7 +296,7 @@ class ScheduleList {
 }
 
 function whenCell(row) {
-  const { text, hint } = whenTold(row);
+  const { text, hint } = describeTiming(row);
   return [
     h("span", { class: row.cron ? "mono" : "", title: text }, text),
     hint && h("span", { class: "reason" }, hint),

@@ -15,7 +15,7 @@ export function mount(root, context) {
   const { api, href, session } = context;
   context.setTitle("Task");
   const refusal = roleRefusal(session);
-  const place = h("div", {});
+  const container = h("div", {});
   const log = taskLog(context);
   let follow = null;
   const task = () => ({ uuid, state: follow.state, ...follow.sighting });
@@ -44,7 +44,7 @@ export function mount(root, context) {
   const begin = () => {
     follow?.close();
     follow = new TaskFollow({ api, app: app === "-" ? "" : app, uuid, changed: refresh });
-    fill(place, follow.node);
+    fill(container, follow.node);
     refresh(follow.state);
   };
   fill(
@@ -55,7 +55,7 @@ export function mount(root, context) {
       back: { href: href("tasks"), label: "Tasks" },
       actions: actions.map((each) => each.node),
     }),
-    panel({ title: "Status" }, place),
+    panel({ title: "Status" }, container),
     log.node,
   );
   begin();

@@ -1,4 +1,4 @@
-/* Failed tasks, grouped by their exception and the place in the code.
+/* Failed tasks, grouped by their exception and source location.
 
    const failures = failureGroups(context, { chosen(id) {}, retry(id) {} });
    failures.node    await failures.show(query, id)    failures.hide()    with an id, that group alone */
@@ -11,9 +11,9 @@ import { button, failed, link, panel, time } from "../../parts.js";
 const SHOWN_FIRST = 5;
 
 export function failureGroups({ api, href, session }, { chosen, retry }) {
-  const place = h("div");
+  const container = h("div");
   const note = h("span");
-  const node = panel({ title: "Failures", note }, place);
+  const node = panel({ title: "Failures", note }, container);
   node.hidden = true;
   const refusal = roleRefusal(session);
   let asking = new AbortController();
@@ -46,7 +46,7 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
   const draw = (groups, id) => {
     const shown = groups.filter((group) => !id || group.id === id).slice(0, showsAll ? undefined : SHOWN_FIRST);
     const more = () => ((showsAll = true), draw(groups, id));
-    refill(place, [shown, id, groups.length], () => [
+    refill(container, [shown, id, groups.length], () => [
       h(
         "ul",
         { class: "split-list" },
@@ -76,13 +76,13 @@ export function failureGroups({ api, href, session }, { chosen, retry }) {
     try {
       const { groups, is_complete: isComplete } = await api.get("/cluster/failures/", { query, signal });
       const total = groups.reduce((sum, group) => sum + group.count, 0);
-      write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and place in the code`);
+      write(note, `${isComplete ? "" : "At least "}${plural(total, "task")}, by exception and source location`);
       node.hidden = !groups.length && !id;
       draw(groups, id);
     } catch (error) {
       if (signal.aborted) return;
       node.hidden = false;
-      refill(place, error.message, () => failed(error, () => show(query, id)));
+      refill(container, error.message, () => failed(error, () => show(query, id)));
     }
   };
   return { node, show, hide };

@@ -9,7 +9,7 @@ import { count, plural } from "../../format.js";
 import { roleRefusal } from "../../instances/instance-actions.js";
 import { button, code, empty, failed, panel, screenHead, searchBox, select } from "../../parts.js";
 import { periodOf, periodQuery, periodText } from "../../widgets/periods.js";
-import { releaseMarks } from "../../apps/release-annotations.js";
+import { releaseAnnotations } from "../../apps/release-annotations.js";
 import { sendTask } from "../../tasks/task-actions.js";
 import { retryMany } from "../../tasks/task-retries.js";
 import { queueUrl } from "../../tasks/url-form.js";
@@ -350,7 +350,7 @@ class TaskList {
     try {
       const { points } = await this.context.api.get("/cluster/tasks/series/", { query, signal: this.context.signal });
       this.chart.update(perMinute(points, Number(hours)));
-      this.chart.mark(await releaseMarks(this.context, { app, since: Number(hours) * 3600 }));
+      this.chart.annotate(await releaseAnnotations(this.context, { app, since: Number(hours) * 3600 }));
     } catch {
       // The task list reports the error.
     }

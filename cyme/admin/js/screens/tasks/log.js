@@ -15,9 +15,9 @@ const LINES_MAX = 500;
 const MARGIN_MS = 2_000;
 
 export function taskLog({ api, href, live, signal }) {
-  const place = h("div");
+  const container = h("div");
   const whole = h("span");
-  const node = panel({ title: "Log lines", actions: [whole] }, place);
+  const node = panel({ title: "Log lines", actions: [whole] }, container);
   node.hidden = true;
   let reading = null;
 
@@ -37,8 +37,8 @@ export function taskLog({ api, href, live, signal }) {
     }
     reading.lines = reading.lines.slice(-LINES_MAX);
     const text = reading.lines.join("\n");
-    if (text && place.querySelector("code")?.textContent === text) return;
-    fill(place, text ? code(text, { copy: true }) : h("p", { class: "quiet-note" }, nothing(task, reading)));
+    if (text && container.querySelector("code")?.textContent === text) return;
+    fill(container, text ? code(text, { copy: true }) : h("p", { class: "quiet-note" }, nothing(task, reading)));
   };
 
   let queue = Promise.resolve();
@@ -50,7 +50,9 @@ export function taskLog({ api, href, live, signal }) {
     }
     queue = queue
       .then(() => read(task))
-      .catch((error) => void fill(place, h("p", { class: "quiet-note" }, `The log cannot be read. ${error.message}`)));
+      .catch(
+        (error) => void fill(container, h("p", { class: "quiet-note" }, `The log cannot be read. ${error.message}`)),
+      );
   };
   return { node, update };
 }

@@ -1,7 +1,7 @@
 /* Explains why a search does not look at the arguments of tasks, and offers the setting. */
 
 import { confirm } from "../../widgets/dialog.js";
-import { namesTold } from "../../widgets/diff-view.js";
+import { formatNames } from "../../widgets/diff-view.js";
 import { button, notice } from "../../parts.js";
 import { toast } from "../../toast.js";
 
@@ -26,7 +26,7 @@ export function privateArguments(context, apps) {
   }
   if (!apps.length) return null;
   return notice({
-    title: `The task arguments of ${namesTold(apps)} are private`,
+    title: `The task arguments of ${formatNames(apps)} are private`,
     body: "Cyme does not record them, so the search cannot find them. An administrator can change that.",
     actions: session.may("admin")
       ? apps
