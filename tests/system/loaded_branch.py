@@ -1,8 +1,8 @@
 """A process that has loaded what a branch needs, and is copied for each branch that a test starts.
 
 To load it takes a branch most of the processor time of its start. :mod:`tests.system.copies` gives
-it a socket that listens; each connection has one branch started, and is told its process id and, at
-its end, its exit code. The process ends with its standard input.
+it a listening socket and the factor for timers. Each connection starts one branch, and receives its
+process id and later its exit code. The process ends with its standard input.
 """
 
 # ruff: noqa: E402 - nothing may be loaded before it is patched, as in cyme.branch.__main__
@@ -13,8 +13,11 @@ monkey.patch_all()
 
 import json
 import os
-import signal
 import sys
+
+from cyme import timers
+
+timers.factor = float(sys.argv[2])
 
 from cyme.branch.__main__ import end
 from cyme.branch.command_line import DRIVERS, run
@@ -31,11 +34,10 @@ wait_for_any = monkey.get_original("select", "select")
 
 def serve(listener):
     """Make copies, and return in each of them the arguments of the branch that it is to be."""
-    signal.signal(signal.SIGCHLD, signal.SIG_IGN)
+    # SIGCHLD is not ignored, or the system would count the processor time of no branch.
     while sys.stdin not in wait_for_any([listener, sys.stdin], [], [])[0]:
         connection, _ = listener.accept()
         if fork() == 0:
-            signal.signal(signal.SIGCHLD, signal.SIG_DFL)
             listener.close()
             return keep(connection)
         connection.close()
@@ -43,7 +45,7 @@ def serve(listener):
 
 
 def keep(connection):
-    """Start the branch in one more copy, and tell its end."""
+    """Start the branch in one more copy, and report its exit code."""
     with connection.makefile("rb") as asked:
         request = json.load(asked)
     pid = fork()
