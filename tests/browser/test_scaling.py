@@ -74,7 +74,8 @@ def test_a_copy_runs_no_second_beat(workshop, open_page, app, of_app, own, copie
     workshop.put(f"/{app}/", is_enabled=False, arguments=of_app)
     workshop.put(f"/{app}/instances/{app}/", arguments=own)
     copy = """async (name) => {
-        const [{ api }, { live }, m] = await Promise.all(["api", "live", "instances/scaling"].map(fromPage));
+        const modules = ["api", "live", "instances/scaling"].map(fromPage);
+        const [{ api }, { live }, m] = await Promise.all(modules);
         await live.ready;
         return m.copyInstance({ api, live }, live.instances.get(name));
     }"""
@@ -86,7 +87,8 @@ def test_a_copy_gets_the_secrets_of_its_model_and_never_their_masks(workshop, op
     workshop.put("/keyed/", is_enabled=False, env={"KEY": "of-the-app"}, arguments=f"-B {options}")
     workshop.put("/keyed/instances/keyed/", env={"KEY": "its-own"})
     copy = """async () => {
-        const [{ api }, { live }, m] = await Promise.all(["api", "live", "instances/scaling"].map(fromPage));
+        const modules = ["api", "live", "instances/scaling"].map(fromPage);
+        const [{ api }, { live }, m] = await Promise.all(modules);
         await live.ready;
         return m.copyInstance({ api, live }, live.instances.get("keyed")).catch(String);
     }"""
