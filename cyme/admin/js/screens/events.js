@@ -1,14 +1,14 @@
 /* The events of the cluster, live and as far back as the branches keep them. */
 
-import { openDialog } from "../dialog.js";
-import { kindBadge, subjectOf, textOf, whoDid } from "../event-row.js";
+import { openDialog } from "../widgets/dialog.js";
+import { kindBadge, subjectOf, textOf, whoDid } from "../widgets/event-row.js";
 import { h, optionNodes, refill, write } from "../dom.js";
-import { download } from "../download.js";
+import { download } from "../widgets/download.js";
 import { clock, day, moment, NOTHING, plural } from "../format.js";
 import { button, code, copyButton, empty, facts, failed, link, screenHead, searchBox, select, tabs } from "../parts.js";
 import { SharedStream } from "../shared-stream.js";
-import { createTable } from "../table.js";
-import { tally } from "../table-bars.js";
+import { createTable } from "../table/table.js";
+import { tally } from "../table/table-bars.js";
 
 const KEPT_MAX = 2_000;
 const LISTED = 1_000;
@@ -332,7 +332,7 @@ class EventsScreen {
     this.#context.setQuery(this.#filters);
     for (const each of [this.kind, this.app, this.branch, this.since]) each.input.value = "";
     this.search.input.value = "";
-    this.show.mark("");
+    this.show.select("");
     this.#filter();
     void this.#load();
   }
@@ -422,10 +422,10 @@ function kindOptions(chosen) {
   return [["", "All kinds"], ...new Set([...KINDS.map((kind) => `${kind}.*`), chosen].filter(Boolean))];
 }
 
-function offer(place, all, names, chosen) {
+function offer(select, all, names, chosen) {
   const wanted = [...new Set([...names, chosen])].filter(Boolean).sort();
-  refill(place.input, wanted, () => optionNodes([["", all], ...wanted]));
-  place.input.value = chosen;
+  refill(select.input, wanted, () => optionNodes([["", all], ...wanted]));
+  select.input.value = chosen;
 }
 
 function oldest(events, number) {
