@@ -6,7 +6,7 @@ import functools
 import subprocess
 from pathlib import Path
 
-import cyme
+from cyme.version import __version__
 
 _PACKAGE = Path(__file__).resolve().parent
 
@@ -20,7 +20,7 @@ _GIT_TIMEOUT_S = 5.0
 def build_version() -> str:
     """Return the version with the commit as its local part (PEP 440), such as 0.2.0+g1a2b3c4d."""
     found = commit(_PACKAGE)
-    return f"{cyme.__version__}+g{found}" if found else cyme.__version__
+    return f"{__version__}+g{found}" if found else __version__
 
 
 def commit(package: Path) -> str:

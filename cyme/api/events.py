@@ -11,7 +11,6 @@ import falcon
 import msgspec
 from msgspec import Meta
 
-import cyme
 from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Name, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
@@ -20,6 +19,7 @@ from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
 from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
 from cyme.service.service import Service
+from cyme.version import __version__
 
 MEDIA_TYPE = "text/event-stream"
 
@@ -129,7 +129,7 @@ class EventsResource(Resource):
                 release=held.pop_all().close,
             )
         first = hello_frame(
-            self._service.branches.branch_id, cyme.__version__, self._service.events.now()
+            self._service.branches.branch_id, __version__, self._service.events.now()
         )
         req.resp.stream = self._streams.offer(listener, first + b"".join(map(event_frame, past)))
 

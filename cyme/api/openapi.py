@@ -10,10 +10,10 @@ from typing import Any
 import falcon
 import msgspec
 
-import cyme
 from cyme.api.operations import ApiRequest, Operation, Route, operation
 from cyme.http.problems import MEDIA_TYPE as PROBLEM_TYPE
 from cyme.http.problems import Problem
+from cyme.version import __version__
 
 _RELEASED_NAMES = {
     "WorkerListParameters.details": "ListParameters.details",
@@ -54,7 +54,7 @@ def describe(routes: Sequence[Route]) -> dict[str, Any]:
         "openapi": "3.1.0",
         "info": {
             "title": "Cyme",
-            "version": cyme.__version__,
+            "version": __version__,
             "description": "Manages clusters of Celery worker instances.",
             "license": {"name": "BSD-3-Clause", "identifier": "BSD-3-Clause"},
         },

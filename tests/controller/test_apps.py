@@ -13,7 +13,7 @@ from cyme.errors import (
 )
 from cyme.models.application import Application
 from cyme.models.records import Broker, WorkerSpec
-from cyme.peers import peers as owner_calls
+from cyme.text.words import NAMES_MAX
 from tests.controller.house import ADMIN, BROKER
 
 
@@ -113,10 +113,10 @@ def test_what_the_database_refuses_did_not_happen(house):
 
 def test_an_app_with_instances_is_deleted_by_force_alone_and_all_at_once(house):
     house.declare("tasks")
-    for number in range(owner_calls.NAMES_TOLD_MAX + 2):
+    for number in range(NAMES_MAX + 2):
         house.put(f"w{number:02}")
     before = house.writes
-    with pytest.raises(Conflict, match=r"w00, w01.*w09 and 2 more"):
+    with pytest.raises(Conflict, match=r"w00, w01.*w04 and 2 more"):
         house.operator.apps.delete("shop")
     house.operator.apps.delete("shop", force=True, if_match=1)
     assert (house.writes, house.service.instances.names()) == (before + 1, [])

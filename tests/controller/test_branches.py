@@ -1,3 +1,5 @@
+from dataclasses import replace
+
 import pytest
 
 from cyme.errors import StorageUnavailable
@@ -12,5 +14,6 @@ def test_ready_when_records_are_read_and_written(house, monkeypatch):
     assert house.service.ready() == ["the database cannot be written: It is read-only."]
     house.store.failure = None
     assert house.service.ready() == []
-    monkeypatch.setattr(house.service, "_records", RecordStore(house.store, house.clock, "b1"))
+    unread = RecordStore(house.store, house.clock, "b1")
+    monkeypatch.setattr(house.service, "parts", replace(house.service.parts, records=unread))
     assert house.service.ready() == ["the records are not read yet"]

@@ -54,7 +54,7 @@ def test_nothing_is_half_deleted_when_one_of_the_branches_is_away(three):
 
 def test_a_queue_is_deleted_and_no_instance_of_any_branch_consumes_from_it(three):
     delete = three["b1"].operator.queues.delete
-    with pytest.raises(Conflict, match="w1, w2, w3"):
+    with pytest.raises(Conflict, match="w1, w2 and w3"):
         delete("shop", "tasks")
     delete("shop", "tasks", force=True)
     three.gossip()

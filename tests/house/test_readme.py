@@ -20,7 +20,8 @@ PAGES = [ROOT / "README.rst", *sorted((ROOT / "docs").glob("*.rst"))]
 #: These read the command lines of Celery and of other programs, so they name their options.
 READERS = {
     *(ROOT / "cyme/importing").glob("*.py"),
-    *(ROOT / "cyme/models" / name for name in ("command_lines.py", "process_managers.py")),
+    ROOT / "cyme/features/adoption/rules/process_managers.py",
+    ROOT / "cyme/models/command_lines.py",
     ROOT / "cyme/models/worker_options.py",
 }
 MODULES = sorted({*(ROOT / "cyme").rglob("*.py")} - READERS)

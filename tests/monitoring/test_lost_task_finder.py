@@ -3,6 +3,7 @@ import pytest
 from cyme.errors import NotFound, NotSupported
 from cyme.models.branches import BranchState
 from cyme.models.status import InstanceState, InstanceStatus
+from cyme.monitoring.local_workers import LocalWorkers
 from tests.controller.house import BROKER
 from tests.controller.town import Town, put
 from tests.monitoring.telling import collector, judge, judged, told
@@ -75,7 +76,7 @@ def test_an_older_branch_is_asked_how_long_its_workers_have_run(town, monkeypatc
     def unknown(*_, **__):
         raise NotSupported("no such call")
 
-    monkeypatch.setattr(other.service.earlier_workers, "task_holders_here", unknown)
+    monkeypatch.setattr(LocalWorkers, "task_holders_here", unknown)
     other.supervisor.running_s[node.partition("@")[0]] = 99.0
     assert polled(listening) == ["STARTED"]
     other.supervisor.running_s.clear()

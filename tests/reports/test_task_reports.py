@@ -128,7 +128,7 @@ def test_an_instance_named_cyme_is_not_taken_for_a_sending_branch(town):
 
 
 def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(town, monkeypatch):
-    monkeypatch.setattr(tasks, "TOLD_MAX", 10)
+    monkeypatch.setattr(tasks, "BATCH_MAX", 10)
     listening, other = collector(town)
     other.service.telemetry.start()
     town.cut.add(str(listening.records.branch_id))
@@ -145,7 +145,7 @@ def test_many_are_told_of_at_once_and_a_collector_that_is_away_costs_only_that(t
 
 def test_what_is_sent_where_nobody_collects_is_told_to_nobody(town):
     sent = SentTask(broker="x", uuid="u", name="n", app="a", queue="q", url="", at=0.0)
-    town["b1"].service.task_reports.note_sent_here((sent,), by="b2", timeout_s=1.0)
+    town["b1"].peers.perform("note_sent_here", {"sent": (sent,), "by": "b2"}, timeout_s=1.0)
     for house in town.houses.values():
         house.members.change(house.records.branch_id, state="leaving")
     for branch in town.houses:

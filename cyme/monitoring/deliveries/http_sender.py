@@ -23,8 +23,8 @@ from functools import cached_property
 from typing import NamedTuple
 from urllib.parse import SplitResult, unquote, urlsplit
 
-import cyme
 from cyme.text.masking import SECRET_CHARS_MIN, masked_text
+from cyme.version import __version__
 
 #: Timeout in seconds for connecting, for sending, and for each read of the answer.
 TIMEOUT_S = 10.0
@@ -150,7 +150,7 @@ class HttpSender:
     def _headers(self, body: bytes, delivery: str) -> dict[str, str]:
         headers = {
             "Content-Type": "application/json",
-            "User-Agent": f"cyme/{cyme.__version__}",
+            "User-Agent": f"cyme/{__version__}",
             "X-Cyme-Delivery": delivery,
         }
         if self._secret is not None:

@@ -19,13 +19,13 @@ from typing import Any, Self
 
 import peewee
 
-import cyme
 from cyme.errors import CymeError, DatabaseUnusable, SchemaTooNew, StorageUnavailable
 from cyme.store.database.backend import Backend, run
 from cyme.store.database.faults import FaultKind, cause_of, fault_of, first_line, storage_error
 from cyme.store.database.migrations import META_TABLE, Migration
 from cyme.store.database.models import AboutTable, BaseTable
 from cyme.store.database.records import Row
+from cyme.version import __version__
 
 logger = logging.getLogger(__name__)
 
@@ -214,7 +214,7 @@ class DatabaseSession:
             raise SchemaTooNew(
                 f"The database {self._backend.name} has schema {schema}, written by Cyme "
                 f"{known.get('written_by', 'of a later version')}; this is Cyme "
-                f"{cyme.__version__}, which knows schemas up to {newest}. Nothing was changed. "
+                f"{__version__}, which knows schemas up to {newest}. Nothing was changed. "
                 "Install that version again, or restore a backup of the older schema."
             )
         owner = known.get("branch_id", self._branch_id)
@@ -246,7 +246,7 @@ class DatabaseSession:
         marks = {
             "schema": str(version),
             "branch_id": self._branch_id,
-            "written_by": cyme.__version__,
+            "written_by": __version__,
         }
         self.insert(AboutTable, [{"name": name, "value": value} for name, value in marks.items()])
         self.db.commit()

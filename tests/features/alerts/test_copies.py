@@ -7,7 +7,6 @@ from cyme.features.alerts.copies import AWAY_S
 from cyme.features.alerts.facts import Thresholds
 from cyme.models.alerts import Alert, AlertKind
 from cyme.models.branches import BranchState
-from cyme.models.records import BranchId
 from cyme.models.status import InstanceState
 from cyme.peers.remote import CALLS
 from tests.features.alerts.lookout import Lookout
@@ -95,7 +94,8 @@ def test_that_a_branch_failed_is_not_over_because_another_one_went(state):
     failed = Alert(
         id="x", kind=AlertKind.BRANCH_FAILED, subject="b3", app=None, reason="", since=1.0
     )
-    lookout.watch.keep(BranchId("b1"), (failed,))
+    copies = {"branch": "b1", "alerts": (failed,)}
+    lookout.house.peers.perform("keep_alerts_here", copies, timeout_s=1.0)
     lookout.house.members.change("b3", state=state)
     lookout.house.members.delete("b1")
     lookout.wait(5)

@@ -154,7 +154,7 @@ def test_exactly_one_living_branch_tells_of_one_that_failed_and_all_by_the_same_
     living = {"b1", "b2", "b3"}
     while living:
         for here in living:
-            lookout.house.records.branch_id = BranchId(here)
+            lookout.house.records.branch_id = lookout.house.peers.here = BranchId(here)
             lookout.watch = lookout.of(Thresholds())
             lookout.wait(5)
             told += [(here, alert) for alert in lookout.watch.firing()]

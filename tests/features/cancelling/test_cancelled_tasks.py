@@ -6,6 +6,7 @@ from cyme.errors import StorageUnavailable
 from cyme.features.cancelling import file as cancelled_tasks
 from cyme.features.cancelling.file import CancelledTasks
 from cyme.testing import WALL_S, FakeClock
+from tests.store.conftest import small_disk  # noqa: F401 - a fixture
 
 
 @pytest.fixture
@@ -71,7 +72,7 @@ def test_a_file_that_cannot_be_looked_at_is_told_and_passed_over(tmp_path, caplo
     assert "cannot read the list of cancelled tasks" in caplog.text
 
 
-def test_what_cannot_be_written_is_not_cancelled(small_disk):
+def test_what_cannot_be_written_is_not_cancelled(small_disk):  # noqa: F811
     file = small_disk / "cancelled-tasks"
     tasks = opened(file)
     tasks.add({"a": WALL_S})

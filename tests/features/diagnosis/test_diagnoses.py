@@ -259,10 +259,15 @@ def test_runs_under_ids_that_a_hook_chose_are_not_taken_for_those_of_a_beat(town
     assert (Cause.BEAT_DOUBLED in causes) is not is_own
 
 
+def watch_of(service):
+    parts, collecting = service.parts, service.telemetry.collecting
+    return DiagnosisWatch(service.diagnoses, parts.watching, collecting, parts.clock)
+
+
 def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
     runs(town)
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
-    watch = DiagnosisWatch(leader.service)
+    watch = watch_of(leader.service)
     assert watch.conditions() is None
     watch.look()
     assert [(each.key.kind, each.key.subject) for each in watch.conditions()] == [
@@ -280,7 +285,7 @@ def test_the_leader_diagnoses_at_intervals_and_seldom_while_it_is_idle(town):
 def test_a_broker_that_is_away_resolves_none_of_its_alerts(town):
     runs(town)
     (leader,) = (house for house in town if _leads(town, house.records.branch_id))
-    watch = DiagnosisWatch(leader.service)
+    watch = watch_of(leader.service)
     watch.look()
     (before,) = watch.conditions()
     leader.watching.depths = {}
@@ -298,7 +303,7 @@ def test_a_broker_that_is_away_keeps_no_alert_of_another_one_open(town, monkeypa
     stuck = Diagnosis(findings=(Finding(cause=Cause.NO_CONSUMER, queue="lonely", reason="r"),))
     found = {"away": Diagnosis(is_whole=False), "well": stuck}
     monkeypatch.setattr(service.diagnoses, "of_brokers_led", lambda **_: found)
-    watch = DiagnosisWatch(service)
+    watch = watch_of(service)
     watch.look()
     assert len(watch.conditions()) == 1
     found["well"] = Diagnosis()

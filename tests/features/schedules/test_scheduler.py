@@ -13,6 +13,7 @@ from cyme.features.schedules import duty as scheduler
 from cyme.features.schedules.duty import Scheduler
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, AppName, BranchId, Broker, Stamp, WorkerSpec
+from cyme.peers.peers import Peers
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
 from cyme.testing.clock import WALL_S
@@ -48,6 +49,7 @@ class Ground:
         self.scheduler = Scheduler(
             records=self.records,
             members=self.members,
+            peers=Peers(self.members, "b1"),
             lease_of=self.lease_of,
             clock=self.clock,
             journal=Journal(self.clock),
