@@ -16,7 +16,7 @@ from cyme.errors import CymeError
 from cyme.features.limits.rules import AT_ONCE_MAX, TASK_CHARS_MAX, limits_in
 from cyme.features.limits.use_cases import APPS_AT_A_TIME
 from cyme.greenlets.gather import for_all
-from cyme.models.limits import Limit, LimitUsage
+from cyme.models.limits import LimitUsage, TaskLimit
 
 #: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0
@@ -122,7 +122,7 @@ class LimitsResource(Resource):
         self._write(req, delete, app, "limits", name, find=find)
         return Ok()
 
-    def _with_usage(self, app: str, limits: Sequence[Limit] = ()) -> list[LimitReply]:
+    def _with_usage(self, app: str, limits: Sequence[TaskLimit] = ()) -> list[LimitReply]:
         limits = limits or self._service.limits.all(app, removed=True)
         usages, fault = {}, ""
         try:
@@ -138,7 +138,7 @@ class LimitsResource(Resource):
         ]
 
     def _reply(
-        self, app: str, limit: Limit, usage: LimitUsage | None = None, warning: str = ""
+        self, app: str, limit: TaskLimit, usage: LimitUsage | None = None, warning: str = ""
     ) -> LimitReply:
         return reply(
             LimitReply,

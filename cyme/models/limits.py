@@ -48,7 +48,7 @@ def read_rate(text: str) -> Rate:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limit:
+class TaskLimit:
     """A limit on one task. With ``per``, ``at_once`` and ``rate`` apply to each value."""
 
     task: str
@@ -69,7 +69,7 @@ class Limit:
         return ", ".join([*parts, *total])
 
     def for_workers(self, app: str) -> dict[str, Any]:
-        """Return the fields of the workers' own ``Limit``."""
+        """Return the fields of the workers' own ``TaskLimit``."""
         starts, period_s = (None, 0) if self.rate is None else read_rate(self.rate)
         numbers = {"at_once": self.at_once, "starts": starts, "total": self.total}
         return {"app": app, "task": self.task, "per": self.per, "period_s": period_s, **numbers}

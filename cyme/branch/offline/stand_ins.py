@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Any, NoReturn
 
-from cyme.application.launch import told_spec
+from cyme.application.launch import explicit_spec
 from cyme.errors import NotSupported, OwnerUnreachable, Unavailable
 from cyme.models.branches import BranchInfo, BranchState, ClusterView
 from cyme.models.clock import Clock
@@ -69,7 +69,7 @@ class NoApplications:
     last_good = is_behind = is_stand_in = is_here = is_due = has_failed = source = _nothing
     load_for = check_for = break_off_for = _nothing
     failures = tuple
-    spec_in_use = staticmethod(told_spec)
+    spec_in_use = staticmethod(explicit_spec)
 
 
 class OfflineSupervisor(OnlyOnline):

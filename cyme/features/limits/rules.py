@@ -8,7 +8,7 @@ from dataclasses import replace
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
-from cyme.models.limits import Limit, read_rate
+from cyme.models.limits import TaskLimit, read_rate
 from cyme.models.policies import value_of
 from cyme.models.records import Policy
 
@@ -22,7 +22,7 @@ AT_ONCE_MAX: Final = 10_000
 TASK_CHARS_MAX: Final = 255
 
 
-def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
+def changed_limit(before: TaskLimit, changes: Mapping[str, Any]) -> TaskLimit:
     """Return a limit with some fields changed; None removes a field."""
     after = replace(before, **changes)
     if not (after.task.isprintable() and after.task.strip() and len(after.task) <= TASK_CHARS_MAX):
@@ -43,12 +43,12 @@ def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
     return after
 
 
-def limits_in(policies: Iterable[Policy]) -> list[Limit]:
+def limits_in(policies: Iterable[Policy]) -> list[TaskLimit]:
     """Return the limits in the policies, including removed ones, sorted by task."""
-    limits = filter(None, (value_of(each, Limit) for each in policies))
+    limits = filter(None, (value_of(each, TaskLimit) for each in policies))
     return sorted(limits, key=lambda limit: limit.task)
 
 
-def workers_file(app: str, limits: Iterable[Limit]) -> str:
+def workers_file(app: str, limits: Iterable[TaskLimit]) -> str:
     """Return the content of the file from which the workers of an app read its limits."""
     return json.dumps([limit.for_workers(app) for limit in limits])

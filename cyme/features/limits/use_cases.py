@@ -16,7 +16,7 @@ from cyme.errors import BrokerRefused, CymeError, NotFound, Remedy, TooLarge
 from cyme.features.limits.rules import KIND, LIMITS_PER_APP_MAX, changed_limit, limits_in
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
-from cyme.models.limits import Limit, LimitUsage
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Policy
 from cyme.peers.remote import remote
@@ -64,7 +64,7 @@ class AppLimits(UseCases):
         super().__post_init__()
         self._read: dict[str, _Reading] = {}
 
-    def all(self, app: str, *, removed: bool = False) -> list[Limit]:
+    def all(self, app: str, *, removed: bool = False) -> list[TaskLimit]:
         """Return the limits of an app; with ``removed`` also those that tasks may be left of."""
         limits = limits_in(self._records.policies_of(app, KIND))
         return [each for each in limits if removed or not each.is_removed]
@@ -75,12 +75,14 @@ class AppLimits(UseCases):
             raise NotFound.of("limit", task, Remedy("create-limit", app, task))
         return policy
 
-    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> Limit:
+    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> TaskLimit:
         """Return a limit as a change would leave it, or raise the fault of the change."""
         policy = self._policy(app, task)
         if policy is None and len(self.all(app)) >= LIMITS_PER_APP_MAX:
             raise TooLarge(f"The app {app!r} has {LIMITS_PER_APP_MAX} limits already. Delete one.")
-        return changed_limit((policy and value_of(policy, Limit)) or Limit(task=task), changes)
+        return changed_limit(
+            (policy and value_of(policy, TaskLimit)) or TaskLimit(task=task), changes
+        )
 
     def put(
         self,
@@ -100,7 +102,7 @@ class AppLimits(UseCases):
             record, before = self._find.app(app), self._policy(app, task)
             check_match(KIND, before, if_match)
             limit = self.proposal(app, task, changes)
-            if before is not None and value_of(before, Limit) == limit:
+            if before is not None and value_of(before, TaskLimit) == limit:
                 return Written(before, created=False, changed=False)
             policy = self._writes.policy_with(record, policy_name(KIND, task), limit)
             self._writes.commit([policy], deadline)
@@ -108,7 +110,7 @@ class AppLimits(UseCases):
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
 
-    def _check_permissions(self, app: str, limit: Limit, timeout_s: float) -> None:
+    def _check_permissions(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
         broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
         try:
@@ -122,7 +124,7 @@ class AppLimits(UseCases):
     @remote(writes=False)
     def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
         broker = self._find.broker_of(self._find.app(app))
-        self._limit_reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
+        self._limit_reader.check(broker, app, TaskLimit(task=task), timeout_s=timeout_s)
 
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
@@ -133,14 +135,14 @@ class AppLimits(UseCases):
         with self._writes.holding(KIND, app, task, deadline):
             check_match(KIND, self.get(app, task), if_match)
             name = policy_name(KIND, task)
-            removed = self._writes.policy_with(self._find.app(app), name, Limit(task=task))
+            removed = self._writes.policy_with(self._find.app(app), name, TaskLimit(task=task))
             self._writes.commit([removed, *self._oldest_removed(app)], deadline)
         action = f"the limit of {task} deleted"
         self._writes.record("limit.deleted", caller, action, app=app, task=task)
 
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
-        application = self._records.said(self._find.app(app).spec)
+        application = self._records.find_application(self._find.app(app).spec)
         if application is not None and application.tasks and task not in application.tasks:
             return f"The application of {app} has no task named {task!r}."
         if application is not None and task in application.own_strategies:
@@ -150,7 +152,7 @@ class AppLimits(UseCases):
             )
         return self._find.missing_addition("limits", [app])
 
-    def cost_warning(self, app: str, limit: Limit) -> str:
+    def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""
         if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
             return ""
@@ -225,5 +227,5 @@ class AppLimits(UseCases):
 
 
 def _is_removed(policy: Policy) -> bool:
-    limit = value_of(policy, Limit)
+    limit = value_of(policy, TaskLimit)
     return limit is None or limit.is_removed

@@ -16,7 +16,7 @@ import gevent
 from gevent.pool import Pool
 
 from cyme.application.known import KnownApplications
-from cyme.application.launch import broker_of, direct_queue_of, pool_of, source_of, told_spec
+from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
 from cyme.application.places import redirected_spec
 from cyme.brokers.monitor import Brokers
 from cyme.brokers.task_interfaces import TaskGateway
@@ -33,7 +33,7 @@ from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
 from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec
-from cyme.models.releases import Places
+from cyme.models.releases import CodeLocations
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
 from cyme.models.workers import WorkerProgress
@@ -110,7 +110,7 @@ class ReleaseChecks(UseCases):
         ]
 
     @remote(writes=False)
-    def code_places_here(self, app: str, spec: WorkerSpec) -> Places:
+    def code_places_here(self, app: str, spec: WorkerSpec) -> CodeLocations:
         """Compare where the workers of an app run from with where ``spec`` would start them."""
         record, machine = self._find.app(app), self._machine
         running = releases.current(record, self._records.release(app)).spec
@@ -132,7 +132,7 @@ class ReleaseChecks(UseCases):
             }
             links |= moved
             has_unmoved |= not moved
-        return Places(links=tuple(sorted(links)), has_unmoved=has_unmoved and not links)
+        return CodeLocations(links=tuple(sorted(links)), has_unmoved=has_unmoved and not links)
 
     @remote(writes=False)
     def release_report_here(self, app: App, release: Release) -> BranchReport:
@@ -263,7 +263,7 @@ class ReleaseChecks(UseCases):
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = self._broker_of(app, after, application)
-        if broker != self._broker_of(app, before, self._records.said(before)):
+        if broker != self._broker_of(app, before, self._records.find_application(before)):
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
 
     def _broker_of(self, app: App, spec: WorkerSpec, application: Application | None) -> Broker:
@@ -318,7 +318,7 @@ class ReleaseChecks(UseCases):
 
     def _send_gate(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
-        application = self._records.said(app.spec)
+        application = self._records.find_application(app.spec)
         broker = self._broker_of(app, app.spec, application)
         workdir = self._machine.place_of(app.spec).workdir
         named = app.spec.broker if application and application.broker else settled(broker)
@@ -377,7 +377,7 @@ def _awaits_gate(release: Release, instance: str) -> bool:
 
 def enabled(app: App, instances: list[Instance]) -> list[Instance]:
     """Return the instances of an app that are enabled."""
-    return [each for each in instances if told_spec(each, app).is_enabled is not False]
+    return [each for each in instances if explicit_spec(each, app).is_enabled is not False]
 
 
 def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:

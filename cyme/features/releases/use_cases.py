@@ -19,7 +19,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import Places, RolloutOptions
+from cyme.models.releases import CodeLocations, RolloutOptions
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import remote
 
@@ -114,7 +114,7 @@ class Releases(UseCases):
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self._release_writer.take_step(app, release, next_step(release, nobody), deadline)
 
-    def _places(self, app: str, changes: Mapping[str, object]) -> Places:
+    def _places(self, app: str, changes: Mapping[str, object]) -> CodeLocations:
         """Ask the branches which symbolic links have moved since their workers started."""
         record = self._find.app(app)
         found = self._peers.ask_all(
@@ -124,7 +124,7 @@ class Releases(UseCases):
             spec=self._judge.app_spec(record.spec, changes),
             timeout_s=PLACES_S,
         )
-        return Places(
+        return CodeLocations(
             links=tuple(sorted({pair for each in found.values() for pair in each.links})),
             has_unmoved=any(each.has_unmoved for each in found.values()),
         )
