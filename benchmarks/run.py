@@ -58,7 +58,7 @@ class Run:
     def add(self, figure: str, *samples: float) -> None:
         self.figures.setdefault(figure, []).extend(samples)
 
-    def in_turns(self, rounds: int, *measures: tuple[str, Callable[[], float]]) -> None:
+    def cooperatively(self, rounds: int, *measures: tuple[str, Callable[[], float]]) -> None:
         """Measure two figures alternately (A B, B A, ...), so that noise affects both.
 
         The first round warms up and does not count.

@@ -42,7 +42,7 @@ def read(run: Run) -> None:
     falcon = run.start("-c", BARE_FALCON, branch.client.ask("GET", ONE).body.decode())
     peer = f"http://127.0.0.1:{int(falcon.stdout.readline())}/"
     url = branch.client.url + ONE
-    run.in_turns(
+    run.cooperatively(
         rounds,
         ("Cyme, reads/s", lambda: len(flood(run, seconds, url, connections=4)) / seconds),
         ("bare falcon, reads/s", lambda: len(flood(run, seconds, peer, connections=4)) / seconds),
@@ -71,7 +71,7 @@ def write(run: Run) -> None:
     peer.executescript("PRAGMA journal_mode=WAL; PRAGMA synchronous=FULL")
     peer.execute("CREATE TABLE queue (name PRIMARY KEY, body)")
     for clients in (1, 64):
-        run.in_turns(
+        run.cooperatively(
             rounds,
             (f"by {clients}, writes/s", partial(writes_per_s, clients)),
             (f"bare SQLite ({clients}), commits/s", commits_per_s),
@@ -92,7 +92,7 @@ def forward(run: Run) -> None:
 
     for method, path in (("GET", "events/"), ("PUT", "autoscale/?min=1&max={slot}")):
         there, here = f"forwarded {method}, ms", f"{method} at the owner, ms"
-        run.in_turns(
+        run.cooperatively(
             rounds,
             (there, partial(median_ms, other, method, path)),
             (here, partial(median_ms, owner, method, path)),

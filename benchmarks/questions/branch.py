@@ -41,7 +41,7 @@ def start(run: Run) -> None:
     (first,) = run.branches("one")
     first.process.terminate()
     first.process.wait()
-    run.in_turns(
+    run.cooperatively(
         run.either(10, 3),
         ("Cyme, s", branch_s),
         ("bare libraries, s", lambda: float(run.start("-c", BARE_LIBRARIES).stdout.readline())),

@@ -63,7 +63,7 @@ def burst(run: Run) -> None:
         run.wait_until(lambda: not list(directory.glob("*.pid")), "all nodes end")
         return took_s
 
-    run.in_turns(run.either(3, 1), ("Cyme, s", by_cyme), ("celery multi, s", by_multi))
+    run.cooperatively(run.either(3, 1), ("Cyme, s", by_cyme), ("celery multi, s", by_multi))
 
 
 def _naps(run: Run, client: Client, **options: Any) -> App:

@@ -12,7 +12,7 @@ from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DeletionParameters, WorkerListParameters, WorkerParameters
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
 from cyme.api.queues import QueueReply, queue_reply
-from cyme.api.replies import Ok, in_turns, reply
+from cyme.api.replies import Ok, cooperatively, reply
 from cyme.api.workers import AppReply, app_changes, app_reply
 from cyme.application.settings import Origin
 from cyme.models.application import Application
@@ -68,7 +68,7 @@ class AppsResource(Resource):
     def list_apps(self, req: ApiRequest) -> Sequence[str | AppReply]:
         if not req.given["details"]:
             return self._service.apps.names()
-        return [self._shown(req, app) for app in in_turns(self._service.apps.all())]
+        return [self._shown(req, app) for app in cooperatively(self._service.apps.all())]
 
     @operation("Show an app", "GET /{app}", statuses=(200, 304))
     def show_app(self, req: ApiRequest, app: str) -> AppReply:

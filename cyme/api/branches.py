@@ -9,7 +9,7 @@ import msgspec
 
 from cyme.api.inputs import DeletionParameters, DryRunParameters, ListParameters
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Figures, Ok, in_turns, reply
+from cyme.api.replies import Figures, Ok, cooperatively, reply
 from cyme.models.branches import BranchInfo, BranchState, BranchVitals
 from cyme.models.placement import PlannedMove
 
@@ -102,7 +102,7 @@ class BranchesResource(Resource):
             return branches.ids()
         return [
             branch_reply(branches.get(each), branches.count_owned(each), None)
-            for each in in_turns(branches.ids())
+            for each in cooperatively(branches.ids())
         ]
 
     @operation("Show a branch", "GET /branches/{branch}")

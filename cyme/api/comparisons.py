@@ -11,7 +11,7 @@ from cyme.api.dry_runs import TRIAL_BYTES_MAX
 from cyme.api.inputs import Name, WorkerParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.workers import worker_changes
 from cyme.errors import InvalidRequest, NotFound
 from cyme.models.changes import spec_with, what_changed
@@ -59,7 +59,7 @@ class ComparisonsResource(Resource):
         records = {(each.kind, each.name): each for each in req.given["records"]}
         return [
             Difference(kind=each.kind, app=each.app, name=each.name, parameters=names)
-            for each in in_turns(list(records.values()))
+            for each in cooperatively(list(records.values()))
             if (names := self._differing(each))
         ]
 

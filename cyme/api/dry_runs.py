@@ -19,7 +19,7 @@ from cyme.api.limits import SharedLimitParameters
 from cyme.api.operations import ApiRequest, Resource, operation
 from cyme.api.parameters import Parameters
 from cyme.api.queues import declaration
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.schedules import schedule_changes
 from cyme.api.workers import app_changes, instance_changes
 from cyme.controller.proposals import Trial
@@ -80,7 +80,7 @@ class DryRunsResource(Resource):
     )
     def try_changes(self, req: ApiRequest) -> Sequence[RefusedChange]:
         dry_run = self._service.dry_run(req.caller)
-        tried = (self._refused(dry_run, change) for change in in_turns(req.given["changes"]))
+        tried = (self._refused(dry_run, change) for change in cooperatively(req.given["changes"]))
         return [refused for refused in tried if refused is not None]
 
     def _refused(self, dry_run: Trial, change: TriedChange) -> RefusedChange | None:

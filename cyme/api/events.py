@@ -15,11 +15,11 @@ import cyme
 from cyme.api.auth import still_welcome
 from cyme.api.inputs import Flag, Name, Since, moment_meant, whole
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import in_turns, reply
+from cyme.api.replies import cooperatively, reply
 from cyme.api.streaming.broadcaster import Broadcaster, StreamListener
 from cyme.api.streaming.frames import EventReply, event_frame, hello_frame
 from cyme.branch.use_cases import Controller
-from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
+from cyme.events.event import Cursor, Event, EventFilter, EventId, parse_event_id
 
 MEDIA_TYPE = "text/event-stream"
 
@@ -100,7 +100,7 @@ class EventsResource(Resource):
         if is_list or (falcon.MEDIA_JSON in accepts and MEDIA_TYPE not in accepts):
             limit = LISTED if given.get("limit") is None else given["limit"]
             past = self._service.feed.history(wanted, limit, timeout_s=HISTORY_TIMEOUT_S).events
-            return [reply(EventReply, each) for each in in_turns(past)]
+            return [reply(EventReply, each) for each in cooperatively(past)]
         req.resp.content_type = MEDIA_TYPE
         # Without this header, nginx would buffer the stream.
         req.resp.set_header("X-Accel-Buffering", "no")
@@ -138,7 +138,7 @@ class EventsResource(Resource):
     ) -> tuple[int, dict[str, Cursor] | None, Sequence[Event]]:
         """Return a stream's start in the feed, the cursors it has, and its first events."""
         feed = self._service.feed
-        mark = mark_of(req.env.get("HTTP_LAST_EVENT_ID", ""))
+        mark = parse_event_id(req.env.get("HTTP_LAST_EVENT_ID", ""))
         position = feed.position
         seen = feed.position_of(mark.branch, mark.cursor) if mark is not None else None
         if seen is not None:
@@ -152,13 +152,13 @@ class EventsResource(Resource):
         return position, history.cursors, past
 
 
-def _count_first(given: Mapping[str, Any], mark: Mark | None) -> int:
+def _count_first(given: Mapping[str, Any], mark: EventId | None) -> int:
     limit: int | None = given.get("limit")
     if limit is not None and mark is None:
         return limit
     return EVENTS_MAX if mark is not None or given.get("since") is not None else 0
 
 
-def _is_after(event: Event, mark: Mark) -> bool:
+def _is_after(event: Event, mark: EventId) -> bool:
     """Return whether an event may be new to a client whose last event is ``mark``."""
     return event.branch != mark.branch or event.cursor > mark.cursor

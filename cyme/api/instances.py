@@ -21,7 +21,7 @@ from cyme.api.inputs import (
     moment_ahead,
 )
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, accepted, operation
-from cyme.api.replies import Ok, created, in_turns, ok_with, path_of, reply
+from cyme.api.replies import Ok, cooperatively, created, ok_with, path_of, reply
 from cyme.api.streaming.frames import EventReply
 from cyme.api.workers import InstanceReply, instance_changes, instance_reply
 from cyme.controller.results import FreshStatus, Written
@@ -109,7 +109,7 @@ class InstancesResource(Resource):
             return service.instances.names(app)
         return [
             self._shown(req, each, service.statuses.of(each))
-            for each in in_turns(service.instances.all(app))
+            for each in cooperatively(service.instances.all(app))
         ]
 
     @operation("Show an instance", f"GET {_ONE}", "GET /instances/{name}")

@@ -15,7 +15,7 @@ from cyme.api.replies import Ok, reply
 from cyme.errors import CymeError
 from cyme.features.limits.use_cases import APPS_AT_A_TIME
 from cyme.greenlets.gather import for_all
-from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, Limit, LimitUsage, limits_in
+from cyme.models.limits import AT_ONCE_MAX, TASK_CHARS_MAX, LimitUsage, TaskLimit, limits_in
 
 #: Timeout for the broker to return the figures of an app, in seconds.
 USAGE_S: Final = 5.0
@@ -121,7 +121,7 @@ class LimitsResource(Resource):
         self._write(req, delete, app, "limits", name, find=find)
         return Ok()
 
-    def _with_usage(self, app: str, limits: Sequence[Limit] = ()) -> list[LimitReply]:
+    def _with_usage(self, app: str, limits: Sequence[TaskLimit] = ()) -> list[LimitReply]:
         limits = limits or self._service.limits.all(app, removed=True)
         usages, fault = {}, ""
         try:
@@ -137,7 +137,7 @@ class LimitsResource(Resource):
         ]
 
     def _reply(
-        self, app: str, limit: Limit, usage: LimitUsage | None = None, warning: str = ""
+        self, app: str, limit: TaskLimit, usage: LimitUsage | None = None, warning: str = ""
     ) -> LimitReply:
         return reply(
             LimitReply,

@@ -18,7 +18,7 @@ from cyme.api.inputs import (
     whole,
 )
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Ok, Reply, in_turns, reply
+from cyme.api.replies import Ok, Reply, cooperatively, reply
 from cyme.api.vitals import QueueVitalsReply
 from cyme.errors import InvalidRequest
 from cyme.models.application import Declaration
@@ -208,7 +208,7 @@ class QueuesResource(Resource):
 
     def _listed(self, app: str | None) -> Sequence[ListedQueueReply]:
         queues = self._service.queues.all(app)
-        return [queue_reply(ListedQueueReply, each) for each in in_turns(queues)]
+        return [queue_reply(ListedQueueReply, each) for each in cooperatively(queues)]
 
     def _put(self, req: ApiRequest, app: str, name: str, given: Mapping[str, Any]) -> QueueReply:
         declared = declaration(given)

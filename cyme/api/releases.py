@@ -20,7 +20,7 @@ from cyme.api.inputs import (
     whole,
 )
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import in_turns, path_of, reply
+from cyme.api.replies import cooperatively, path_of, reply
 from cyme.api.workers import BrokerReply, app_changes, spec_shown
 from cyme.models import releases
 from cyme.models.access import Clearance
@@ -117,10 +117,10 @@ class ReleasesResource(Resource):
         since = moment_meant(req.given.get("since"), self._service.parts.clock.wall()) or 0.0
         apps, use_cases = req.given.get("app"), self._service.releases
         names = [name for name in self._service.apps.names() if not apps or name in apps]
-        found = [each for name in in_turns(names) for each in use_cases.all(name)]
+        found = [each for name in cooperatively(names) for each in use_cases.all(name)]
         latest = sorted(found, key=lambda each: -each.created_at)[:LISTED_MAX]
         wanted = [each for each in latest if each.created_at >= since]
-        return [self._shown(req, each.app, [each])[0] for each in in_turns(wanted)]
+        return [self._shown(req, each.app, [each])[0] for each in cooperatively(wanted)]
 
     @operation("Show a release", "GET /{app}/releases/{number}")
     def show_release(self, req: ApiRequest, app: str, number: str) -> ReleaseReply:

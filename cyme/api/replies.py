@@ -18,7 +18,7 @@ Reply = TypeVar("Reply", bound=msgspec.Struct)
 encode = msgspec.json.Encoder().encode
 
 #: While building a long list, yield to other greenlets after this many records.
-RECORDS_A_TURN = 50
+RECORDS_PER_BATCH = 50
 
 #: The length of that pause, in seconds. It must be over 0: after ``sleep(0)``, a greenlet runs
 #: again before the event loop polls its sockets.
@@ -78,7 +78,7 @@ def path_of(*segments: str) -> str:
     return "/" + "".join(f"{quote(segment, safe='')}/" for segment in segments)
 
 
-def in_turns(items: Iterable[T], a_turn: int = RECORDS_A_TURN) -> Iterator[T]:
+def cooperatively(items: Iterable[T], a_turn: int = RECORDS_PER_BATCH) -> Iterator[T]:
     """Yield items, and let other greenlets run after every ``a_turn`` of them."""
     for count, item in enumerate(items, start=1):
         yield item

@@ -12,7 +12,7 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, tag_of
 from cyme.api.inputs import Concurrency, Text, Texts, Until, moment_ahead, whole
 from cyme.api.operations import CALL_TIMEOUT_S, ApiRequest, Resource, operation
-from cyme.api.replies import Figures, Ok, in_turns, reply
+from cyme.api.replies import Figures, Ok, cooperatively, reply
 from cyme.errors import BrokerUnavailable, NotFound
 from cyme.models.records import Policy
 from cyme.models.scaling import WORKERS_MAX, Scaling
@@ -117,7 +117,7 @@ class ScalingResource(Resource):
     )
     def list_scaling(self, req: ApiRequest) -> Sequence[ScalingReply]:
         apps = req.given.get("app") or self._service.apps.names()
-        found = map(self._service.scaling.find, in_turns(apps))
+        found = map(self._service.scaling.find, cooperatively(apps))
         return [_scaling_reply(*each) for each in found if each is not None]
 
     @operation("Show the scaling policy of an app", "GET /{app}/scaling")

@@ -13,7 +13,7 @@ from msgspec import Meta, Struct
 from cyme.api.conditions import CONDITIONS, send_tag, tag_of
 from cyme.api.inputs import DryRunParameters, Flag, ListParameters, ScheduleParameters
 from cyme.api.operations import ApiRequest, Resource, operation
-from cyme.api.replies import Ok, in_turns, path_of, reply
+from cyme.api.replies import Ok, cooperatively, path_of, reply
 from cyme.api.task_actions import TaskSentReply
 from cyme.features.schedules.beat import READ_S
 from cyme.features.schedules.runs import PastRun
@@ -127,7 +127,7 @@ class SchedulesResource(Resource):
         if (names := req.given.get("names")) is not None:
             schedules = [each for each in schedules if f"{each.app}/{each.name}" in names]
         if not req.given["runs"]:
-            return [self._reply(req, each, (), next_runs=0) for each in in_turns(schedules)]
+            return [self._reply(req, each, (), next_runs=0) for each in cooperatively(schedules)]
         return self._listed(req, schedules)
 
     @operation("Show a schedule", "GET /{app}/schedules/{name}")
@@ -211,7 +211,7 @@ class SchedulesResource(Resource):
         last = self._service.schedule_runs.last(schedules, 1)
         return [
             self._reply(req, each, last[each.app, each.name], next_runs=1)
-            for each in in_turns(schedules)
+            for each in cooperatively(schedules)
         ]
 
     def _reply(

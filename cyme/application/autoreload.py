@@ -26,7 +26,7 @@ from cyme.store.records import RecordStore
 PERIOD_S: Final = 1.0
 
 #: An event names at most this many changed files.
-FILES_TOLD_MAX: Final = 3
+FILES_SHOWN_MAX: Final = 3
 
 
 class Autoreload(PeriodicTask):
@@ -92,6 +92,6 @@ class Autoreload(PeriodicTask):
 
 
 def _told(paths: Sequence[str]) -> str:
-    names = [Path(path).name for path in paths[:FILES_TOLD_MAX]]
+    names = [Path(path).name for path in paths[:FILES_SHOWN_MAX]]
     more = len(paths) - len(names)
     return f"{', '.join(names)} and {more} more" if more else ", ".join(names)

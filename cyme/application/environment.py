@@ -20,7 +20,7 @@ from cyme.interpreter.programs import COMMAND
 from cyme.models.workers import Launch
 
 #: The variable that identifies a worker and its descendants.
-MARK = "CYME_WORKER"
+MARKER = "CYME_WORKER"
 
 #: The files of a worker. ``celery worker`` itself expands ``%`` in their paths, after ``Node`` did.
 _FILES = {"--pidfile": "worker.pid", "--logfile": "worker.log", "--statedb": "worker.state"}

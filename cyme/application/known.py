@@ -10,7 +10,7 @@ from typing import Protocol, TypeVar
 
 from cyme.application.last_good import LastGood, LastGoodCode, User, with_code
 from cyme.application.last_good_file import Failure, LastGoodFile
-from cyme.application.launch import source_of, told_spec
+from cyme.application.launch import explicit_spec, source_of
 from cyme.application.released import is_held, next_spec, wanted_spec
 from cyme.errors import WorkerStartFailed
 from cyme.models.application import Application, ApplicationSource
@@ -55,7 +55,7 @@ class LoadedApplications(Protocol):
 
 
 class KnownApplications:
-    """Returns the last good answers of the application of a spec; ``models.application.Said``.
+    """An ``ApplicationLookup`` that returns the last good answers of the application of a spec.
 
     It is also a ``LoadedApplications`` that notes how each load ends. An application can only be
     loaded where its code is. The answers of other branches are kept here too, because any branch is
@@ -115,7 +115,7 @@ class KnownApplications:
     def _want(self, user: User, instance: Instance | None) -> None:
         app = self._records.app(user[0])
         wanted = wanted_spec(self._records, instance, app)
-        source, named = self._source(wanted), self._source(told_spec(instance, app))
+        source, named = self._source(wanted), self._source(explicit_spec(instance, app))
         self._code.want(user, wanted, None if source is None else self.known(source))
         self._code.name(user, None if named == source else named)
 

@@ -21,7 +21,12 @@ from hashlib import sha256
 
 from cyme.brokers.urls import result_url, settled, worker_settings
 from cyme.errors import InvalidRequest
-from cyme.models.application import Application, ApplicationSource, Said, nothing_said
+from cyme.models.application import (
+    Application,
+    ApplicationLookup,
+    ApplicationSource,
+    no_application,
+)
 from cyme.models.names import direct_queue, node_name
 from cyme.models.parameters import check_options
 from cyme.models.pools import PATCHING_POOLS, Pool, pool_named, settings_of
@@ -117,7 +122,7 @@ class WorkerDefaults:
     limits: str | None = None  # absolute path of the directory with the limits of each app
 
 
-def told_spec(instance: Instance | None, app: App | None) -> WorkerSpec:
+def explicit_spec(instance: Instance | None, app: App | None) -> WorkerSpec:
     """Return the parameters set in Cyme: the instance's spec over its app's."""
     mine = instance.spec if instance is not None else WorkerSpec()
     return mine.over(app.spec if app is not None else WorkerSpec())
@@ -127,7 +132,7 @@ def effective_spec(
     instance: Instance | None,
     app: App | None,
     default_broker: Broker | None,
-    said: Said = nothing_said,
+    said: ApplicationLookup = no_application,
 ) -> WorkerSpec:
     """Return an instance's spec from Cyme's parameters, its application and the defaults.
 
@@ -135,7 +140,7 @@ def effective_spec(
     enough for a pool that cannot grow, and ``min_concurrency=3`` alone for a pool that can. Without
     an instance, the result is the app's spec.
     """
-    told = told_spec(instance, app)
+    told = explicit_spec(instance, app)
     application = said(told) or Application()
     usual = replace(DEFAULT_SPEC, pool=application.pool or DEFAULT_SPEC.pool)
     spec = replace(told.over(usual), broker=_broker_of(told, default_broker, application))
@@ -149,13 +154,16 @@ def effective_spec(
 
 
 def broker_of(
-    instance: Instance | None, app: App | None, default_broker: Broker, said: Said = nothing_said
+    instance: Instance | None,
+    app: App | None,
+    default_broker: Broker,
+    said: ApplicationLookup = no_application,
 ) -> Broker:
     """Return the broker of an instance, or of an app alone, with its connection options."""
     specs = [record.spec for record in (instance, app) if record is not None]
     if not any(spec.celery_app or spec.extra_config for spec in specs):
         return next((spec.broker for spec in specs if spec.broker is not None), default_broker)
-    told = told_spec(instance, app)
+    told = explicit_spec(instance, app)
     return _broker_of(told, default_broker, said(told)) or default_broker
 
 
@@ -175,13 +183,13 @@ def _broker_of(
 @lru_cache(maxsize=1024)
 def _options_in(extra_config: str) -> BrokerOptions:
     """Return the broker options in the ``extra_config`` of Cyme's own application."""
-    settings = dict(settings_told(extra_config))
+    settings = dict(explicit_settings(extra_config))
     transport = settings.get("broker_transport_options", "(json){}").removeprefix("(json)")
     exchange = settings.get("event_exchange", PLAIN.event_exchange).removeprefix("(string)")
     return BrokerOptions(transport=repr(json.loads(transport)), event_exchange=exchange)
 
 
-def settings_told(extra_config: str) -> Sequence[tuple[str, str]]:
+def explicit_settings(extra_config: str) -> Sequence[tuple[str, str]]:
     """Return the settings in ``extra_config``, in the form of Celery's command line."""
     try:
         return read_settings(extra_config).pairs
@@ -200,7 +208,7 @@ def source_of(told: WorkerSpec, python: str) -> ApplicationSource | None:
         env = {**env, BACKEND_VARIABLE: told.result_backend, **SETS_BACKEND}
     if names := unconfirmed(told):
         env = {**env, UNCONFIRMED_VARIABLE: " and ".join(names)}
-    settings = settings_told(told.extra_config or "")
+    settings = explicit_settings(told.extra_config or "")
     return ApplicationSource(
         celery_app=told.celery_app,
         python=told.python or python,

@@ -15,11 +15,11 @@ from pathlib import Path
 import psutil
 
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
 
 #: The variable in which a worker carries the place that it was started in.
-PLACE_VARIABLE = "CYME_CODE_PLACE"
+LOCATION_VARIABLE = "CYME_CODE_PLACE"
 
 #: Lists of directories in which a worker finds code.
 _SEARCH_PATHS = ("PYTHONPATH", "PATH")
@@ -27,9 +27,9 @@ _SEARCH_PATHS = ("PYTHONPATH", "PATH")
 Links = Sequence[tuple[str, str]]
 
 
-def place_of(workdir: str | None, python: str | None, links: Links = ()) -> CodePlace:
+def place_of(workdir: str | None, python: str | None, links: Links = ()) -> CodeLocation:
     """Return the directories that a worker would run from if it started now."""
-    return CodePlace(
+    return CodeLocation(
         workdir=workdir and _resolved(workdir, links),
         # The interpreter of a virtual environment is itself a link, and must stay one.
         environment=python and _resolved(str(Path(python).parent.parent), links),
@@ -44,7 +44,7 @@ def _resolved(directory: str, links: Links) -> str:
     return str(target)
 
 
-def _interpreter(python: str, place: CodePlace) -> str:
+def _interpreter(python: str, place: CodeLocation) -> str:
     if not Path(python).is_absolute():
         return python  # the start refuses it, and names it as the user did
     return str(Path(place.environment or "", *Path(python).parts[1:][-2:]))
@@ -71,13 +71,13 @@ def resolved_launch(launch: Launch) -> Launch:
     """Return a launch that names directories instead of links, and records them in the worker."""
     place = place_of(launch.workdir, launch.python)
     env = _with_paths(launch.env, launch.workdir, place)
-    env[PLACE_VARIABLE] = json.dumps([place.workdir, place.environment])
+    env[LOCATION_VARIABLE] = json.dumps([place.workdir, place.environment])
     return replace(
         launch, workdir=place.workdir, python=_interpreter(launch.python, place), env=env
     )
 
 
-def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodePlace) -> dict[str, str]:
+def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodeLocation) -> dict[str, str]:
     """Return an environment whose search paths lead into the resolved working directory."""
     resolved = dict(env)
     if workdir is None or place.workdir is None or Path(workdir) == Path(place.workdir):
@@ -92,14 +92,14 @@ def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodePlace) -
     return resolved
 
 
-def place_of_worker(pid: int) -> CodePlace | None:
+def place_of_worker(pid: int) -> CodeLocation | None:
     """Return the place that a worker was started in; None if the process is gone."""
     try:
         process = psutil.Process(pid)
-        recorded = process.environ().get(PLACE_VARIABLE)
+        recorded = process.environ().get(LOCATION_VARIABLE)
         if recorded is None:  # an earlier Cyme started it
-            return CodePlace(workdir=process.cwd())
+            return CodeLocation(workdir=process.cwd())
         workdir, environment = json.loads(recorded)
     except (psutil.Error, ValueError):
         return None
-    return CodePlace(workdir=workdir, environment=environment)
+    return CodeLocation(workdir=workdir, environment=environment)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from hashlib import sha256
 
-from cyme.application.launch import told_spec
+from cyme.application.launch import explicit_spec
 from cyme.application.places import redirected_spec
 from cyme.models import releases
 from cyme.models.records import App, Instance, Release, WorkerSpec
@@ -22,10 +22,10 @@ def wanted_spec(records: RecordStore, instance: Instance | None, app: App | None
     """Return the spec of an instance, or of an app alone, with the directory that it runs from."""
     release = None if app is None else records.release(app.name)
     if app is None or release is None:
-        return told_spec(instance, app)
+        return explicit_spec(instance, app)
     if instance is None:
         return redirected_spec(app.spec, releases.current(app, release).links)
-    named = told_spec(instance, releases.released(app, release, instance.name))
+    named = explicit_spec(instance, releases.released(app, release, instance.name))
     return redirected_spec(named, releases.revision_for(release, instance.name).links)
 
 
@@ -39,7 +39,7 @@ def next_spec(records: RecordStore, instance: Instance) -> WorkerSpec:
     """Return the spec whose code has to load: the wanted one, or the one that is held back."""
     app = records.app(instance.app)
     if is_held(records, instance):
-        return told_spec(instance, app)
+        return explicit_spec(instance, app)
     return wanted_spec(records, instance, app)
 
 

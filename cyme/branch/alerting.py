@@ -15,7 +15,7 @@ from cyme.features.schedules.unsent import UnsentSchedule
 from cyme.monitoring.deliveries.http_sender import HttpSender
 from cyme.settings import Settings, take_alert_secret
 from cyme.store.files import is_private
-from cyme.text.decoding import without_mark
+from cyme.text.decoding import without_bom
 
 logger = logging.getLogger(__name__)
 
@@ -77,4 +77,4 @@ def _read(path: Path) -> bytes:
             f"--alert-secret-file: {path} is not a file, or others can read it. Make it private: "
             f"chmod 600 {path}"
         )
-    return without_mark(content).strip()
+    return without_bom(content).strip()

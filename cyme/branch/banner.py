@@ -14,7 +14,7 @@ from cyme.branch.base import Base
 from cyme.branch.binding import is_loopback, url_of
 from cyme.branch.cluster_setup import ClusterSetup, is_exposed
 from cyme.branch.directory import DATABASE_FILE
-from cyme.branch.registry import RunningBranch, start_mark
+from cyme.branch.registry import RunningBranch, start_token
 from cyme.build import build_version
 from cyme.settings import Loaded
 from cyme.text.urls import masked
@@ -54,7 +54,7 @@ def facts_of(
         url=url,
         directory=str(directory),
         pid=os.getpid(),
-        started=start_mark(os.getpid()),
+        started=start_token(os.getpid()),
         cluster=settings.cluster,
     )
     admin_token = str(branch.token_file) if branch.token_file.exists() else None

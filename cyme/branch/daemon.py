@@ -69,7 +69,7 @@ def detach(arguments: Sequence[str]) -> int:
     return child.wait() or 1
 
 
-def tell_ready(descriptor: int) -> None:
+def notify_ready(descriptor: int) -> None:
     """Notify the waiting command that the branch is ready, and detach from its terminal."""
     sys.stdout.flush()
     sys.stderr.flush()

@@ -90,7 +90,7 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
     return unregister
 
 
-def start_mark(pid: int) -> str:
+def start_token(pid: int) -> str:
     """Return a mark that distinguishes a process from others that reuse its pid.
 
     It is empty if the system does not provide one, or the process does not exist.
@@ -106,7 +106,7 @@ def start_mark(pid: int) -> str:
 
 def _lives(branch: RunningBranch) -> bool:
     if branch.started:
-        return start_mark(branch.pid) == branch.started
+        return start_token(branch.pid) == branch.started
     try:
         os.kill(branch.pid, 0)
     except PermissionError:

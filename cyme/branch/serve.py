@@ -59,7 +59,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         _announce(loaded, facts, _fate_of_workers(signals.is_for_good))
         manager.ready()
         if ready_fd is not None:
-            daemon.tell_ready(ready_fd)
+            daemon.notify_ready(ready_fd)
         signals.wait()
         lifetimes.is_for_good = signals.is_for_good
         fate = _fate_of_workers(lifetimes.is_for_good)

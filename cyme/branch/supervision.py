@@ -41,7 +41,7 @@ logger = logging.getLogger(__name__)
 LOGS_PERIOD_S = 2.0
 
 #: The period of the log line that lists the workers still finishing their tasks, in seconds.
-WAITING_TOLD_S = 60.0
+WAITING_LOG_PERIOD_S = 60.0
 
 #: A starting worker spends about half of its time waiting for its broker and for the supervisor's
 #: next poll. So it takes more starts than processors to keep the processors busy.
@@ -56,7 +56,7 @@ def start_applications(base: Base) -> KnownApplications:
     file = LastGoodFile(directory / "last-good.json")
     known = KnownApplications(loader, sys.executable, base.clock, base.records, file)
     known.follow_records()
-    base.records.said = known
+    base.records.find_application = known
     base.lifetimes.run(CodeWatch(known, base.journal, base.clock))
     return known
 
@@ -174,7 +174,7 @@ def _stop_workers(supervisor: Supervisor, settings: Settings) -> None:
     if settings.stop_timeout_s is not None:
         limit_s = settings.stop_timeout_s + settings.kill_timeout_s + PART_STOP_TIMEOUT_S
     deadline = time.monotonic() + limit_s
-    while not supervisor.stop_workers(min(WAITING_TOLD_S, deadline - time.monotonic())):
+    while not supervisor.stop_workers(min(WAITING_LOG_PERIOD_S, deadline - time.monotonic())):
         left = names_told(supervisor.running())
         if time.monotonic() >= deadline:
             logger.error("not all workers ended within %g s: %s", limit_s, left)

@@ -307,7 +307,7 @@ def _begin_watching(base: Base, parts: _Parts, cluster: ClusterSetup) -> None:
         clock=base.clock,
         default_broker=base.default.broker,
     )
-    base.records.place_of = places.place_of
+    base.records.namespace_of = places.place_of
     run(places)
     run(telemetry)
     run(

@@ -6,7 +6,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager
 from typing import Protocol
 
-from cyme.models.limits import Limit, LimitUsage
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.open_tasks import CancelOutcome, Holdings, OpenTask
 from cyme.models.records import Broker
 from cyme.models.unmanaged_workers import WorkerProfile
@@ -82,16 +82,16 @@ class LimitReader(Protocol):
         BrokerRefused: Its user lacks a permission that limits need.
     """
 
-    def check(self, broker: Broker, app: str, limit: Limit, *, timeout_s: float) -> None:
+    def check(self, broker: Broker, app: str, limit: TaskLimit, *, timeout_s: float) -> None:
         """Try what the workers will do for a limit."""
 
     def usage(
-        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> Sequence[LimitUsage]:
         """Return the figures of each of an app's limits."""
 
     def lines(
-        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> AbstractContextManager[Mapping[str, str]]:
         """Map each queue in which tasks wait for these limits to the tasks' own queue.
 

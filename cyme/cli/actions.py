@@ -159,7 +159,7 @@ def start(session: Session, row: Row) -> None:
         session.calls.value("PUT", path_of(*path), members={"is_enabled": True})
     elif row.get("state") in {"disabled", "backoff"}:
         session.post(*path, "restart")
-    session.say(f"The instance {row['name']} will start.")
+    session.info(f"The instance {row['name']} will start.")
 
 
 def stop(session: Session, row: Row) -> None:
@@ -182,7 +182,7 @@ def _stop_worker(session: Session, row: Row, verb: str, what: str) -> None:
     for_s = session.given.for_s
     answer = session.post(*path, stop_timeout=session.given.stop_timeout_s, until=for_s)
     what += f" for {duration_text(for_s)}" if for_s else ""
-    session.say(f"The instance {row['name']} {what}.{_finishing(answer, verb)}")
+    session.info(f"The instance {row['name']} {what}.{_finishing(answer, verb)}")
 
 
 def _finishing(answer: Any, verb: str) -> str:
@@ -209,7 +209,7 @@ def move(session: Session, name: str, branch: str | None) -> Row:
     )
     to = moved.get("branch")
     if to is not None and to == before.get("branch"):
-        session.say(f"The instance {name} was on the branch {to} already, and stays there.")
+        session.info(f"The instance {name} was on the branch {to} already, and stays there.")
     else:
         _done(session, f"The instance {name} has moved{f' to the branch {to}' if to else ''}.")
     return moved
@@ -262,4 +262,4 @@ def _called(kind: ResourceKind, app: str, name: str) -> str:
 
 
 def _done(session: Session, text: str, more: str = "") -> None:
-    session.say((f"{text[:-1]}, or will be soon." if session.given.nowait else text) + more)
+    session.info((f"{text[:-1]}, or will be soon." if session.given.nowait else text) + more)

@@ -52,7 +52,9 @@ def end(session: Session, words: Sequence[str]) -> int:
         for worker in ended:
             count = worker["task_count"]
             tasks = "its tasks" if count is None else f"{count} task{'' if count == 1 else 's'}"
-            session.say(f"The earlier worker {worker['pid']} of {instance} ends and drops {tasks}.")
+            session.info(
+                f"The earlier worker {worker['pid']} of {instance} ends and drops {tasks}."
+            )
         if not ended:
-            session.say(f"The instance {instance} has no earlier worker.")
+            session.info(f"The instance {instance} has no earlier worker.")
     return 0

@@ -7,7 +7,7 @@ A new command needs a line in ``cyme.cli.catalogue``, and a function like this i
     @click.argument("branch", type=BRANCH)
     def undrain(session: Session, branch: str) -> None:
         session.post("branches", branch, "undrain")
-        session.say(f"The branch {branch} takes instances again.")
+        session.info(f"The branch {branch} takes instances again.")
 
 It may return an exit code.
 """

@@ -83,7 +83,7 @@ def print_rows(
     else:
         of_app = f" of the app {session.given.app}" if session.given.app else ""
         usual = f"There are no {'such ' if is_part else ''}{kind.plural}{of_app}."
-        session.say(nothing or usual)
+        session.info(nothing or usual)
 
 
 def table(
@@ -100,7 +100,7 @@ def table(
     yield from (indent + line for line in made.lines(rows))
 
 
-def print_told(
+def print_result(
     session: Session, data: Any, lines: Iterable[str], *, names: Iterable[str] | None = None
 ) -> None:
     """Print ``data`` in the chosen format: ``lines`` for a table, ``names`` for ``-o name``."""

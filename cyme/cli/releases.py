@@ -73,11 +73,11 @@ def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> 
         return release
     undoes = f", to undo release {release['undoes']}" if release["undoes"] else ""
     begins = "would begin" if members.get("dry_run") else "begins"
-    session.say(f"Release {release['number']} of {app} {begins}{undoes}.")
+    session.info(f"Release {release['number']} of {app} {begins}{undoes}.")
     for change in release["changes"]:
-        session.say(f"~ {kinds.change_text(change)}")
+        session.info(f"~ {kinds.change_text(change)}")
     if release["way_back"] and not undoes:
-        session.say(release["way_back"])
+        session.info(release["way_back"])
     return release
 
 
@@ -95,7 +95,7 @@ def follow(session: Session, release: Row, step_s: float = math.inf) -> Row:
         nonlocal release, shown, since, is_explained
         release = session.get(app, "releases", number)
         if (line := _progress(release)) != shown:
-            (session.warn if line.startswith(("revert", "failed")) else session.say)(line)
+            (session.warn if line.startswith(("revert", "failed")) else session.info)(line)
             shown, since, is_explained = line, time.monotonic(), False
         if not is_explained and time.monotonic() - since > SLOW_S:
             _explain_delay(session, release)
@@ -114,9 +114,9 @@ def _explain_delay(session: Session, release: Row) -> None:
     for row in session.get(release["app"], "instances", details=True):
         is_held_up = waiting.change_of(row) not in (ChangeState.NONE, ChangeState.QUEUED)
         if is_held_up or row["state"] not in ("running", "stopped"):
-            session.say(f"{row['name']}: {row['state']}: {row['reason']}")
+            session.info(f"{row['name']}: {row['state']}: {row['reason']}")
     if release["state"] == "first" and release["kind"] == "deploy":
-        session.say(
+        session.info(
             "The first worker is watched until it has run 20 tasks, or for --watch seconds."
         )
 
@@ -159,7 +159,7 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         return
     release = follow(session, start(session, app, "releases", {**members, **options}), step_s)
     if release["state"] == "done":
-        session.say(f"The app {app} is changed.")
+        session.info(f"The app {app} is changed.")
         return
     code = Exit.FAILED
     if not release["ended_at"]:

@@ -45,7 +45,7 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
                 return Exit.PARTLY
             raise CommandFailed("No instance is known to run again.", exit_of(error)) from exc
         done += turn
-    session.say(f"{len(done)} {'instance was' if len(done) == 1 else 'instances were'} restarted.")
+    session.info(f"{len(done)} {'instance was' if len(done) == 1 else 'instances were'} restarted.")
     return Exit.OK
 
 

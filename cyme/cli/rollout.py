@@ -106,6 +106,6 @@ class Rollout:
 
     def _report(self, change: Change, error: ClientError | None) -> None:
         if error is None:
-            self.session.say(f"done: {change.title}")
+            self.session.info(f"done: {change.title}")
         else:
             self.session.warn(f"failed: {change.title}: {error.detail}")

@@ -138,7 +138,7 @@ class Session:
         """Flush standard output. Call it before a wait, so that the reader gets the data."""
         sys.stdout.flush()
 
-    def say(self, text: str, paint: Paint | None = None) -> None:
+    def info(self, text: str, paint: Paint | None = None) -> None:
         """Write a message to standard error."""
         colour = environment.takes_colour(sys.stderr)
         sys.stdout.flush()
@@ -147,7 +147,7 @@ class Session:
 
     def warn(self, text: str) -> None:
         """Write a highlighted message to standard error."""
-        self.say(text, Paint.BUSY)
+        self.info(text, Paint.BUSY)
 
     # --- prompts ----------------------------------------------------------------------------------
 

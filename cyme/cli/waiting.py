@@ -150,7 +150,7 @@ def wait_for(
 
     def report(name: str) -> None:
         if reported.get(name) != (state := _state(last[name])):
-            session.say(f"{name}: {': '.join(filter(None, state))}")
+            session.info(f"{name}: {': '.join(filter(None, state))}")
             reported[name] = state
 
     def poll(is_last: bool) -> bool:
@@ -221,12 +221,12 @@ def wait_until_empty(session: Session, branch: str) -> None:
         if is_last and left:
             raise CommandFailed(f"The branch {branch} still has {left}.", Exit.TIMED_OUT)
         if left and left != told:
-            session.say(f"The branch {branch} still has {left}.")
+            session.info(f"The branch {branch} still has {left}.")
             told = left
         return not left
 
     until(session, DRAIN_WAIT_S, poll)
-    session.say(f"The branch {branch} is empty: no worker is left on it.")
+    session.info(f"The branch {branch} is empty: no worker is left on it.")
 
 
 def _left(row: Row) -> str:

@@ -29,10 +29,28 @@ from cyme.errors import (
 )
 
 __all__ = [
-    "ClientError", "InvalidRequest", "NotAuthenticated", "Forbidden", "NotFound", "Conflict",
-    "PreconditionFailed", "TooLarge", "Misdirected", "NotSupported", "ServerFailed",
-    "BrokerRefused", "Unavailable", "Timeout", "TaskPending", "ConnectionFailed", "BadReply",
-    "ReleaseFailed", "Fault", "Remedy", "error_of", "remedies_in",
+    "BadReply",
+    "BrokerRefused",
+    "ClientError",
+    "Conflict",
+    "ConnectionFailed",
+    "Fault",
+    "Forbidden",
+    "InvalidRequest",
+    "Misdirected",
+    "NotAuthenticated",
+    "NotFound",
+    "NotSupported",
+    "PreconditionFailed",
+    "ReleaseFailed",
+    "Remedy",
+    "ServerFailed",
+    "TaskPending",
+    "Timeout",
+    "TooLarge",
+    "Unavailable",
+    "error_of",
+    "remedies_in",
 ]  # fmt: skip
 
 _DETAIL_CHARS_MAX = 2000

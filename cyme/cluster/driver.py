@@ -30,13 +30,13 @@ from cyme.cluster.codec.calls import decode, encode
 from cyme.cluster.interfaces import Links
 from cyme.cluster.protocol.actions import (
     Abandon,
-    Action,
     Examine,
     Halt,
     Listen,
     MergeRecords,
     Perform,
     Prepare,
+    ProtocolAction,
     Publish,
     Remember,
     ReportEvent,
@@ -87,8 +87,8 @@ EXAMINATIONS_MAX = 8
 WRITES_MAX = 64
 
 #: The rate limit of events about branches. The burst is for a cluster that is forming.
-TOLD_AT_ONCE_MAX = 500
-TOLD_PER_S = 2.0
+EVENTS_AT_ONCE_MAX = 500
+EVENTS_PER_S = 2.0
 
 #: The seconds that each part has to stop, which includes sending the last messages.
 PART_STOP_TIMEOUT_S = 1.0
@@ -129,7 +129,7 @@ class Driver:
         self._on_halt = on_halt
         self._supervisor: Supervisor | None = None
         self._examine: Callable[[Instance], tuple[Verdict, str]] | None = None
-        self._actions: deque[Action] = deque()
+        self._actions: deque[ProtocolAction] = deque()
         self._performing = False
         self._log = RateLimitedLog(logger, clock)
         self._merger = RecordMerger(records, self.node.on_not_merged, self._log)
@@ -145,7 +145,7 @@ class Driver:
         self._joined = Signalled()
         self._halted = ""
         self._ticked_at = float("-inf")
-        self._rate_limit = RateLimit(TOLD_AT_ONCE_MAX, TOLD_PER_S)
+        self._rate_limit = RateLimit(EVENTS_AT_ONCE_MAX, EVENTS_PER_S)
         self._performers = self._table_of_performers()
         self._clocks = ClockDifferences()
         self._stamping = PeriodicTask(
@@ -261,7 +261,7 @@ class Driver:
         why_not: str = result.get(timeout=timeout_s)
         return why_not
 
-    def do(self, actions: Sequence[Action]) -> None:
+    def do(self, actions: Sequence[ProtocolAction]) -> None:
         self._actions.extend(actions)
         if self._performing:
             return

@@ -13,7 +13,7 @@ import gevent
 from gevent.lock import Semaphore
 
 from cyme.application.known import LoadedApplications, SpecInUse
-from cyme.application.launch import WorkerDefaults, broker_of, source_of, told_spec
+from cyme.application.launch import WorkerDefaults, broker_of, explicit_spec, source_of
 from cyme.application.released import wanted_spec
 from cyme.brokers.interfaces import Control
 from cyme.brokers.monitor import Brokers
@@ -62,7 +62,7 @@ class LivenessCheck:
         defaults: WorkerDefaults,
         default_broker: Broker,
         applications: LoadedApplications | None = None,
-        spec_in_use: SpecInUse = told_spec,
+        spec_in_use: SpecInUse = explicit_spec,
         wait_after_revived_s: float = Policy().wait_after_broker_revived_s,
     ) -> None:
         self._brokers = brokers
@@ -89,7 +89,7 @@ class LivenessCheck:
             if last_good == wanted or self._why_unfit(last_good):
                 return Verdict.UNFIT, why
         in_use = replace(instance, spec=self._spec_in_use(instance, app))
-        broker = broker_of(in_use, None, self._default_broker, self._records.said)
+        broker = broker_of(in_use, None, self._default_broker, self._records.find_application)
         try:
             control = self._brokers.control(broker)
         except Overloaded as exc:

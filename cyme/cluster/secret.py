@@ -15,7 +15,7 @@ from pathlib import Path
 
 from cyme.errors import DirectoryUnusable, SettingsError
 from cyme.store.files import is_private
-from cyme.text.decoding import without_mark
+from cyme.text.decoding import without_bom
 
 #: The minimum length of a secret. A generated secret has this many random bytes.
 SECRET_BYTES_MIN = 32
@@ -42,7 +42,7 @@ def read_secret(path: Path) -> bytes:
             f"The cluster secret {path} cannot be read: {exc.strerror}. It must be readable for "
             f"uid {os.geteuid()}, and for nobody else."
         ) from exc
-    secret = without_mark(content).strip()
+    secret = without_bom(content).strip()
     if not SECRET_BYTES_MIN <= len(secret) <= FILE_BYTES_MAX:
         raise SettingsError(
             f"The cluster secret {path} must have {SECRET_BYTES_MIN} to {FILE_BYTES_MAX} random "

@@ -14,7 +14,7 @@ from typing import TypeVar
 import gevent
 
 from cyme.application.last_good import LastGood
-from cyme.application.launch import BROKER_VARIABLE, result_backend_of, source_of, told_spec
+from cyme.application.launch import BROKER_VARIABLE, explicit_spec, result_backend_of, source_of
 from cyme.application.settings import SettingInUse, doubts, settings_in_use
 from cyme.brokers.urls import settled
 from cyme.errors import (
@@ -62,7 +62,7 @@ class Applications(UseCases):
         failures = self.load_failures(app, timeout_s=ASK_S)
         if not error and self._is_behind(record):
             error = failures[0].error if failures else _still_loading(record.spec)
-        known = self._records.said(record.spec)
+        known = self._records.find_application(record.spec)
         application = None if error else known
         return ApplicationInUse(
             application=application,
@@ -105,10 +105,10 @@ class Applications(UseCases):
         """Return the known settings of the application of an app, or of one instance."""
         record = self._records.app(app)
         its = self._records.instance(instance) if instance is not None else None
-        told, learning = told_spec(its, record), self._parts.learning
+        told, learning = explicit_spec(its, record), self._parts.learning
         if learning is not None and learning.is_stand_in(told):
             return None  # the caller, an older Cyme, would conclude that the new code loads
-        said = self._records.said(told)
+        said = self._records.find_application(told)
         # The modification times of the files are useless on another machine.
         return replace(said, files=()) if said is not None else None
 
@@ -133,7 +133,7 @@ class Applications(UseCases):
         )
 
     def _is_unknown(self, app: App) -> bool:
-        return app.spec.celery_app is not None and self._records.said(app.spec) is None
+        return app.spec.celery_app is not None and self._records.find_application(app.spec) is None
 
     def insist_on(self, app: App, timeout_s: float, *, is_to_be_current: bool = False) -> None:
         """Make sure that this branch knows the settings of an app's application.
@@ -150,11 +150,11 @@ class Applications(UseCases):
         learning = self._parts.learning
         if learning is None or app.spec.celery_app is None:
             return
-        is_known = self._records.said(app.spec) is not None
+        is_known = self._records.find_application(app.spec) is not None
         if is_known and not is_to_be_current and not self._is_behind(app):
             return
         is_heard = self._ask_others(app, None, self._records.instances_of(app.name))
-        is_known = self._records.said(app.spec) is not None
+        is_known = self._records.find_application(app.spec) is not None
         may_be_old = is_known and not is_to_be_current
         if self._is_behind(app):
             is_to_load = self._has_place(app.spec) or not is_heard
@@ -176,7 +176,11 @@ class Applications(UseCases):
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """Return the spec of an instance or app, with the last good code until new code loads."""
         learning = self._parts.learning
-        return told_spec(instance, app) if learning is None else learning.spec_in_use(instance, app)
+        return (
+            explicit_spec(instance, app)
+            if learning is None
+            else learning.spec_in_use(instance, app)
+        )
 
     def load_here(self, told: WorkerSpec, timeout_s: float) -> None:
         """Load an application on this machine if its code changed. Raises like ``insist_on``.
@@ -217,8 +221,8 @@ class Applications(UseCases):
         deadline = self._deadlines.after(SERIALIZERS_S)
         with suppress(WorkerStartFailed, DeadlineExceeded):  # the judge refuses the change then
             for user in users:
-                spec = told_spec(user, record)
-                if spec.celery_app is None or self._records.said(spec) is not None:
+                spec = explicit_spec(user, record)
+                if spec.celery_app is None or self._records.find_application(spec) is not None:
                     continue
                 if not self._ask_others(record, user, instances if user is None else [user]):
                     self.load_here(spec, self._deadlines.left_s(deadline))
@@ -270,7 +274,7 @@ class Applications(UseCases):
                 return self._owners.at(owner, self.last_good_here, timeout_s=ASK_S, **names)
             except NotSupported:  # an older Cyme, which reports only the current code
                 said = self._owners.at(owner, self.application_here, timeout_s=ASK_S, **names)
-                spec = told_spec(instance, app)
+                spec = explicit_spec(instance, app)
                 return None if said is None else LastGood(spec=spec, application=said)
         except CymeError:
             return None  # the owner is unreachable for now
@@ -297,7 +301,7 @@ class Applications(UseCases):
         if source is None:
             raise NotSupported(f"The app {app.name!r} has no application that could send tasks.")
         self.insist_on(app, timeout_s)
-        application = self._records.said(app.spec)
+        application = self._records.find_application(app.spec)
         names_broker = application is not None and application.broker_url
         if names_broker or BROKER_VARIABLE in dict(source.env):
             return source

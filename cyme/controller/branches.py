@@ -209,7 +209,9 @@ class Branches(UseCases):
 
     def check_room_for_broker(self, instance: Instance, app: App) -> None:
         """Raise ``TooLarge`` if the instance's broker exceeds this branch's limit of brokers."""
-        broker = effective_spec(instance, app, self._default_broker, self._records.said).broker
+        broker = effective_spec(
+            instance, app, self._default_broker, self._records.find_application
+        ).broker
         if broker == self._default_broker:
             return
         owned = [each for each in self._records.instances_owned() if each.name != instance.name]

@@ -70,7 +70,7 @@ class OwnSerializers(UseCases):
 
     def _application_of(self, broker: Broker) -> tuple[App, Instance | None] | None:
         """Return the app, or instance, whose application has the options of a broker."""
-        default, said, found = self._default_broker, self._records.said, None
+        default, said, found = self._default_broker, self._records.find_application, None
         for app in self._records.apps():
             for instance in (None, *self._records.instances_of(app.name)):
                 application = said(self._controller.applications.spec_in_use(instance, app))
@@ -86,7 +86,7 @@ class OwnSerializers(UseCases):
     ) -> Serialized:
         its = None if instance is None else self._records.instance(instance)
         spec = self._controller.applications.spec_in_use(its, app)
-        source, application = source_of(spec, OWN_PYTHON), self._records.said(spec)
+        source, application = source_of(spec, OWN_PYTHON), self._records.find_application(spec)
         if source is None:
             raise NotFound(f"The app {app.name!r} has no application.")
         name = app.name if instance is None else f"{app.name}/{instance}"

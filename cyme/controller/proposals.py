@@ -12,7 +12,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar, cast
 
-from cyme.application.launch import effective_spec, settings_told, told_spec
+from cyme.application.launch import effective_spec, explicit_settings, explicit_spec
 from cyme.errors import Conflict, Fault, InvalidRequest, NotFound, Remedy
 from cyme.features.schedules.rules.changes import changed_schedule
 from cyme.models.access import Caller, Role, require
@@ -102,7 +102,7 @@ class Judge:
         if caller.role >= Role.ADMIN:
             return attributed(spec, named, caller.role)
         if instance is not None:
-            before, affected = instance.spec, [(told_spec(instance, app), spec.over(app.spec))]
+            before, affected = instance.spec, [(explicit_spec(instance, app), spec.over(app.spec))]
         else:
             owns = (WorkerSpec(), *(each.spec for each in self._instances_of(app.name)))
             before, affected = app.spec, [(own.over(app.spec), own.over(spec)) for own in owns]
@@ -121,12 +121,12 @@ class Judge:
 
     def _accepts_pickle(self, spec: WorkerSpec) -> bool | None:
         """Return whether a worker unpickles messages or results; None if that is not known."""
-        settings = dict(settings_told(spec.extra_config or ""))
+        settings = dict(explicit_settings(spec.extra_config or ""))
         if has_pickle(settings.get(name) for name in ("accept_content", "result_accept_content")):
             return True
         if spec.celery_app is None:
             return False
-        application = self._records.said(spec)
+        application = self._records.find_application(spec)
         if application is None:
             return None
         # An older branch reports only ``accept_content``.
@@ -198,11 +198,11 @@ class Judge:
 
     def zone_of(self, app: App) -> str:
         """Return the time zone of an app's schedules that name none."""
-        application = self._records.said(app.spec)
+        application = self._records.find_application(app.spec)
         return (application.timezone if application is not None else "") or "UTC"
 
     def _check_together(self, instance: Instance | None, app: App) -> None:
-        given, said = told_spec(instance, app), self._records.said
+        given, said = explicit_spec(instance, app), self._records.find_application
         check_spec(given, effective_spec(instance, app, self._default_broker, said), said(given))
         if (names := unconfirmed(given)) and self._accepts_pickle(given):
             raise InvalidRequest.of(names[0], why_refused(" and ".join(names)))
@@ -213,7 +213,7 @@ class Judge:
 
     def _undeclared(self, app: App, queues: Iterable[str]) -> Mapping[Remedy, str]:
         """Return a remedy for each undeclared queue, with a hint if its name looks like a typo."""
-        application = self._records.said(app.spec) or Application()
+        application = self._records.find_application(app.spec) or Application()
         missing = [
             name
             for name in queues
@@ -318,7 +318,9 @@ class Trial(Judge):
 
     def _is_declared(self, app: App, queue: str) -> bool:
         # A write loads the application first. Until that has happened it may declare any queue.
-        is_unknown = app.spec.celery_app is not None and self._records.said(app.spec) is None
+        is_unknown = (
+            app.spec.celery_app is not None and self._records.find_application(app.spec) is None
+        )
         return is_unknown or (app.name, queue) in self._queues or super()._is_declared(app, queue)
 
 

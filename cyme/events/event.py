@@ -81,7 +81,7 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class Mark:
+class EventId:
     """The parts of an event's id."""
 
     branch: str
@@ -89,7 +89,7 @@ class Mark:
     at: float
 
 
-def mark_of(text: str) -> Mark | None:
+def parse_event_id(text: str) -> EventId | None:
     """Parse an event's id; return None if it is invalid."""
     parts = text.rsplit(".", _ID_PARTS - 1)
     if len(text) > ID_CHARS_MAX or not text.isascii() or len(parts) != _ID_PARTS:
@@ -99,7 +99,7 @@ def mark_of(text: str) -> Mark | None:
         life, seq, at_ms = (int(number, 16) for number in numbers)
     except ValueError:
         return None
-    return Mark(branch, Cursor(life, seq), at_ms / 1000)
+    return EventId(branch, Cursor(life, seq), at_ms / 1000)
 
 
 @dataclass(frozen=True, slots=True)

@@ -42,7 +42,7 @@ _INSTEAD: Final = {
 
 
 @dataclass(slots=True, kw_only=True)
-class Call:
+class Invocation:
     """A call of ``celery``, with the directory and the environment that it has."""
 
     program: str = ""
@@ -52,14 +52,14 @@ class Call:
     workdir: str | None = None
     exports_all: bool = False
 
-    def copy(self) -> Call:
+    def copy(self) -> Invocation:
         return replace(self, env=dict(self.env), variables=dict(self.variables))
 
 
-def celery_calls(service: Service, sources: Sources) -> list[Call]:
+def celery_calls(service: Service, sources: Sources) -> list[Invocation]:
     """Return the calls of ``celery`` in a service, and add notes on the rest to it."""
     reader = _Reader(service, sources)
-    start = Call(env=service.env, variables=dict(service.variables), workdir=service.workdir)
+    start = Invocation(env=service.env, variables=dict(service.variables), workdir=service.workdir)
     return [call for words in service.commands for call in reader.command(words, start.copy(), 0)]
 
 
@@ -80,7 +80,7 @@ class _Reader:
         self._note = service.notes.append
         self._scripts = 0
 
-    def command(self, words: Sequence[str], call: Call, depth: int) -> Iterator[Call]:
+    def command(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         """Yield the calls in one command, which may change ``call``."""
         words = list(words)
         while words and (_ASSIGNMENT.match(words[0]) or _name(words[0]) in {"exec", "--"}):
@@ -103,7 +103,9 @@ class _Reader:
         elif depth:
             self._note(f"The command {name} is left out: Cyme runs only the worker.")
 
-    def _wrapped(self, words: Sequence[str], start: int, call: Call, depth: int) -> Iterator[Call]:
+    def _wrapped(
+        self, words: Sequence[str], start: int, call: Invocation, depth: int
+    ) -> Iterator[Invocation]:
         """Yield the calls in the command that begins at ``start``, behind a wrapper."""
         wrapper, inner, name = words[:start], words[start:], _name(words[0])
         for word, following in zip(wrapper, [*wrapper[1:], ""], strict=True):
@@ -121,11 +123,11 @@ class _Reader:
                 self._note(f"The wrapper {each} is left out: Cyme starts Celery itself{instead}.")
         yield from self.command(["sh", "-c", *inner] if " " in inner[0] else inner, call, depth + 1)
 
-    def _load(self, path: str, call: Call) -> None:
+    def _load(self, path: str, call: Invocation) -> None:
         if (file := self._file(path, call)) is not None:
             call.env.update(self._sources.dotenv(file, call.env))
 
-    def _shell(self, words: Sequence[str], call: Call, depth: int) -> Iterator[Call]:
+    def _shell(self, words: Sequence[str], call: Invocation, depth: int) -> Iterator[Invocation]:
         rest = [*words]
         options = ""
         while rest and rest[0].startswith("-"):
@@ -141,7 +143,7 @@ class _Reader:
         elif start := _wrapped_at(rest):
             yield from self._wrapped(rest, start, call, depth)
 
-    def _script(self, text: str, call: Call, depth: int) -> Iterator[Call]:
+    def _script(self, text: str, call: Invocation, depth: int) -> Iterator[Invocation]:
         self._scripts += 1
         if depth > _DEPTH_MAX or self._scripts > _SCRIPTS_MAX:
             raise Unreadable("its scripts call each other too often")
@@ -154,7 +156,7 @@ class _Reader:
             elif not self._is_builtin(words, call):
                 yield from self.command(words, call.copy(), depth + 1)
 
-    def _expanded(self, words: Sequence[str], call: Call) -> list[str]:
+    def _expanded(self, words: Sequence[str], call: Invocation) -> list[str]:
         variables = {"PWD": call.workdir or ".", **call.variables, **call.env}
         found: list[str] = []
         for word in words:
@@ -163,7 +165,7 @@ class _Reader:
             found += shell.expanded(word, variables, is_split=not _ASSIGNMENT.match(word))
         return found
 
-    def _skip(self, words: Sequence[str], call: Call, depth: int) -> None:
+    def _skip(self, words: Sequence[str], call: Invocation, depth: int) -> None:
         """Refuse a condition around Celery, and note a condition around a variable."""
         notes = len(self._service.notes)
         if any(self.command(words, call.copy(), depth + 1)):
@@ -172,7 +174,7 @@ class _Reader:
         if words and (words[0] in {"export", "source", ".", "cd"} or _ASSIGNMENT.match(words[0])):
             self._note("Its script sets variables or a directory under a condition; check them.")
 
-    def _is_builtin(self, words: Sequence[str], call: Call) -> bool:
+    def _is_builtin(self, words: Sequence[str], call: Invocation) -> bool:
         """Apply a command that changes the shell itself; return whether it is one."""
         match words:
             case ["cd", directory]:
@@ -198,7 +200,7 @@ class _Reader:
                 return False
         return True
 
-    def _source(self, path: str, call: Call, depth: int) -> Iterator[Call]:
+    def _source(self, path: str, call: Invocation, depth: int) -> Iterator[Invocation]:
         if path.endswith("bin/activate"):
             call.env["VIRTUAL_ENV"] = absolute(Path(path).parents[1], call.workdir or "/")
         elif (file := self._file(path, call)) is None:
@@ -208,7 +210,7 @@ class _Reader:
             yield from self._script(self._sources.text(file), call, depth + 1)
             self._sources.private |= {*call.env.items(), *call.variables.items()} - before
 
-    def _shell_script(self, path: str, call: Call) -> str:
+    def _shell_script(self, path: str, call: Invocation) -> str:
         """Return the text of a program if it is a shell script, else nothing."""
         file = self._file(path, call) if "/" in path else None
         with suppress(Unreadable):
@@ -216,7 +218,7 @@ class _Reader:
             return text if re.match(r"#!.*\b(ba|da|a|z)?sh\b", text) else ""
         return ""
 
-    def _file(self, path: str, call: Call) -> Path | None:
+    def _file(self, path: str, call: Invocation) -> Path | None:
         here = on_this_machine(self._service, absolute(path, call.workdir or "/"))
         with suppress(OSError):
             return Path(here) if here is not None and Path(here).is_file() else None

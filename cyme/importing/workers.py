@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from cyme.errors import InvalidRequest
-from cyme.importing.commands import Call, celery_calls, on_this_machine
+from cyme.importing.commands import Invocation, celery_calls, on_this_machine
 from cyme.importing.services import UNKNOWN, VARIABLE, Service, Sources, Unreadable, absolute
 from cyme.models.command_lines import (
     BEAT_COMMAND,
@@ -102,7 +102,7 @@ def _settle_beat(service: Service, command: CeleryCommand) -> None:
     options.clear()
 
 
-def _commands(service: Service, call: Call) -> Iterator[CeleryCommand]:
+def _commands(service: Service, call: Invocation) -> Iterator[CeleryCommand]:
     words = [*call.words]
     if "multi" in words:
         # Unknown words of celery multi would count as the names of workers.
@@ -127,7 +127,7 @@ def _why_nothing(service: Service, commands: list[CeleryCommand]) -> str:
     return "it does not run Celery"
 
 
-def _missing(calls: list[Call]) -> str:
+def _missing(calls: list[Invocation]) -> str:
     names = _names(" ".join(word for call in calls for word in call.words))
     return f" (its command line lacks {names})" if names else ""
 
@@ -139,7 +139,7 @@ def _names(text: str) -> str:
 
 
 def _parameters(
-    service: Service, call: Call, command: CeleryCommand, given: Mapping[str, str]
+    service: Service, call: Invocation, command: CeleryCommand, given: Mapping[str, str]
 ) -> dict[str, Any]:
     found = {**service.parameters, **command.parameters}
     if "celery_app" not in found:
@@ -245,7 +245,7 @@ def _drop_refused(parameters: dict[str, Any], notes: list[str]) -> None:
             del parameters[name]
 
 
-def _interpreter(service: Service, call: Call, workdir: str | None) -> str | None:
+def _interpreter(service: Service, call: Invocation, workdir: str | None) -> str | None:
     """Return the interpreter that runs a call of Celery, None if the files do not name it."""
     if service.mounts is None:
         path = [each for each in call.env.get("PATH", "").split(":") if each.startswith("/")]

@@ -88,7 +88,7 @@ class Interpreter:
         if self._is_stopped:
             raise WorkerStartFailed("This branch is stopping.")
         cwd = self.directory(workdir)
-        check_place(python, cwd)
+        check_paths(python, cwd)
         try:
             child = spawn(
                 [python, str(COMMAND), *arguments],
@@ -182,7 +182,7 @@ def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
     }
 
 
-def check_place(python: str, workdir: str) -> None:
+def check_paths(python: str, workdir: str) -> None:
     """Make sure that an interpreter and a working directory exist.
 
     Raises:

@@ -182,8 +182,8 @@ def _declaration(told: Mapping[str, Any]) -> Declaration:
 
 #: Returns the settings of the application that a spec names, or None if the spec names none or the
 #: settings are not known.
-Said = Callable[[WorkerSpec], Application | None]
+ApplicationLookup = Callable[[WorkerSpec], Application | None]
 
 
-def nothing_said(_told: WorkerSpec) -> None:
-    """A ``Said`` that knows no application."""
+def no_application(_told: WorkerSpec) -> None:
+    """A ``ApplicationLookup`` that knows no application."""

@@ -42,7 +42,7 @@ def read_labels(value: object) -> Labels:
     return tuple(sorted(labels.items()))
 
 
-def labels_told(labels: Iterable[tuple[str, str]]) -> str:
+def labels_text(labels: Iterable[tuple[str, str]]) -> str:
     """Format labels as ``zone=a,disk=ssd``."""
     return ",".join(f"{key}={value}" for key, value in labels)
 

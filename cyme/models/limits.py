@@ -57,7 +57,7 @@ def read_rate(text: str) -> Rate:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Limit:
+class TaskLimit:
     """A limit on one task. With ``per``, ``at_once`` and ``rate`` apply to each value."""
 
     task: str
@@ -78,7 +78,7 @@ class Limit:
         return ", ".join([*parts, *total])
 
     def for_workers(self, app: str) -> dict[str, Any]:
-        """Return the fields of the workers' own ``Limit``."""
+        """Return the fields of the workers' own ``TaskLimit``."""
         starts, period_s = (None, 0) if self.rate is None else read_rate(self.rate)
         numbers = {"at_once": self.at_once, "starts": starts, "total": self.total}
         return {"app": app, "task": self.task, "per": self.per, "period_s": period_s, **numbers}
@@ -109,7 +109,7 @@ class LimitUsage:
         return min(self.ready, sum(self.waiting.get(queue, 0) for queue in queues))
 
 
-def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
+def changed_limit(before: TaskLimit, changes: Mapping[str, Any]) -> TaskLimit:
     """Return a limit with some fields changed; None removes a field."""
     after = replace(before, **changes)
     if not (after.task.isprintable() and after.task.strip() and len(after.task) <= TASK_CHARS_MAX):
@@ -130,12 +130,12 @@ def changed_limit(before: Limit, changes: Mapping[str, Any]) -> Limit:
     return after
 
 
-def limits_in(policies: Iterable[Policy]) -> list[Limit]:
+def limits_in(policies: Iterable[Policy]) -> list[TaskLimit]:
     """Return the limits in the policies, including removed ones, sorted by task."""
-    limits = filter(None, (value_of(each, Limit) for each in policies))
+    limits = filter(None, (value_of(each, TaskLimit) for each in policies))
     return sorted(limits, key=lambda limit: limit.task)
 
 
-def workers_file(app: str, limits: Iterable[Limit]) -> str:
+def workers_file(app: str, limits: Iterable[TaskLimit]) -> str:
     """Return the content of the file from which the workers of an app read its limits."""
     return json.dumps([limit.for_workers(app) for limit in limits])

@@ -15,11 +15,11 @@ from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 
 from cyme.errors import Conflict, NotFound, Remedy, TooLarge
-from cyme.models.labels import Labels, labels_told
+from cyme.models.labels import Labels, labels_text
 from cyme.models.records import BranchId, Instance, InstanceName, WorkerSpec
 
 #: Maximum number of branches that a message names if no branch meets an instance's needs.
-LACKING_TOLD_MAX = 3
+LACKING_SHOWN_MAX = 3
 
 #: The memory that a worker is expected to take, in bytes.
 WORKER_BYTES = 200 * 1024 * 1024
@@ -186,7 +186,7 @@ def _all_branches(labels: Labels) -> str:
 
 
 def _labels(labels: Sequence[tuple[str, str]]) -> str:
-    return f"the label{'s' if len(labels) > 1 else ''} {labels_told(labels)}"
+    return f"the label{'s' if len(labels) > 1 else ''} {labels_text(labels)}"
 
 
 def _chance(candidate: Candidate, seed: str) -> bytes:
@@ -329,5 +329,5 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
 def _lacking(candidates: Sequence[Candidate], needs: Needs) -> str:
     """Describe what the branches lack of an instance's needs. Only the first few are named."""
     told = [f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing]
-    more = f"; and {len(told) - LACKING_TOLD_MAX} more" if len(told) > LACKING_TOLD_MAX else ""
-    return f"no other branch can run it ({'; '.join(told[:LACKING_TOLD_MAX])}{more})"
+    more = f"; and {len(told) - LACKING_SHOWN_MAX} more" if len(told) > LACKING_SHOWN_MAX else ""
+    return f"no other branch can run it ({'; '.join(told[:LACKING_SHOWN_MAX])}{more})"

@@ -29,8 +29,8 @@ SCHEDULE_HEADER: Final = "cyme_schedule"
 #: The header with the seconds from sending until a worker may start the task. It is a header and
 #: not a field of the message, so that branches of earlier versions can still read the message.
 COUNTDOWN_HEADER: Final = "cyme_countdown"
-#: The header that contains a ``Plan`` as JSON. Branches of earlier versions would drop a new field
-#: of a schedule, but they pass its message on unchanged.
+#: The header that contains a ``SendingPlan`` as JSON. Branches of earlier versions would drop a new
+#: field of a schedule, but they pass its message on unchanged.
 PLAN_HEADER: Final = "cyme_plan"
 
 #: The AMQP property for how long a message may wait in its queue: milliseconds, as text.
@@ -41,7 +41,7 @@ _ROW_HEADER: Final = "periodic_task_name"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Plan:
+class SendingPlan:
     """How the runs of a schedule are sent, as its application's code and settings demand."""
 
     #: Describes the application's code that takes part in sending. If it is empty, a branch sends
@@ -58,7 +58,7 @@ class Plan:
     deadline_s: float | None = None
 
 
-NO_PLAN: Final = Plan()
+NO_PLAN: Final = SendingPlan()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -162,17 +162,17 @@ def has_plan(text: str | None) -> bool:
 
 
 @lru_cache(maxsize=16_384)
-def plan_of(text: str | None) -> Plan:
+def plan_of(text: str | None) -> SendingPlan:
     """Return the plan of a stored message; ``NO_PLAN`` if an earlier version wrote it."""
     headers = (fields_of(text) or {}).get("headers", {})
     if PLAN_HEADER not in headers:
         return NO_PLAN
-    known = {each.name for each in fields(Plan)}  # a later version may write more
+    known = {each.name for each in fields(SendingPlan)}  # a later version may write more
     written = json.loads(headers[PLAN_HEADER])
-    return Plan(**{name: each for name, each in written.items() if name in known})
+    return SendingPlan(**{name: each for name, each in written.items() if name in known})
 
 
-def with_plan(text: str, plan: Plan) -> str:
+def with_plan(text: str, plan: SendingPlan) -> str:
     message = json.loads(text)
     message["headers"][PLAN_HEADER] = json.dumps(asdict(plan), sort_keys=True)
     return json.dumps(message)
@@ -210,7 +210,7 @@ class AppCode:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RunRequest:
-    """A run that its application must send. ``entry`` and ``options`` are as in ``Plan``."""
+    """A run that its application must send. ``entry`` and ``options`` are as in ``SendingPlan``."""
 
     task: TaskRequest
     headers: str  # the run's own headers, as JSON

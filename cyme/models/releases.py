@@ -92,7 +92,7 @@ class RolloutOptions:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class CodePlace:
+class CodeLocation:
     """The directories that a worker runs from, with symbolic links resolved; None if unknown."""
 
     workdir: str | None = None
@@ -100,7 +100,7 @@ class CodePlace:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Places:
+class CodeLocations:
     """Where running workers have their code, compared with where a new worker would find it."""
 
     links: tuple[tuple[str, str], ...] = ()  # the new and the old target of each moved link
@@ -260,7 +260,7 @@ def changed(running: Revision, app: App) -> tuple[Revision, Revision]:
 
 
 def deployed(
-    running: Revision, spec: WorkerSpec, number: int, places: Places
+    running: Revision, spec: WorkerSpec, number: int, places: CodeLocations
 ) -> tuple[Revision, Revision]:
     """Return the revisions of a deploy. Without new settings it restarts workers for new code."""
     # Workers keep avoiding a rejected directory, unless the link no longer points to it.

@@ -167,7 +167,7 @@ def moment_of(claimed: float, now: float) -> float:
     return claimed if abs(claimed - now) <= SKEW_S_MAX else now
 
 
-def url_told(url: str) -> str:
+def shown_url(url: str) -> str:
     """Return a URL without its query, fragment, user and password; empty if it is invalid."""
     try:
         parts = urlsplit(url)
@@ -178,9 +178,9 @@ def url_told(url: str) -> str:
 
 
 def url_in(kwargs: str) -> str:
-    """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``url_told``."""
+    """Return the URL in the ``repr`` of a queued URL's arguments, cleaned by ``shown_url``."""
     found = _QUEUED_URL.search(kwargs)
-    return url_told(found[2]) if found else ""
+    return shown_url(found[2]) if found else ""
 
 
 def frames_of(traceback: str) -> str:
@@ -195,7 +195,7 @@ def frames_of(traceback: str) -> str:
 
 
 @lru_cache(maxsize=256)
-def place_in(traceback: str) -> str:
+def location_in(traceback: str) -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
     Calls in libraries are skipped unless there are no others. The directory is left out, because it

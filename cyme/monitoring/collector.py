@@ -231,7 +231,7 @@ class Collecting(PeriodicTask):
 
     def _leader(self, key: str) -> BranchId | None:
         self._refresh()
-        key = self._records.place_of(key)
+        key = self._records.namespace_of(key)
         found = (self._members.info(branch) for branch in self._members.ids())
         branches = [info for info in found if info is not None]
         return leader_of(key, branches, self._owners.get(key, frozenset()))
@@ -243,12 +243,16 @@ class Collecting(PeriodicTask):
                 self._records.apps(),
                 self._records.instances(),
                 self._default_broker,
-                self._records.said,
+                self._records.find_application,
             )
 
     def judge(self) -> None:
         """Start listening where this branch is the leader, and stop where it no longer is."""
-        said = [self._records.said(app.spec) for app in self._records.apps() if app.spec.celery_app]
+        said = [
+            self._records.find_application(app.spec)
+            for app in self._records.apps()
+            if app.spec.celery_app
+        ]
         if list(map(id, said)) != list(map(id, self._said)):
             # An application was loaded, and may name another broker than the assumed one.
             self._said, self._is_outdated = said, True
@@ -280,7 +284,7 @@ class Collecting(PeriodicTask):
 
         On RabbitMQ, the URL also lists the other names, so that it works while a node is down.
         """
-        place_of = self._records.place_of
+        place_of = self._records.namespace_of
         others = [
             ((place_of(key), options), broker)
             for (key, options), broker in self._brokers.items()
@@ -334,7 +338,7 @@ class Collecting(PeriodicTask):
 
     def ledgers(self) -> Mapping[str, TaskLedger]:
         ledgers = {key: each.ledger for key, each in self._collected.items()}
-        return _Ledgers(ledgers, self._records.place_of)
+        return _Ledgers(ledgers, self._records.namespace_of)
 
     def listening(self) -> frozenset[str]:
         """Return the keys of the brokers that this branch listens to now."""
@@ -342,7 +346,7 @@ class Collecting(PeriodicTask):
 
     def enter(self, key: str, event: TaskEvent) -> None:
         """Add an event that did not come from the broker, if this branch has that ledger."""
-        if collected := self._collected.get(self._records.place_of(key)):
+        if collected := self._collected.get(self._records.namespace_of(key)):
             collected.take([event])
 
 

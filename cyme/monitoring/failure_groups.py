@@ -23,7 +23,8 @@ class FailureGroup:
 
     Attributes:
         id: The same on every branch and at any time.
-        place: As from ``place_in``; None for tasks without a traceback, which are grouped by name.
+        place: As from ``location_in``; None for tasks without a traceback, which are grouped by
+            name.
         message: The whole exception of ``example``, the task that failed last.
     """
 

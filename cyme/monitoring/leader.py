@@ -18,7 +18,7 @@ from hashlib import blake2b
 
 from cyme.application.launch import broker_of
 from cyme.brokers.keys import Access, broker_key
-from cyme.models.application import Said, nothing_said
+from cyme.models.application import ApplicationLookup, no_application
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.records import App, BranchId, Broker, Instance
 
@@ -32,7 +32,7 @@ def brokers_in_use(
     apps: Iterable[App],
     instances: Iterable[Instance],
     default: Broker,
-    said: Said = nothing_said,
+    said: ApplicationLookup = no_application,
 ) -> tuple[Mapping[Access, Broker], Mapping[str, frozenset[BranchId]]]:
     """Return the brokers that apps and instances use.
 

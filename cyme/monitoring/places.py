@@ -87,7 +87,7 @@ class Places(PeriodicTask):
         }
 
     def _refresh(self) -> None:
-        apps, said = self._records.apps(), self._records.said
+        apps, said = self._records.apps(), self._records.find_application
         known: list[object] = [said(app.spec) for app in apps if app.spec.celery_app]
         if self._said is not None and list(map(id, known)) == list(map(id, self._said)):
             return

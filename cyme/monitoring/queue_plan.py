@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cache
 
-from cyme.application.launch import broker_of, told_spec
+from cyme.application.launch import broker_of, explicit_spec
 from cyme.brokers.keys import Access, broker_key, queues_at
-from cyme.models.application import Said, nothing_said
+from cyme.models.application import ApplicationLookup, no_application
 from cyme.models.records import App, AppName, Broker, Instance, Queue
 from cyme.models.task_events import TaskEventKind
 from cyme.monitoring.task_stats import TaskCount
@@ -56,7 +56,7 @@ def queues_by_broker(
     queues: Iterable[Queue],
     instances: Iterable[Instance],
     default: Broker,
-    said: Said = nothing_said,
+    said: ApplicationLookup = no_application,
 ) -> Mapping[Access, BrokerQueues]:
     """Return the queues of all brokers.
 
@@ -86,7 +86,7 @@ def queues_by_broker(
     for instance in instances:
         key = access(broker_of(instance, records.get(instance.app), default, said))
         consumed: Sequence[str] = instance.queues
-        if not consumed and (its := said(told_spec(instance, records.get(instance.app)))):
+        if not consumed and (its := said(explicit_spec(instance, records.get(instance.app)))):
             consumed = its.consumed  # a worker without explicit queues consumes from these
         consumers.setdefault(key, {})[instance.name] = frozenset(consumed)
         for name in consumed:

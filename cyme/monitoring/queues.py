@@ -111,12 +111,16 @@ class QueueMonitor(PeriodicTask):
 
     def judge(self) -> None:
         """Start watching the brokers that this branch leads, and stop watching the others."""
-        apps, instances, said = self._records.apps(), self._records.instances(), self._records.said
+        apps, instances, said = (
+            self._records.apps(),
+            self._records.instances(),
+            self._records.find_application,
+        )
         brokers, _ = brokers_in_use(apps, instances, self._default_broker, said)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
         queues = with_all_consumers(
             queues_by_broker(apps, declared, instances, self._default_broker, said),
-            self._records.place_of,
+            self._records.namespace_of,
         )
         filled = (access for access, plan in queues.items() if plan.queues)
         mine = [access for access in filled if self._leads(brokers[access])][:BROKERS_MAX]

@@ -20,7 +20,14 @@ from dataclasses import dataclass, replace
 from itertools import chain
 from typing import Any, Final
 
-from cyme.models.task_events import CONCLUDED, STATES, Follower, TaskEvent, TaskEventKind, place_in
+from cyme.models.task_events import (
+    CONCLUDED,
+    STATES,
+    Follower,
+    TaskEvent,
+    TaskEventKind,
+    location_in,
+)
 from cyme.monitoring.vitals import TaskSighting
 
 #: Maximum numbers of unfinished and of finished tasks. The least recently updated task is evicted.
@@ -158,7 +165,7 @@ class SeenTask:
         if latest:
             self.kind, self.at, self.worker, self.pid = kind, event.at, event.node, event.pid
             self.exception = event.exception
-            self.place = place_in(event.traceback)
+            self.place = location_in(event.traceback)
             if kind is TaskEventKind.RECEIVED:  # a new attempt, so clear the times of the last one
                 self.started_at = self.ended_at = self.runtime_s = None
         if event.runtime_s is not None:

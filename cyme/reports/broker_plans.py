@@ -44,7 +44,7 @@ class BrokerPlan:
 
 def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[BrokerPlan]:
     """Return a plan for each broker that has a queue or an instance."""
-    apps, instances, said = records.apps(), records.instances(), records.said
+    apps, instances, said = records.apps(), records.instances(), records.find_application
     brokers, _ = brokers_in_use(apps, instances, default_broker, said)
     declared = (queue for app in apps for queue in records.queues_of(app.name))
     by_name: Mapping[str, Instance] = {each.name: each for each in instances}
@@ -56,7 +56,7 @@ def broker_plans(records: RecordStore, default_broker: Broker) -> Sequence[Broke
     for access, queues in found.items():
         broker = brokers.get(access, default_broker)
         plan = plans.setdefault(
-            _place(broker, records.place_of), BrokerPlan(broker, records.place_of)
+            _place(broker, records.namespace_of), BrokerPlan(broker, records.namespace_of)
         )
         users = dict(queues.queues)
         for instance in map(by_name.__getitem__, queues.consumers):

@@ -257,7 +257,7 @@ class Vitals(UseCases):
             is_running = (
                 self._controller.statuses.of(instance).status.state is InstanceState.RUNNING
             )
-            if self._records.place_of(key) in brokers and is_running:
+            if self._records.namespace_of(key) in brokers and is_running:
                 yield instance.node
 
     def is_to_run(self, node: str) -> bool:

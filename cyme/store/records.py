@@ -21,7 +21,7 @@ from dataclasses import replace
 
 from cyme.errors import DeadlineExceeded, InvalidRequest, TooLarge
 from cyme.greenlets.rate_limited_log import RateLimitedLog
-from cyme.models.application import Said, nothing_said
+from cyme.models.application import ApplicationLookup, no_application
 from cyme.models.clock import Clock
 from cyme.models.records import (
     EPOCH_STAMP,
@@ -60,7 +60,7 @@ HELD_MAX: Mapping[type[Record], int] = {
 #: A record's stamp may be this many seconds ahead of this branch's clock.
 CLOCK_AHEAD_S_MAX = 24 * 3600.0
 #: The least time between two log lines about dropped records, in seconds.
-DROPPED_TOLD_PERIOD_S = 60.0
+DROPPED_LOG_PERIOD_S = 60.0
 _DROPPED = "records of other branches are dropped"
 #: The timeout of background writes, including the wait for their turn, in seconds.
 _TURN_TIMEOUT_S = 30.0
@@ -89,11 +89,13 @@ class RecordStore(RecordIndex):
         self._written = Changes(clock)
         self._being_written: set[Key] = set()
         self._learned: dict[Key, Record] = {}  # from other branches, not written here yet
-        self._log = RateLimitedLog(logger, clock, period_s=DROPPED_TOLD_PERIOD_S)
+        self._log = RateLimitedLog(logger, clock, period_s=DROPPED_LOG_PERIOD_S)
         self.loaded = False
-        self.said: Said = nothing_said  # the settings of the records' applications
+        self.find_application: ApplicationLookup = (
+            no_application  # the settings of the records' applications
+        )
         #: Returns the same key for all keys of brokers that lead to one place.
-        self.place_of: Callable[[str], str] = str
+        self.namespace_of: Callable[[str], str] = str
 
     def load(self) -> None:
         self.apply(self._store.load())

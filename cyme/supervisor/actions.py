@@ -30,7 +30,6 @@ from cyme.supervisor.rules import decide, stopping
 from cyme.supervisor.rules.restart_policy import is_asked, why_not_forked
 from cyme.supervisor.rules.running import start_limit_s
 from cyme.supervisor.rules.state import (
-    Action,
     AddConsumer,
     Autoscale,
     CancelConsumer,
@@ -47,6 +46,7 @@ from cyme.supervisor.rules.state import (
     Signal,
     Situation,
     Start,
+    WorkerAction,
 )
 
 logger = logging.getLogger(__name__)
@@ -84,7 +84,9 @@ class ActionRunner:
         self._pool.join(timeout=timeout_s)
         self._pool.kill(timeout=timeout_s)
 
-    def perform(self, managed: ManagedInstance, actions: Sequence[Action], before: Memory) -> None:
+    def perform(
+        self, managed: ManagedInstance, actions: Sequence[WorkerAction], before: Memory
+    ) -> None:
         """Start the actions that the rules decided from the memory ``before``.
 
         It returns at once, unless ``ACTIONS_MAX`` are under way.

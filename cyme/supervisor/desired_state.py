@@ -12,10 +12,10 @@ from cyme.application.launch import (
     consumed_queues,
     direct_queue_of,
     effective_spec,
+    explicit_spec,
     launch_of,
     pool_of,
     source_of,
-    told_spec,
 )
 from cyme.application.released import as_named, digest_with_code, released_app, wanted_spec
 from cyme.errors import InvalidRequest
@@ -35,15 +35,17 @@ def follow_record(
     records: RecordStore,
     defaults: WorkerDefaults,
     default_broker: Broker,
-    spec_in_use: SpecInUse = told_spec,
+    spec_in_use: SpecInUse = explicit_spec,
 ) -> None:
     """Update an instance from its records, its release and its last good application."""
     app = released_app(records, record)
     told, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(wanted, defaults.python)
-    in_use, application = source_of(told, defaults.python), records.said(told)
+    in_use, application = source_of(told, defaults.python), records.find_application(told)
     fallback = None if in_use == source else in_use
-    spec = effective_spec(replace(record, spec=told), None, default_broker, records.said)
+    spec = effective_spec(
+        replace(record, spec=told), None, default_broker, records.find_application
+    )
     paused = app.paused_queues if app is not None else ()
     consumed = consumed_queues(record, records.queues_consumed(record), application)
     queues = [queue for queue in consumed if queue.name not in paused]
@@ -58,7 +60,7 @@ def follow_record(
         if source is None or application is not None:
             queues_allowed = [queue for queue in queues if queue.name in allowed]
             launch = launch_of(record, spec, queues_allowed, defaults, application)
-            digest, named = launch.digest, as_named(spec, wanted, told_spec(record, app))
+            digest, named = launch.digest, as_named(spec, wanted, explicit_spec(record, app))
             if named != spec:
                 digest = launch_of(record, named, queues_allowed, defaults, application).digest
             digest = digest_with_code(digest, records.release(record.app), record.name)

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from cyme.features.adoption.rules.steps import ForeignWorker
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 from cyme.models.stacks import Thread
 from cyme.models.worker_log import LogPiece, LogPosition
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessStatus
@@ -151,10 +151,10 @@ class Machine(Protocol):
     def runs_beat(self, pid: int, uptime_s: float) -> bool:
         """Return whether a worker runs beat; False unless the pid is that worker's, here."""
 
-    def place_of(self, spec: WorkerSpec) -> CodePlace:
+    def place_of(self, spec: WorkerSpec) -> CodeLocation:
         """Return the directories that a worker would run from if it started now."""
 
-    def place_of_worker(self, pid: int) -> CodePlace | None:
+    def place_of_worker(self, pid: int) -> CodeLocation | None:
         """Return the directories that a worker was started in; None if it is gone."""
 
     def lacks(self, python: str | None, workdir: str | None) -> str:

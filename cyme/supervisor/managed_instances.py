@@ -28,7 +28,7 @@ from dataclasses import replace
 from gevent.event import Event as Signalled
 
 from cyme.application.known import SpecInUse
-from cyme.application.launch import WorkerDefaults, told_spec
+from cyme.application.launch import WorkerDefaults, explicit_spec
 from cyme.events.log import Journal
 from cyme.models.clock import Clock
 from cyme.models.names import direct_queue, node_name
@@ -73,7 +73,7 @@ class ManagedInstances:
         is_unfenced: Callable[[], bool],
         keeps: Callable[[str], bool],
         on_standby: Callable[[Instance, bool, str], None],
-        spec_in_use: SpecInUse = told_spec,
+        spec_in_use: SpecInUse = explicit_spec,
         predecessors: Predecessors | None = None,
     ) -> None:
         self.records, self.workers, self.journal, self.clock = records, workers, journal, clock
@@ -319,7 +319,7 @@ class ManagedInstances:
 
     # --- standby workers ------------------------------------------------------------------------
 
-    def tell_standby(self, name: str) -> None:
+    def report_standby(self, name: str) -> None:
         """Report the result of a preparation, once it is known."""
         instance, managed = self.standby[name], self.by_name.get(name)
         record = self.records.instance_or_tombstone(name)

@@ -190,7 +190,7 @@ class Supervisor:
         records = self._instances.records
         for managed in by_source.values():
             told = self._instances.spec_in_use(managed.record, records.app(managed.app))
-            if records.said(told) is not managed.application:
+            if records.find_application(told) is not managed.application:
                 self._instances.learnt(managed)
 
     def _reconcile(self, name: str, *, is_touched: bool) -> None:
@@ -208,7 +208,7 @@ class Supervisor:
         elif managed is not None and managed.loading is not None:
             self._watch_load(managed, self._clock.monotonic())
         if name in instances.standby:
-            instances.tell_standby(name)
+            instances.report_standby(name)
 
     def _watch_load(self, managed: ManagedInstance, now: float) -> None:
         """Watch a start that waits for its application to load, which may hang."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from cyme.errors import WorkerStartFailed
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 from cyme.models.workers import (
     CodeVersion,
     Finishing,
@@ -262,7 +262,7 @@ class FakeMachine:
         self.size = 4  # processors
         self.free_bytes = 8 * 1024**3
         self.links: dict[str | None, str] = {}  # the targets of working directories
-        self.places: dict[int, CodePlace] = {}  # of workers, by their pids
+        self.places: dict[int, CodeLocation] = {}  # of workers, by their pids
 
     def processors(self) -> int:
         return self.size
@@ -274,11 +274,11 @@ class FakeMachine:
         del pid, uptime_s
         return False
 
-    def place_of(self, spec: WorkerSpec) -> CodePlace:
-        return CodePlace(workdir=self.links.get(spec.workdir, spec.workdir))
+    def place_of(self, spec: WorkerSpec) -> CodeLocation:
+        return CodeLocation(workdir=self.links.get(spec.workdir, spec.workdir))
 
-    def place_of_worker(self, pid: int) -> CodePlace | None:
-        return self.places.get(pid, CodePlace())
+    def place_of_worker(self, pid: int) -> CodeLocation | None:
+        return self.places.get(pid, CodeLocation())
 
     def lacks(self, python: str | None, workdir: str | None) -> str:
         lacking = next((each for each in (python, workdir) if each in self.missing), None)

@@ -27,7 +27,7 @@ def decoded(content: bytes) -> str:
     return text
 
 
-def without_mark(content: bytes) -> bytes:
+def without_bom(content: bytes) -> bytes:
     """Return a secret without the byte-order mark or UTF-16 encoding that an editor added."""
     if not content.startswith(tuple(mark for mark, _ in _MARKS)):
         return content

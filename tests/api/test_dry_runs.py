@@ -4,7 +4,7 @@ import random
 
 import gevent
 
-from cyme.api.replies import RECORDS_A_TURN
+from cyme.api.replies import RECORDS_PER_BATCH
 from tests.api.branch import OPERATOR, VIEWER
 
 
@@ -113,7 +113,7 @@ def test_others_have_their_turn_while_many_changes_are_tried(client):
             gevent.sleep(0)
 
     other = gevent.spawn(take_turns)
-    tried(client, *(("queue", f"q{number}", {}) for number in range(4 * RECORDS_A_TURN)))
+    tried(client, *(("queue", f"q{number}", {}) for number in range(4 * RECORDS_PER_BATCH)))
     other.kill()
     assert len(turns) >= 4
 

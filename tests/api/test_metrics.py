@@ -193,7 +193,7 @@ def test_nobody_is_called_for_a_worker_that_is_not_to_run_or_is_gone_for_long(br
     nodes = [f"{name}@branch1" for name in ("lost", "moved", "stopped", "deleted")]
     silent(ledger, branch.clock.wall(), *nodes, "stopped@elsewhere")
     assert up(branch.client) == {"lost@branch1": 0, "stopped@elsewhere": 0}
-    branch.clock.advance(collector.WORKER_TOLD_S + 1)
+    branch.clock.advance(collector.WORKER_SHOWN_S + 1)
     assert not up(branch.client)
 
 
@@ -268,7 +268,7 @@ def test_however_many_samples_there_are_others_have_their_turn(filled, ledger, m
         return len(pauses)
 
     before = turns()
-    for number in range(3 * collector.SAMPLES_A_TURN):
+    for number in range(3 * collector.SAMPLES_PER_BATCH):
         worker, name = f"w{number % 500}@b1", f"t{number // 500}"
         ledger.take(TaskEvent(TaskEventKind.SENT, f"u{number}", worker, 1.0, name=name), 1.0)
     assert turns() >= before + 2 * 3, "where they are counted, and where they are written"

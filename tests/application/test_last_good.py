@@ -129,7 +129,7 @@ def test_a_link_that_a_release_avoids_has_the_answers_of_the_earlier_directory(b
     old, new, link = (tmp_path.resolve() / name for name in ("old", "new", "current"))
     old.mkdir(), new.mkdir(), link.symlink_to(new)
     branch.set_app(workdir=str(link))
-    moved = releases.Places(links=((str(new), str(old)),))
+    moved = releases.CodeLocations(links=((str(new), str(old)),))
     rejected = deploy(branch.app.spec, moved, app=branch.app, state=ReleaseState.FAILED)
     branch.records.merge([rejected], 5)
     branch.disk.releases[str(old)] = NEW

@@ -7,7 +7,7 @@ import pytest
 
 from cyme.application.places import place_of_worker, redirected_spec, resolved_launch
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
 
 
@@ -53,8 +53,8 @@ def test_the_place_of_a_worker_is_read_from_its_process(srv):
         Launch(instance="w", node="w@b", options=(), python=f"{srv}/current/venv/bin/python")
     )
     for env, place in (
-        (launch.env, CodePlace(environment=f"{srv}/43/venv")),
-        ({}, CodePlace(workdir=f"{srv}/43")),  # as an earlier Cyme started it
+        (launch.env, CodeLocation(environment=f"{srv}/43/venv")),
+        ({}, CodeLocation(workdir=f"{srv}/43")),  # as an earlier Cyme started it
     ):
         with subprocess.Popen(
             ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"

@@ -13,9 +13,9 @@ from cyme.application.launch import (
     WorkerDefaults,
     consumed_queues,
     effective_spec,
+    explicit_spec,
     launch_of,
     source_of,
-    told_spec,
 )
 from cyme.application.loader import ApplicationLoader
 from cyme.errors import WorkerStartFailed
@@ -85,7 +85,7 @@ def started(project, inherited, **parameters):
     interpreter = Interpreter(project, {**os.environ, "PATH": os.defpath, **inherited})
     app = records.app(broker=None, celery_app="shop", workdir=str(project))
     instance = records.instance(**parameters)
-    source = source_of(told_spec(instance, app), sys.executable)
+    source = source_of(explicit_spec(instance, app), sys.executable)
     application = ApplicationLoader(project / "kept", interpreter).load(source)
     spec = effective_spec(instance, app, None, lambda _: application)
     queues = consumed_queues(instance, [], application)

@@ -27,7 +27,7 @@ def test_two_figures_are_measured_in_turns_and_compared(run):
         order.append(name)
         return value + len(order) // 3  # more from the second round on
 
-    run.in_turns(3, ("ours", lambda: measure("A", 3.0)), ("theirs", lambda: measure("B", 1.0)))
+    run.cooperatively(3, ("ours", lambda: measure("A", 3.0)), ("theirs", lambda: measure("B", 1.0)))
     assert "".join(order) == "BAABBAAB"
     pairs = zip(run.figures["ours"], run.figures["theirs"], strict=True)
     assert run.figures["ours beside theirs"] == [one / other for one, other in pairs]

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from cyme.branch.registry import RunningBranch, register, running, start_mark, state_dir
+from cyme.branch.registry import RunningBranch, register, running, start_token, state_dir
 from tests.branch.running import environment
 
 
@@ -20,7 +20,7 @@ def branch(tmp_path):
         url="http://127.0.0.1:8001",
         directory=str(tmp_path / "b1"),
         pid=pid,
-        started=start_mark(pid),
+        started=start_token(pid),
         cluster="default",
     )
 
@@ -73,7 +73,7 @@ def test_a_process_without_a_known_start_counts_while_its_pid_does(tmp_path, bra
 def test_branches_of_two_clusters_may_have_one_id(tmp_path, branch):
     sleeper = subprocess.Popen([sys.executable, "-c", "input()"], stdin=subprocess.PIPE)
     try:
-        other = replace(branch, pid=sleeper.pid, started=start_mark(sleeper.pid), cluster="other")
+        other = replace(branch, pid=sleeper.pid, started=start_token(sleeper.pid), cluster="other")
         register(tmp_path, other)
         unregister = register(tmp_path, branch)
         assert {each.cluster for each in running(tmp_path)} == {"default", "other"}

@@ -5,7 +5,7 @@ import re
 import pytest
 from playwright.sync_api import expect
 
-from cyme.features.diagnosis.rules.remedies import Action
+from cyme.features.diagnosis.rules.remedies import RemedyAction
 from tests.browser.actions import GO, WORKER_MS, dialog, press, queue_urls, told
 from tests.browser.chromium import barriers
 from tests.waiting import eventually
@@ -21,7 +21,7 @@ EVERY_BUTTON = """async () => {
 def test_every_action_of_a_remedy_has_a_button(workshop, open_page):
     page = open_page(workshop, "/admin/about")
     without = page.evaluate_handle(EVERY_BUTTON)
-    assert without.evaluate("(f, all) => f(all)", [*map(str, Action), "later"]) == ["later"]
+    assert without.evaluate("(f, all) => f(all)", [*map(str, RemedyAction), "later"]) == ["later"]
 
 
 def test_the_remedy_of_a_paused_queue_is_one_press(workshop, open_page, axe):

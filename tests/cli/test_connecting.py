@@ -11,7 +11,7 @@ import sys
 import pytest
 
 from cyme.branch import registry
-from cyme.branch.registry import RunningBranch, start_mark
+from cyme.branch.registry import RunningBranch, start_token
 from cyme.cli import discovery
 from cyme.cli.contexts import Config, Context, read_config, write_config
 from cyme.cli.exits import Exit, told
@@ -35,7 +35,7 @@ def register(tmp_path, url, *, id_="b1", token=ADMIN_TOKEN, cluster="default"):
         (directory / "admin.token").write_text(f"{token}\n")
     running = RunningBranch(
         id=id_, url=url, directory=str(directory), pid=os.getpid(),
-        started=start_mark(os.getpid()), cluster=cluster,
+        started=start_token(os.getpid()), cluster=cluster,
     )  # fmt: skip
     registry.register(tmp_path / "state", running)
 

@@ -4,7 +4,7 @@ import os
 import pytest
 
 from cyme.branch import registry
-from cyme.branch.registry import RunningBranch, start_mark
+from cyme.branch.registry import RunningBranch, start_token
 from cyme.cli.list_branches import main, run
 from tests.client.server import problem, says, serving
 
@@ -12,7 +12,7 @@ from tests.client.server import problem, says, serving
 def register(state, url, directory):
     here = RunningBranch(
         id="b1", url=url, directory=str(directory), pid=os.getpid(),
-        started=start_mark(os.getpid()), cluster="default",
+        started=start_token(os.getpid()), cluster="default",
     )  # fmt: skip
     registry.register(state, here)
 

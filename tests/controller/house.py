@@ -127,7 +127,7 @@ class House:
         self.members = FakeMembers(*infos)
         self.code = Code()
         self.cancelled = CancelledTasks(None, self.clock)
-        self.known = self.records.said = KnownApplications(
+        self.known = self.records.find_application = KnownApplications(
             self.code, "/python", self.clock, self.records
         )
         self.known.follow_records()

@@ -13,7 +13,7 @@ from celery.worker.request import Request
 
 from cyme.inside import worker as package
 from cyme.inside.worker import additions
-from cyme.inside.worker.additions import ALL, MARK, Addition, lack_of, needed_names
+from cyme.inside.worker.additions import ALL, MARKER, Addition, lack_of, needed_names
 from cyme.worker_protocol.additions import ADDITIONS, DISABLED, DISABLED_VARIABLE, MISSING_KEY
 from tests.brokers.tasks.ground import CHECKOUT, Worker, celery_app, queue, running, unique
 from tests.inside import later_celery
@@ -107,7 +107,7 @@ def test_only_the_hooks_assign_to_the_classes_and_modules_of_celery():
 
 def missing_after_start(monkeypatch, *added):
     """Install some additions, and return the worker and its report."""
-    monkeypatch.setenv(MARK, "1")
+    monkeypatch.setenv(MARKER, "1")
     monkeypatch.setattr(additions, "ALL", added)
     worker = SimpleNamespace(app=celery.Celery(set_as_current=False), consumer_cls=object)
     additions.on_worker_init(worker)

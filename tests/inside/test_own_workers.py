@@ -13,7 +13,7 @@ from celery.worker.request import Request
 from kombu.pidbox import Node
 
 import cyme.tasks
-from cyme.inside.worker.additions import MARK
+from cyme.inside.worker.additions import MARKER
 
 COMMAND = Path(cyme.tasks.__file__).parent / "bin" / "celery"
 
@@ -59,7 +59,7 @@ def run(**_):
 
 
 def test_a_worker_that_no_branch_started_is_left_as_it_is(monkeypatch):
-    monkeypatch.delenv(MARK, raising=False)
+    monkeypatch.delenv(MARKER, raising=False)
     app, before = Celery(set_as_current=False), dict(vars(Request))
     worker_init.send(sender=Mock(app=app))
     assert not any(app.steps.values())

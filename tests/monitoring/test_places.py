@@ -23,7 +23,7 @@ class Ground:
         self.places = Places(
             identify=self.identify, records=house.records, clock=house.clock, default_broker=BROKER
         )
-        house.records.place_of = self.places.place_of
+        house.records.namespace_of = self.places.place_of
         house.records.listen(self.places._on_records)
         house.members.change("b2", state=BranchState.FAILED)
 

@@ -244,7 +244,9 @@ def take(house, count, start):
 
 def test_consumers_count_for_all_apps_however_they_reach_the_broker(house):
     options = BrokerOptions(transport="{'visibility_timeout': 9}")
-    house.records.said = lambda told: told.celery_app and Application(broker_options=options)
+    house.records.find_application = lambda told: (
+        told.celery_app and Application(broker_options=options)
+    )
     house.declare("mails")
     house.declare("mails", app="bank")
     house.admin.apps.put("bank", {"celery_app": "bank"})

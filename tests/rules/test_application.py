@@ -13,9 +13,9 @@ from cyme.application.launch import (
     broker_of,
     consumed_queues,
     effective_spec,
+    explicit_spec,
     launch_of,
     source_of,
-    told_spec,
 )
 from cyme.brokers.keys import broker_key
 from cyme.models.application import Application, Declaration, application_of
@@ -221,7 +221,7 @@ def test_queues_are_watched_that_an_application_consumes_from_by_itself():
 
 
 def test_what_cyme_was_told_goes_into_the_loading():
-    told = told_spec(
+    told = explicit_spec(
         records.instance(env=(("A", "1"),), extra_config="task_acks_late=1"),
         records.app(celery_app="shop", workdir="/srv", python="/venv/python"),
     )

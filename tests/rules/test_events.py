@@ -2,7 +2,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cyme.events.event import Cursor, Event, EventFilter, Mark, mark_of
+from cyme.events.event import Cursor, Event, EventFilter, EventId, parse_event_id
 
 numbers = st.integers(0, 2**53)
 
@@ -15,7 +15,7 @@ def event(kind="instance.started", **fields):
 @given(st.sampled_from(["b1", "a.b-c_d", "9.9.9"]), numbers, numbers, numbers)
 def test_an_id_says_where_an_event_stands(branch, life, seq, at_ms):
     each = event(branch=branch, life=life, seq=seq, at=at_ms / 1000)
-    mark = mark_of(each.id)
+    mark = parse_event_id(each.id)
     assert mark is not None
     assert (mark.branch, mark.cursor) == (branch, each.cursor)
     assert mark.at == pytest.approx(at_ms / 1000, abs=0.002)
@@ -25,11 +25,11 @@ def test_an_id_says_where_an_event_stands(branch, life, seq, at_ms):
     "text", ["", "b1", "1.2.3", "b1.1.2.x", "b1.1.2.", "é.1.2.3", "b" * 300 + ".1.2.3"]
 )
 def test_what_is_no_id_says_nothing(text):
-    assert mark_of(text) is None
+    assert parse_event_id(text) is None
 
 
 def test_an_id_of_no_branch_is_one_all_the_same():
-    assert mark_of(".a.b.3e8") == Mark("", Cursor(10, 11), 1.0)
+    assert parse_event_id(".a.b.3e8") == EventId("", Cursor(10, 11), 1.0)
 
 
 def test_a_later_life_comes_after_all_of_an_earlier_one():

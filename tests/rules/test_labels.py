@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cyme.errors import InvalidRequest
-from cyme.models.labels import LABELS_MAX, TEXT_CHARS_MAX, labels_told, read_labels
+from cyme.models.labels import LABELS_MAX, TEXT_CHARS_MAX, labels_text, read_labels
 
 _words = st.from_regex(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,62}", fullmatch=True)
 _labels = st.dictionaries(_words, _words, max_size=LABELS_MAX)
@@ -71,7 +71,7 @@ def test_what_is_told_can_be_read_again(labels):
     kept = read_labels(labels)
     assert dict(kept) == labels
     assert list(kept) == sorted(kept)
-    assert read_labels(labels_told(kept)) == kept
+    assert read_labels(labels_text(kept)) == kept
     assert read_labels(json.dumps(labels)) == kept
 
 

@@ -6,13 +6,20 @@ import pytest
 from cyme.errors import InvalidRequest
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.limits import LimitFacts, with_limits
-from cyme.models.limits import Limit, LimitUsage, changed_limit, limits_in, read_rate, workers_file
+from cyme.models.limits import (
+    LimitUsage,
+    TaskLimit,
+    changed_limit,
+    limits_in,
+    read_rate,
+    workers_file,
+)
 from cyme.models.policies import content_of
 from cyme.models.records import EPOCH_STAMP, Policy
 from cyme.worker_protocol.limits import definitions
 from tests.rules.monitoring.test_recent_tasks import RECEIVED, seen, told
 
-CALL = Limit(task="call", at_once=2)
+CALL = TaskLimit(task="call", at_once=2)
 
 
 @pytest.mark.parametrize(
@@ -47,7 +54,11 @@ def test_a_change_keeps_the_other_fields():
 
 
 def test_workers_read_the_limits_of_the_policies(tmp_path):
-    contents = [content_of(Limit(task="gone")), content_of(Limit(task="call", rate="9/2m")), "[]"]
+    contents = [
+        content_of(TaskLimit(task="gone")),
+        content_of(TaskLimit(task="call", rate="9/2m")),
+        "[]",
+    ]
     fields = {"app": "shop", "name": "x", "stamp": EPOCH_STAMP, "app_created_at": 0.0}
     policies = [Policy(content=each, **fields) for each in contents]
     path = tmp_path / "shop.json"
@@ -91,7 +102,7 @@ def test_waiting_for_a_limit_is_explained_and_is_no_fault():
         "1 could start on a free worker."
     )
     removed = with_limits(
-        Diagnosis(state="q is empty."), facts(Limit(task="call"), waiting={"q": 1})
+        Diagnosis(state="q is empty."), facts(TaskLimit(task="call"), waiting={"q": 1})
     )
     assert removed.summary.endswith("1 task of call waits for a free worker; the limit is deleted.")
 

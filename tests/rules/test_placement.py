@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from cyme.errors import Conflict, NotFound, TooLarge
 from cyme.models.labels import Labels
 from cyme.models.placement import (
-    LACKING_TOLD_MAX,
+    LACKING_SHOWN_MAX,
     Candidate,
     Needs,
     PlannedMove,
@@ -251,7 +251,7 @@ def test_nothing_moves_to_where_it_cannot_run():
         None,
         "no other branch can run it (b2: it has no interpreter 'python')",
     )
-    several = [replace(lacking, branch=BranchId(f"b{n}")) for n in range(2, 4 + LACKING_TOLD_MAX)]
+    several = [replace(lacking, branch=BranchId(f"b{n}")) for n in range(2, 4 + LACKING_SHOWN_MAX)]
     assert evacuate(instances, several)[0].reason.endswith("; and 2 more)")
     assert {move.target for move in evacuate(instances, [*several, _candidate("b9")])} == {"b9"}
 

@@ -5,8 +5,8 @@ import pytest
 from cyme.models.prepared_tasks import (
     PLAN_HEADER,
     BeatEntry,
-    Plan,
     PreparedTask,
+    SendingPlan,
     beat_schedule_of,
     countdown_of,
     has_body,
@@ -71,17 +71,17 @@ def test_what_beat_would_send_is_read_as_an_application_tells_it():
 
 
 def test_a_plan_is_stored_in_the_message_and_not_sent_with_it():
-    plan = Plan(hook="a lock", row="nightly")
+    plan = SendingPlan(hook="a lock", row="nightly")
     stored = with_plan(TASK.as_text(), plan)
     assert (plan_of(stored), row_of(stored), has_plan(stored)) == (plan, "nightly", True)
-    assert not is_same(stored, with_plan(stored, Plan()))
+    assert not is_same(stored, with_plan(stored, SendingPlan()))
     run = prepared_task_of(stored).as_run("r", schedule="s", due=1.0, expires_s=None, now=1.0)
     assert PLAN_HEADER not in run.headers
 
 
 def test_a_plan_of_a_later_version_is_read_as_far_as_it_is_known():
     later = replace(TASK, headers={PLAN_HEADER: '{"hook": "a lock", "new": 1}'})
-    assert plan_of(later.as_text()) == Plan(hook="a lock")
+    assert plan_of(later.as_text()) == SendingPlan(hook="a lock")
 
 
 def test_a_message_of_an_earlier_version_names_its_row_in_a_header():

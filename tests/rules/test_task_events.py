@@ -11,8 +11,8 @@ from cyme.models.task_events import (
     exception_class,
     frames_of,
     moment_of,
+    shown_url,
     url_in,
-    url_told,
 )
 
 
@@ -31,9 +31,9 @@ def test_a_moment_that_cannot_be_is_now():
 
 
 def test_a_url_is_told_without_what_may_be_secret():
-    assert url_told("http://u:p@host:8/a/b?token=x#y") == "http://host:8/a/b"
-    assert url_told("http://[::1") == ""
-    assert len(url_told("http://h/" + "a" * 9999)) == URL_CHARS_MAX
+    assert shown_url("http://u:p@host:8/a/b?token=x#y") == "http://host:8/a/b"
+    assert shown_url("http://[::1") == ""
+    assert len(shown_url("http://h/" + "a" * 9999)) == URL_CHARS_MAX
 
 
 @pytest.mark.parametrize("url", ["http://host/path", "http://host/it's", 'http://h/"x"'])

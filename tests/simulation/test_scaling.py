@@ -6,7 +6,7 @@ from itertools import pairwise
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import Action
+from cyme.features.scaling.rules.inputs import ScalingAction
 from cyme.models.scaling import CALM_S, Bounds
 from tests.rules.scaling.plant import Plant
 
@@ -48,7 +48,7 @@ def simulated_day(seed, runtime_s, prefetch):
 
 def reversals(plant):
     """Return how often the app grew or shrank within the calm time after it did the opposite."""
-    signs = {Action.ADD: 1, Action.RECALL: 1, Action.RETIRE: -1}
+    signs = {ScalingAction.ADD: 1, ScalingAction.RECALL: 1, ScalingAction.RETIRE: -1}
     changes = [(at, signs[step.action]) for at, step in plant.steps if step.action in signs]
     return sum(a != b and then - first < CALM_S for (first, a), (then, b) in pairwise(changes))
 
@@ -66,6 +66,6 @@ def test_a_day_is_served_without_flapping(seed, runtime_s, prefetch):
     plant, mean_size = simulated_day(seed, runtime_s, prefetch)
     waits = sorted(wait_s for _, wait_s in plant.waits)
     assert reversals(plant) == 0
-    assert len(plant.times(Action.ADD)) <= 20
+    assert len(plant.times(ScalingAction.ADD)) <= 20
     assert waits[math.ceil(0.99 * len(waits))] < 30
     assert mean_size < 7.5  # 8 workers just serve the peak

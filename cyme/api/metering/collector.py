@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 from cyme.api.auth import Authenticator
 from cyme.api.metering.table import METRICS, OTHER, MetricKind
 from cyme.api.metrics import Meter
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.streaming.broadcaster import Broadcaster
 from cyme.branch.use_cases import Controller
 from cyme.brokers.keys import broker_key
@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 #: Yield to other greenlets after this many samples. Any sender of task events can increase the
 #: number of samples.
-SAMPLES_A_TURN: Final = 500
+SAMPLES_PER_BATCH: Final = 500
 
 #: Maximum numbers of instances, queues and workers that are reported by name.
 INSTANCES_MAX: Final = 1_000
@@ -55,7 +55,7 @@ TASK_ROWS_MAX: Final = 2_000
 #: A worker that is silent for this many seconds is no longer reported, as in celery-exporter: it is
 #: gone, and must not keep an alert firing. A worker of the cluster that is down because it was
 #: stopped, moved or deleted is dropped at once.
-WORKER_TOLD_S: Final = 600.0
+WORKER_SHOWN_S: Final = 600.0
 
 #: These counters start at 0 as soon as a worker reports any event of a task. A counter that began
 #: at its first failure would hide that failure from ``rate()``, and a ratio with a missing series
@@ -75,7 +75,7 @@ class _Samples(list["Sample"]):
     """Samples whose iteration yields to other greenlets. A histogram's are iterated twice."""
 
     def __iter__(self) -> Iterator[Sample]:
-        return in_turns(super().__iter__(), SAMPLES_A_TURN)
+        return cooperatively(super().__iter__(), SAMPLES_PER_BATCH)
 
 
 class MetricsCollector:
@@ -105,13 +105,13 @@ class MetricsCollector:
             self._of_http(),
             _of_cluster(figures, measures),
             _of_database(measures),
-            _of_queues(figures.queues, self._service.parts.records.place_of),
+            _of_queues(figures.queues, self._service.parts.records.namespace_of),
             _of_scaling(self._service),
             _of_limits(self._service),
             _of_schedules(measures),
             _of_tasks(ledgers, listening, self._service.events.now(), self._service),
         ):
-            for family in in_turns(families, 1):
+            for family in cooperatively(families, 1):
                 family.samples = _Samples(family.samples)
                 yield family
 
@@ -251,7 +251,7 @@ def _of_tasks(
     rows: dict[TaskEventKind, Counter[tuple[object, ...]]] = {
         kind: Counter() for kind in _TASK_EVENTS
     }
-    for row in in_turns(counts, SAMPLES_A_TURN):
+    for row in cooperatively(counts, SAMPLES_PER_BATCH):
         worker = OTHER if together else row.worker
         rows[row.kind][row.name, row.queue, worker, row.exception] += row.count
         if row.kind is not TaskEventKind.SENT:
@@ -266,7 +266,7 @@ def _of_tasks(
     yield _histogram("celery_task_queue_wait_time", waits)
     # Only the branch that currently listens to a broker reports its workers.
     heard = [each for key in listening if key in ledgers for each in ledgers[key].workers(now)]
-    workers = [each for each in heard if now - each.seen_at <= WORKER_TOLD_S][:WORKERS_MAX]
+    workers = [each for each in heard if now - each.seen_at <= WORKER_SHOWN_S][:WORKERS_MAX]
     up = {
         each.node: each.is_up
         for each in workers
@@ -274,7 +274,7 @@ def _of_tasks(
     }
     # A worker that answers its branch is up too. Otherwise a new event leader would report no
     # worker until its next heartbeat, for up to a minute.
-    for node in in_turns(service.vitals.nodes_running(listening), SAMPLES_A_TURN):
+    for node in cooperatively(service.vitals.nodes_running(listening), SAMPLES_PER_BATCH):
         if node in up or len(up) < WORKERS_MAX:
             up[node] = True
     yield _family("celery_worker_up", [((node,), is_up) for node, is_up in up.items()])

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
-from cyme.api.replies import in_turns
+from cyme.api.replies import cooperatively
 from cyme.api.streaming.frames import HEARTBEAT, dropped_frame, event_frame
 from cyme.api.streaming.rows import RowCaster
 from cyme.branch.use_cases import Controller
@@ -31,7 +31,7 @@ GATHER_S = 0.03
 HEARTBEAT_S = 15.0
 
 #: Yield to other greenlets after this many listeners.
-PUSHES_A_TURN = 25
+PUSHES_PER_BATCH = 25
 
 #: The ``Retry-After`` for a client that is refused a stream, in seconds.
 RETRY_AFTER_S = 10.0
@@ -227,7 +227,7 @@ class Broadcaster:
                 continue
             all_of_it = frames(arrivals)
             first = arrivals[0].position if arrivals else 0
-            for listener in in_turns(list(channel.listeners), PUSHES_A_TURN):
+            for listener in cooperatively(list(channel.listeners), PUSHES_PER_BATCH):
                 client = listener.client
                 if lost:
                     client.lose(lost)
@@ -239,7 +239,7 @@ class Broadcaster:
     def _send_heartbeat(self) -> None:
         """Send a heartbeat to every listener, and remove those that have lost access."""
         known = self._feed.known()
-        for listener in in_turns(list(self._listeners), PUSHES_A_TURN):
+        for listener in cooperatively(list(self._listeners), PUSHES_PER_BATCH):
             if not listener.may_listen():
                 self._remove(listener)
             else:

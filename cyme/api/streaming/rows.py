@@ -22,7 +22,7 @@ from gevent.lock import BoundedSemaphore
 
 from cyme.api.branches import branch_reply
 from cyme.api.queues import ListedQueueReply, queue_reply
-from cyme.api.replies import in_turns, reply
+from cyme.api.replies import cooperatively, reply
 from cyme.api.streaming.frames import named_frame
 from cyme.api.vitals import ClusterVitalsReply
 from cyme.api.workers import app_reply, instance_reply
@@ -118,15 +118,15 @@ class RowCaster:
             self._send_vitals()
 
     def _send_vitals(self) -> None:
-        for client in in_turns(list(self._ticked)):
+        for client in cooperatively(list(self._ticked)):
             client.push(_TICK)
         if len(self._lookers) > len(self._ticked):
             frame = named_frame("vitals", reply(ClusterVitalsReply, self._service.vitals.cluster()))
-            for client in in_turns(self._lookers.keys() - self._ticked):
+            for client in cooperatively(self._lookers.keys() - self._ticked):
                 client.push(frame)
 
     def _send(self, frames: bytes, kind: Clearance, count: int) -> None:
-        for client, clearance in in_turns(list(self._lookers.items())):
+        for client, clearance in cooperatively(list(self._lookers.items())):
             if clearance is kind:
                 client.push(frames, count)
 
@@ -143,7 +143,7 @@ class RowCaster:
         ):
             before = self._seen.get(what, {})
             now = self._seen[what] = {}
-            for app, name, made_of, show in in_turns(rows):
+            for app, name, made_of, show in cooperatively(rows):
                 now[app, name] = made_of
                 if before.get((app, name)) != made_of:
                     yield {kind: named_frame(what, show(kind)) for kind in kinds}

@@ -16,7 +16,7 @@ from redis.exceptions import ResponseError
 from cyme.brokers.connection.calls import answering, missing_permission, reason_of
 from cyme.brokers.connection.connections import LEAVE_S, connect, connection_to, leave
 from cyme.errors import BrokerRefused, NotSupported
-from cyme.models.limits import Limit, LimitUsage
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.models.records import Broker
 
 # ``session_on`` imports one of these. They are loaded now, before an upgrade can replace the files.
@@ -44,12 +44,12 @@ class KombuLimitReader:
     def __init__(self, branch_id: str) -> None:
         self._name = f"cyme-{branch_id}-limits"
 
-    def check(self, broker: Broker, app: str, limit: Limit, *, timeout_s: float) -> None:
+    def check(self, broker: Broker, app: str, limit: TaskLimit, *, timeout_s: float) -> None:
         with self._connection(broker) as connection, _asking(broker, timeout_s):
             _session(connection).try_permissions(_at_broker(app, limit))
 
     def usage(
-        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> list[LimitUsage]:
         with self._connection(broker) as connection, _asking(broker, timeout_s):
             session = _session(connection)
@@ -60,7 +60,7 @@ class KombuLimitReader:
 
     @contextmanager
     def lines(
-        self, broker: Broker, app: str, limits: Sequence[Limit], *, timeout_s: float
+        self, broker: Broker, app: str, limits: Sequence[TaskLimit], *, timeout_s: float
     ) -> Iterator[Mapping[str, str]]:
         with self._connection(broker) as connection:
             with _asking(broker, timeout_s):
@@ -105,7 +105,7 @@ def _session(connection: Any) -> Session:
     return session
 
 
-def _at_broker(app: str, limit: Limit) -> definitions.Limit:
+def _at_broker(app: str, limit: TaskLimit) -> definitions.Limit:
     return definitions.Limit(**limit.for_workers(app))
 
 

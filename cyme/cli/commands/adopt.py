@@ -14,7 +14,7 @@ from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.files import read_variables
 from cyme.cli.kinds import ResourceKind, column, number
 from cyme.cli.options import BRANCH, LISTED, YES, command, option, wait_timeout
-from cyme.cli.printing import print_rows, print_told
+from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import AWAY, Session, present
 from cyme.cli.text.clean import one_line
 from cyme.client.adoptions import ADOPT_S, PATH
@@ -93,7 +93,7 @@ def adopt(
             return Exit.OK
         if not session.given.yes:
             for line in (line for each in plans for line in _described(each)):
-                session.say(line)
+                session.info(line)
         _warn_of_other_machines(session, plans)
         session.confirm("Adopt " + ", ".join(each["node"] for each in plans), len(plans))
         # Use pids: a node name may now belong to another process than the confirmed one.
@@ -145,7 +145,7 @@ def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = Fals
     """Report an adoption's steps while it is in one of ``states``, and return its last row."""
     deadline = time.monotonic() + session.given.wait_timeout_s
     if is_new:
-        session.say(f"{row['node']}: {row['reason']} as {row['app']}/{row['instance']}")
+        session.info(f"{row['node']}: {row['reason']} as {row['app']}/{row['instance']}")
     while row["state"] in states and time.monotonic() < deadline:
         time.sleep(_POLL_S)
         with suppress(*AWAY):
@@ -153,7 +153,7 @@ def _follow(session: Session, row: Row, states: set[str], *, is_new: bool = Fals
             key = row["instance"], row["pid"]
             now = next((each for each in rows if (each["instance"], each["pid"]) == key), row)
             if now["state"] != row["state"]:
-                report = session.warn if now["state"] in {"failed", "returned"} else session.say
+                report = session.warn if now["state"] in {"failed", "returned"} else session.info
                 report(f"{now['node']}: {now['reason']}")
             row = now
     return row
@@ -176,7 +176,7 @@ def _print_lines(session: Session, rows: Sequence[Row]) -> None:
 
 def _print(session: Session, rows: Sequence[Row], lines: Sequence[str]) -> None:
     names = (f"instance/{each['instance']}" for each in rows)
-    print_told(session, {"items": list(rows)}, map(one_line, lines), names=names)
+    print_result(session, {"items": list(rows)}, map(one_line, lines), names=names)
 
 
 def _described(row: Row) -> Iterator[str]:

@@ -10,7 +10,7 @@ from cyme.cli import environment
 from cyme.cli.exits import BadUsage, CommandFailed, Exit
 from cyme.cli.kinds import ResourceKind, column, number
 from cyme.cli.options import LISTED, OUTPUT, YES, Group, command, option
-from cyme.cli.printing import print_rows, print_told
+from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
 from cyme.client.info import Info
 
@@ -59,7 +59,7 @@ def set_target(session: Session, name: str, form: str) -> None:
     if not (url := url.removeprefix("\N{BYTE ORDER MARK}").strip()):
         raise BadUsage("Standard input has no URL.")
     target = session.client.alert_targets.set(name, url, format=form)
-    session.say(f"Alerts are sent to {target.origin}. Try it: cyme alert-target test {name}")
+    session.info(f"Alerts are sent to {target.origin}. Try it: cyme alert-target test {name}")
 
 
 @command("list", "List the targets, with the deliveries of one branch.", group=alert_target)
@@ -76,7 +76,7 @@ def test(session: Session, names: tuple[str, ...]) -> Exit:
     answers = [targets.test(name) for name in names or [each.name for each in targets.all()]]
     if not answers:
         raise CommandFailed(_NONE, Exit.NOT_FOUND)
-    print_told(session, {"items": [dict(each) for each in answers]}, list(map(_line, answers)))
+    print_result(session, {"items": [dict(each) for each in answers]}, list(map(_line, answers)))
     return Exit.OK if all(each.ok for each in answers) else Exit.FAILED
 
 
@@ -86,7 +86,7 @@ def test(session: Session, names: tuple[str, ...]) -> Exit:
 def delete(session: Session, name: str) -> None:
     session.confirm(f"Send no more alerts to {name}", 1)
     session.client.alert_targets.delete(name)
-    session.say(f"The alert target {name} is deleted.")
+    session.info(f"The alert target {name} is deleted.")
 
 
 def _line(answer: Info) -> str:

@@ -13,7 +13,7 @@ from cyme.cli.contexts import Context, read_config, write_config
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import ResourceKind, column
 from cyme.cli.options import CONTEXT, OUTPUT, Group, command, option
-from cyme.cli.printing import print_rows, print_told
+from cyme.cli.printing import print_result, print_rows
 from cyme.cli.session import Session
 from cyme.cli.text.tables import Column
 from cyme.client.addresses import LOOPBACK, BranchAddress, address_of, may_be_token
@@ -68,7 +68,7 @@ def use(session: Session, name: str) -> None:
     config = read_config()
     chosen = config.context(name)
     write_config(config.with_context(name, chosen, use=True))
-    session.say(f"The current context is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
+    session.info(f"The current context is {name}, at {', '.join(chosen.urls) or 'no URL yet'}.")
 
 
 @command("set", "Create or change a context.", group=context)
@@ -103,7 +103,7 @@ def set_context(
         app=before.app if default_app is None else default_app or None,
     )
     write_config(config.with_context(name, after, use=is_current))
-    session.say(f"The context {name} is stored in {environment.config_path()}.")
+    session.info(f"The context {name} is stored in {environment.config_path()}.")
     if before.token and not after.token:
         session.warn(
             f"Its token was for other URLs and was removed; run 'cyme login --context {name}'."
@@ -114,13 +114,13 @@ def set_context(
 @click.argument("name", type=CONTEXT)
 def delete(session: Session, name: str) -> None:
     write_config(read_config().without(name))
-    session.say(f"The context {name} is deleted.")
+    session.info(f"The context {name} is deleted.")
 
 
 @command("none", "Use no context, but find a branch on this machine.", group=context)
 def none(session: Session) -> None:
     write_config(replace(read_config(), current=None))
-    session.say("No context is used from now on.")
+    session.info("No context is used from now on.")
 
 
 @command("show", "Show which branch the command talks to, and why.", group=context)
@@ -142,7 +142,7 @@ def show(session: Session) -> None:
         "trusts": chosen.ca,
         "app": session.app,
     }
-    print_told(session, told, (f"{name:7}  {text}" for name, text in lines.items() if text))
+    print_result(session, told, (f"{name:7}  {text}" for name, text in lines.items() if text))
 
 
 @command(
@@ -188,11 +188,11 @@ def login(
             branch = calls.value("GET", "/cluster/")["branch"]
         finally:
             connections.close()
-        session.say(f"The branch {branch} accepts the token.")
+        session.info(f"The branch {branch} accepts the token.")
     urls = before.urls if url is None and before.urls else (address.url,)
     after = replace(before, urls=urls, token=token, ca=ca)
     write_config(config.with_context(name, after, use=True))
-    session.say(f"It is stored in the context {name}, which is now the current context.")
+    session.info(f"It is stored in the context {name}, which is now the current context.")
 
 
 def _from_anywhere(path: str | None) -> str | None:

@@ -77,7 +77,7 @@ def delete(
     if not names or everything or labels:
         names = _chosen(session, kind, names, labels, everything=everything)
         if not names:
-            session.say(f"There are no {kind.plural} to delete.")
+            session.info(f"There are no {kind.plural} to delete.")
             return 0
     _confirm(session, kind, names)
 
@@ -128,7 +128,7 @@ def _chosen(
 def _delete_branch(session: Session, name: str, *, force: bool) -> None:
     """Delete a branch, and show where its instances move."""
     moves = session.delete("branches", name, force=force or None)
-    session.say(f"The branch {name} is deleted.")
+    session.info(f"The branch {name} is deleted.")
     if moves:
         show_moves(session, moves)
 

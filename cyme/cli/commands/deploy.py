@@ -93,7 +93,7 @@ def rollback(
     if not releases.is_taken_back(started):
         return _finish(session, started, "done", dry_run=dry_run)
     will_be = "would be" if dry_run else "is"
-    session.say(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
+    session.info(f"Release {started['number']} {will_be} rolled back. {started['way_back']}")
     goal = "failed" if started["ended_at"] else "reverted"
     return _finish(session, started, goal, dry_run=dry_run)
 
@@ -103,7 +103,7 @@ def _finish(session: Session, release: Row, goal: str, *, dry_run: bool) -> int:
     if waits:
         release = releases.follow(session, release, session.given.wait_timeout_s)
     elif session.given.local and not dry_run and not release["ended_at"]:
-        session.say(
+        session.info(
             f"The release continues when the branch runs. 'cyme wait app {release['app']}' waits "
             "for it then."
         )

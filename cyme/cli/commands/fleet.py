@@ -12,7 +12,7 @@ from cyme.cli import actions, environment, waiting
 from cyme.cli.exits import CommandFailed, Exit
 from cyme.cli.files import read_text, read_variables
 from cyme.cli.options import AT_A_TIME, OUTPUT, YES, command, kept, option, together, wait_timeout
-from cyme.cli.printing import print_told
+from cyme.cli.printing import print_result
 from cyme.cli.rollout import Rollout, check_rollout
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
@@ -98,7 +98,7 @@ def apply(
 ) -> int:
     plan = _plan(session, file, env_file, prune, to_apply=True)
     if not plan:
-        session.say("Nothing changes: the cluster matches the file.")
+        session.info("Nothing changes: the cluster matches the file.")
         return Exit.OK
     is_in_turn = rolling or session.given.at_a_time is not None
     if is_in_turn:
@@ -116,7 +116,7 @@ def apply(
             if change not in done:
                 session.warn(f"not made: {change.title}")
         return code
-    session.say(f"{len(done)} {'change is' if len(done) == 1 else 'changes are'} made.")
+    session.info(f"{len(done)} {'change is' if len(done) == 1 else 'changes are'} made.")
     # --wait waits for the enabled instances that were created, changed or moved.
     names = {
         change.name
@@ -156,7 +156,7 @@ def export(
         session.out(exported.text.rstrip("\n"))
     else:
         write_file(Path(file), exported.text)
-        session.say(f"{file} is written.")
+        session.info(f"{file} is written.")
     if not exported.variables:
         # 'diff' and 'apply' get the same option, and refuse a file that is missing.
         if env_file is not None and not Path(env_file).exists():
@@ -164,7 +164,7 @@ def export(
         return
     if env_file is not None:
         write_file(Path(env_file), variables_text(exported.variables), mode=0o600)
-        session.say(f"{env_file} contains the values of the variables; only you can read it.")
+        session.info(f"{env_file} contains the values of the variables; only you can read it.")
     else:
         session.warn(
             f"It refers to the variables {', '.join(exported.variables)}. --env-file FILE writes "
@@ -240,7 +240,7 @@ def _show(session: Session, plan: Plan) -> None:
     ]
     data = {"items": changes, "restarts": list(plan.restarts)}
     names = (f"{change.kind}/{change.name}" for change in plan.changes)
-    print_told(session, data, _lines(session, plan), names=names)
+    print_result(session, data, _lines(session, plan), names=names)
     for change in plan.changes:
         is_app_deleted = change.kind is Kind.APP and change.action is Action.DELETE
         if is_app_deleted and (left := actions.left_at_broker(session, change.app)):
@@ -250,7 +250,7 @@ def _show(session: Session, plan: Plan) -> None:
 def _lines(session: Session, plan: Plan) -> Iterator[str]:
     for line in plan.lines():
         yield session.painted(one_line(str(line)), _PAINTS.get(line.mark))
-    session.say(plan.summary())
+    session.info(plan.summary())
 
 
 def write_file(path: Path, text: str, *, mode: int = 0o666) -> None:

@@ -96,7 +96,7 @@ def _report_notes(session: Session, imported: Imported) -> None:
         more = len(names) - len(shown)
         session.warn(", ".join(shown) + (f" and {more} more" if more else ""))
         for note in notes:
-            session.say(f"  - {note}")
+            session.info(f"  - {note}")
 
 
 def _report_variables(session: Session, imported: Imported, env_file: str | None) -> None:
@@ -110,7 +110,7 @@ def _report_variables(session: Session, imported: Imported, env_file: str | None
 def _report_steps(session: Session, imported: Imported, file: str, env_file: str | None) -> None:
     apps = imported.fleet.apps
     count = sum(len(app.instances) for app in apps.values())
-    session.say(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
+    session.info(f"Imported: {count} worker{'s' * (count != 1)} of {', '.join(apps)}. Next:")
     variables = ["--env-file", env_file] if env_file else []
     steps: list[tuple[str, Sequence[str]]] = [
         (
@@ -122,6 +122,6 @@ def _report_steps(session: Session, imported: Imported, file: str, env_file: str
     if any(app.follows_beat for app in apps.values()):
         steps.insert(0, ("Stop beat, or its tasks are sent twice:", imported.stop_beats))
     for number, (title, lines) in enumerate(steps, 1):
-        session.say(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
+        session.info(f"{number}. {title if lines else title.removesuffix(':') + '.'}")
         for line in lines:
-            session.say(f"     {line}")
+            session.info(f"     {line}")

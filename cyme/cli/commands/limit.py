@@ -7,7 +7,7 @@ import click
 from cyme.cli.exits import BadUsage
 from cyme.cli.kinds import LIMITS
 from cyme.cli.options import OUTPUT, command, option
-from cyme.cli.printing import print_rows, print_told
+from cyme.cli.printing import print_result, print_rows
 from cyme.cli.reading import row_of
 from cyme.cli.session import Session, present
 from cyme.cli.text.tables import Row
@@ -46,8 +46,8 @@ def limit(session: Session, task: str, **options: str | None) -> None:
             raise BadUsage(f"--{name.replace('_', '-')} is empty; '{_NONE}' removes it.")
     members = {name: None if value.lower() == _NONE else value for name, value in given.items()}
     row = session.calls.value("PUT", path_of(app, "limits", task), members=members)
-    print_told(session, row, [], names=[LIMITS.name_of(row)])
-    session.say(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
+    print_result(session, row, [], names=[LIMITS.name_of(row)])
+    session.info(f"{task} is limited to {_in_words(row)}, over all workers of {app}.")
     if row["warning"]:
         session.warn(row["warning"])
 

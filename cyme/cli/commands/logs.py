@@ -113,7 +113,7 @@ def logs(
     elif found:
         _show(session, printer, found, tail, since)
     else:
-        session.say("There are no such instances.")
+        session.info("There are no such instances.")
 
 
 class LogPrinter:

@@ -68,10 +68,10 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
     moves = session.post("branches", branch, "drain")
     moving = sum(bool(each.get("target")) for each in moves)
     begun = f" Cyme is moving {counted(moving, 'instance')}." if moving else ""
-    session.say(f"The branch {branch} accepts no more instances.{begun}")
+    session.info(f"The branch {branch} accepts no more instances.{begun}")
     code = show_moves(session, moves)
     if session.given.wait and code:
-        session.say("The command does not wait, because the branch cannot become empty.")
+        session.info("The command does not wait, because the branch cannot become empty.")
     elif session.given.wait:
         wait_until_empty(session, branch)
     return code
@@ -81,7 +81,7 @@ def drain(session: Session, branch: str, dry_run: bool) -> int:
 @click.argument("branch", type=BRANCH)
 def undrain(session: Session, branch: str) -> None:
     session.post("branches", branch, "undrain")
-    session.say(f"The branch {branch} accepts instances again.")
+    session.info(f"The branch {branch} accepts instances again.")
 
 
 @command(
@@ -100,7 +100,7 @@ def rebalance(session: Session, dry_run: bool) -> int:
     session.confirm(f"Move {counted(len(moving), 'instance')}", len(moving))
     moves = session.post("cluster", "rebalance")
     if any(each.get("target") for each in moves):
-        session.say("The moves have begun. 'cyme get instances -w' shows their progress.")
+        session.info("The moves have begun. 'cyme get instances -w' shows their progress.")
     return show_moves(session, moves)
 
 
@@ -109,9 +109,9 @@ def show_moves(session: Session, moves: list[dict[str, Any]]) -> int:
     print_rows(session, _MOVES, moves, nothing="No instance moves.")
     stuck = [move for move in moves if not move.get("target")]
     if stuck:
-        session.say(f"{len(stuck)} cannot move.")
+        session.info(f"{len(stuck)} cannot move.")
     if any("pinned" in str(move.get("reason")) for move in stuck):
-        session.say(
+        session.info(
             "'cyme move INSTANCE BRANCH' moves a pinned instance; 'cyme set instance INSTANCE "
             "pinned=false' lets Cyme move it."
         )

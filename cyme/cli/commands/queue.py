@@ -27,7 +27,7 @@ from cyme.cli.options import (
     command,
     option,
 )
-from cyme.cli.printing import print_data, print_rows, print_told
+from cyme.cli.printing import print_data, print_result, print_rows
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import json_safe, one_line
@@ -126,9 +126,9 @@ def _type_of(body: bytes | None) -> str | None:
 def print_sent(session: Session, task: Task) -> int:
     """Print the id of a sent task or, with ``--wait``, its result."""
     if session.given.wait:
-        session.say(f"The task id is {task.uuid}.")
+        session.info(f"The task id is {task.uuid}.")
         return finish(session, task.app, task.uuid)
-    print_told(session, plain(task.info), [task.uuid], names=[f"task/{task.uuid}"])
+    print_result(session, plain(task.info), [task.uuid], names=[f"task/{task.uuid}"])
     return Exit.OK
 
 
@@ -169,10 +169,10 @@ def finish(session: Session, app: str, task: str) -> int:
     data = {"uuid": task, "state": result.state, "result": result.value}
     more = {"traceback": result.traceback, "note": result.note}
     data |= {name: text for name, text in more.items() if text}
-    print_told(session, data, _lines(session, result.value), names=[f"task/{task}"])
+    print_result(session, data, _lines(session, result.value), names=[f"task/{task}"])
     if result.note:
         ending = "The task succeeded, but there" if result.has_succeeded else "There"
-        session.say(f"{ending} is no result: {result.note}.")
+        session.info(f"{ending} is no result: {result.note}.")
     if not result.has_succeeded:
         session.warn(f"The task {task} ended with {result.state}.")
         return Exit.FAILED
@@ -182,7 +182,7 @@ def finish(session: Session, app: str, task: str) -> int:
 def _lines(session: Session, value: Any) -> Iterator[str]:
     """Yield a task's result. For a URL task, yield the response body."""
     if isinstance(value, dict) and "status_code" in value:
-        session.say(f"{value['status_code']} {value.get('url', '')}")
+        session.info(f"{value['status_code']} {value.get('url', '')}")
         value = str(value.get("content", ""))
     if isinstance(value, str):
         yield from map(one_line, value.split("\n"))
@@ -237,7 +237,7 @@ def pause(session: Session, words: Sequence[str]) -> None:
     of_type, again = "", "lets workers consume again"
     if kind is kinds.SCHEDULES:
         of_type, again = "schedule ", "lets it run again"
-    session.say(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
+    session.info(f"{name} is paused: 'cyme resume {of_type}{name} -a {app}' {again}.")
 
 
 @command(
@@ -253,7 +253,7 @@ def resume(session: Session, words: Sequence[str]) -> None:
     kind, app, name = _named(session, words, kinds.SCHEDULES)
     session.post(app, kind.plural, name, "resume")
     is_queue = kind is kinds.QUEUES
-    session.say(
+    session.info(
         f"Workers of {app} consume from {name} again." if is_queue else f"{name} runs again."
     )
 
@@ -292,7 +292,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
     if stats.get("error"):
         session.warn(f"The queue cannot be read: {stats['error']}")
     if depth == 0:
-        session.say(f"The queue {name} of the app {app} is empty.")
+        session.info(f"The queue {name} of the app {app} is empty.")
         _warn_of_taken(session, app, name)
         return Exit.OK
     many = "an unknown number of messages" if depth is None else figures.counted(depth, "message")
@@ -300,7 +300,7 @@ def purge(session: Session, words: Sequence[str]) -> int:
         f"Delete {many} of the queue {name} of the app {app}", 2 if depth is None else depth
     )
     done = session.post(app, "queues", name, "purge", expect=depth)
-    session.say(f"Deleted {figures.counted(done['purged'], 'message')}.")
+    session.info(f"Deleted {figures.counted(done['purged'], 'message')}.")
     _warn_of_taken(session, app, name)
     if session.given.output is not None:
         print_data(session, done)

@@ -131,7 +131,7 @@ def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     if not in_turn:
         return _run(session, rows, actions.restart, goal, _ANEW)
     if are_named or session.given.yes:
-        session.say(f"{_count(rows)} restart{how}.")
+        session.info(f"{_count(rows)} restart{how}.")
     code = restarts.in_turn(session, list(before), partial(actions.restart, session))
     if session.given.wait and not code:
         waiting.wait_for(session, list(before), goal, _ANEW)
@@ -146,7 +146,7 @@ def _without_stopped(session: Session, rows: Sequence[Row]) -> list[Row]:
         if row.get("state") == "stopped" or not row.get("is_enabled", True)
     ]
     if stopped:
-        session.say(f"Left stopped: {', '.join(stopped)}.")
+        session.info(f"Left stopped: {', '.join(stopped)}.")
     return [row for row in rows if row["name"] not in stopped]
 
 
@@ -158,7 +158,7 @@ def _run(
     what: str,
 ) -> int:
     if not rows:
-        session.say("There are no such instances.")
+        session.info("There are no such instances.")
         return 0
     code = actions.each_of(session, rows, partial(action, session))
     if session.given.wait and not code:
@@ -180,7 +180,7 @@ def _of_branch(
         branch = branch or here(session)
         rows = rows_of(session, kinds.INSTANCES, Wanted(branch=branch))
         if not rows:
-            session.say(f"The branch {branch} has no instances.")
+            session.info(f"The branch {branch} has no instances.")
         if action is actions.restart:
             rows = _without_stopped(session, rows)
         if verb:

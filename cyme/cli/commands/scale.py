@@ -131,7 +131,7 @@ def _set_policy(session: Session, app: str, changes: Mapping[str, float]) -> Non
     if "max" not in changes and _policy_of(session, app) is None:
         raise BadUsage(f"The app {app} has no policy yet. Add --max N, the most workers.")
     policy = session.calls.value("PUT", path_of(app, "scaling"), members=changes)
-    session.say(f"The app {app} has {policy_text(policy)}.")
+    session.info(f"The app {app} has {policy_text(policy)}.")
     rows = session.get(app, "instances", details=True)
     own = [row["name"] for row in rows if row["is_enabled"] and not _is_transient(row)]
     if len(own) > policy["min"]:
@@ -145,10 +145,12 @@ def _set_policy(session: Session, app: str, changes: Mapping[str, float]) -> Non
 
 def _turn_off(session: Session, app: str) -> None:
     if _policy_of(session, app) is None:
-        session.say(f"The app {app} has no scaling policy.")
+        session.info(f"The app {app} has no scaling policy.")
         return
     session.delete(app, "scaling")
-    session.say(f"The app {app} keeps its present workers. 'cyme scale {app} N' sets their number.")
+    session.info(
+        f"The app {app} keeps its present workers. 'cyme scale {app} N' sets their number."
+    )
 
 
 def _show(session: Session, app: str) -> None:
@@ -183,7 +185,7 @@ def _scale_to(
     everything = session.get("instances", details=True)
     if added := [row for row in everything if row["app"] == app_name and _is_added(row)]:
         workers = counted(len(added), "worker")
-        session.say(f"This number does not include {workers} that the scaling policy added.")
+        session.info(f"This number does not include {workers} that the scaling policy added.")
     group = [
         row
         for row in everything
@@ -219,10 +221,12 @@ def _scale_to(
         goal, what = waiting.is_gone, "gone"
     code = actions.each_of(session, names, act)
     if not names:
-        session.say(f"The app {app_name} has {counted(count, 'instance')} already.")
+        session.info(f"The app {app_name} has {counted(count, 'instance')} already.")
     elif for_s and not code:
         until = instance(session, names[0])["scaling"]["until"]
-        session.say(f"At {clock_time(until)} the new instances finish their tasks and are deleted.")
+        session.info(
+            f"At {clock_time(until)} the new instances finish their tasks and are deleted."
+        )
     if session.given.wait and names and not code:
         waiting.wait_for(session, names, goal, what)
     if session.given.output is not None:
@@ -287,7 +291,7 @@ def autoscale(session: Session, name: str, most: int | None, least: int | None) 
     if given:
         limits = actions.set_limits(session, name, given)
         if "max" in limits:
-            session.say(
+            session.info(
                 f"The instance {name} runs {limits['min']} to {limits['max']} tasks at a time."
             )
     else:

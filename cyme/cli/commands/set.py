@@ -83,4 +83,4 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
 
 def _tell_of_release(session: Session, app: str) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
-        session.say(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")
+        session.info(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")

@@ -13,7 +13,7 @@ from cyme.cli import kinds
 from cyme.cli.commands.why import finding_lines
 from cyme.cli.exits import Exit
 from cyme.cli.options import INSTANCE, OUTPUT, command, option
-from cyme.cli.printing import print_told, table
+from cyme.cli.printing import print_result, table
 from cyme.cli.reading import Wanted, limited, limits_at_hand, rows_of, vitals
 from cyme.cli.session import Session
 from cyme.cli.text.clean import one_line
@@ -51,11 +51,11 @@ def status(session: Session, names: Sequence[str], quiet: bool) -> int:
         rows = rows_of(session, kinds.INSTANCES, Wanted(names=names))
         if not quiet:
             columns = kinds.INSTANCES.titled(*_OF_INSTANCES)
-            print_told(session, {"items": rows}, table(session, columns, rows))
+            print_result(session, {"items": rows}, table(session, columns, rows))
         return Exit.OK if all(row.get("state") == "running" for row in rows) else Exit.FAILED
     found = _cluster(session)
     if not quiet:
-        print_told(session, found, _lines(session, found))
+        print_result(session, found, _lines(session, found))
     return Exit.OK if found["ok"] else Exit.FAILED
 
 
@@ -157,7 +157,7 @@ def _lines(session: Session, found: Mapping[str, Any]) -> Iterator[str]:
             yield ""
             yield from table(session, columns, rows)
     if not_well["instances"]:
-        session.say("'cyme describe instance NAME' shows what happened, and what to do.")
+        session.info("'cyme describe instance NAME' shows what happened, and what to do.")
 
 
 def _waiting_lines(found: Mapping[str, Any]) -> Iterator[str]:

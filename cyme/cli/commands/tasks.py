@@ -140,9 +140,9 @@ def take_over(session: Session, app_name: str, dry_run: bool) -> int:
     print_rows(session, _TAKEN, taken, nothing="Its application has no periodic tasks.")
     refused = sum(each["done"] == "refused" for each in taken)
     if refused:
-        session.say(f"Cyme cannot send {figures.counted(refused, 'periodic task')}.")
+        session.info(f"Cyme cannot send {figures.counted(refused, 'periodic task')}.")
     if dry_run and taken:
-        session.say("This was a dry run: nothing was changed.")
+        session.info("This was a dry run: nothing was changed.")
     return 1 if refused else 0
 
 
@@ -226,7 +226,7 @@ def retry(
         if retries and not is_one:  # a group, or a slow broker
             _tell(session, retries if session.given.nowait else _ended(session, retries))
             return
-        session.say(f"The task {uuid} runs again.")
+        session.info(f"The task {uuid} runs again.")
         if _sum(retries, "in_chord"):
             session.warn(f"It belongs to a chord. {_CHORD}")
 
@@ -264,7 +264,7 @@ def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
         if sent and not is_over and time.monotonic() - reported_at >= PROGRESS_S:
             reported_at = time.monotonic()
             left = figures.age(max(0, matched - sent) / sum(each["rate"] for each in retries))
-            session.say(f"{sent} of {matched} sent; about {left} to go.")
+            session.info(f"{sent} of {matched} sent; about {left} to go.")
         return is_over
 
     if any(each["ended_at"] is None for each in retries):
@@ -288,7 +288,7 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
         parts = [f"{each['matched']} failed {match}", f"{sent} sent again"]
         parts += [f"{each[name]} {words}" for name, words in _LEFT_OUT if each.get(name)]
         so_far = {"running": " so far", "stopped": "; the retry was stopped"}.get(each["state"], "")
-        session.say(f"{each['broker']}: {', '.join(parts)}{so_far}.")
+        session.info(f"{each['broker']}: {', '.join(parts)}{so_far}.")
         if each.get("in_chord"):
             session.warn(f"Tasks that belong to a chord: {each['in_chord']}. {_CHORD}")
         if each["state"] == "failed":
@@ -324,7 +324,7 @@ def cancel(
 
     def end(uuid: str) -> None:
         results.append(session.client.cancel(uuid, terminate=terminate))
-        session.say(_cancelled_by_id(uuid, results[-1], terminate=terminate))
+        session.info(_cancelled_by_id(uuid, results[-1], terminate=terminate))
 
     def matching(*, dry_run: bool) -> Info:
         return session.client.cancel_matching(terminate=terminate, dry_run=dry_run, **chosen)
@@ -340,7 +340,7 @@ def cancel(
             session.confirm(f"Cancel {bound}{_tasks(most)}", most)
         results.append(matching(dry_run=dry_run))
         # The count is the command's result, unless another format has it.
-        report = session.out if session.given.output is None else session.say
+        report = session.out if session.given.output is None else session.info
         report(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
     for warning in dict.fromkeys(each for its in results for each in its.get("warnings", ())):
         session.warn(warning)

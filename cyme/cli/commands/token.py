@@ -58,9 +58,9 @@ def create(session: Session, name: str, role: str, branch: str | None, all_branc
 
     made = know(first)
     # Print the token first, so that it is not lost if sharing it with another branch fails.
-    session.say(f"This is the token {name!r} of the branch {first}, with the role {role}.")
+    session.info(f"This is the token {name!r} of the branch {first}, with the role {role}.")
     if environment.is_terminal(sys.stdout):
-        session.say("Keep it: it is not shown again.")
+        session.info("Keep it: it is not shown again.")
     if session.given.output is not None:
         print_data(session, made)
     else:
@@ -70,7 +70,7 @@ def create(session: Session, name: str, role: str, branch: str | None, all_branc
     def share(branch: str) -> None:
         if branch != first:
             know(branch, str(made["token"]))
-            session.say(f"The branch {branch} knows it too.")
+            session.info(f"The branch {branch} knows it too.")
 
     return each_of(session, [first, *others], share)
 
@@ -97,7 +97,7 @@ def revoke(
 
     def forget(branch: str) -> None:
         session.delete("branches", branch, "tokens", name, force=force or None)
-        session.say(f"The token {name} of the branch {branch} is revoked.")
+        session.info(f"The token {name} of the branch {branch} is revoked.")
 
     return each_of(session, branches, forget)
 

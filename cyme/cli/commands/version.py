@@ -6,7 +6,7 @@ import platform
 
 from cyme.build import build_version
 from cyme.cli.options import OUTPUT, command, option
-from cyme.cli.printing import print_told
+from cyme.cli.printing import print_result
 from cyme.cli.reading import here
 from cyme.cli.session import Session
 
@@ -21,4 +21,4 @@ def version(session: Session, client_only: bool) -> None:
     if branch is not None:
         branch = {name: branch[name] for name in ("id", "version", "url")}
         lines.append(f"branch {branch['id']} {branch['version']} at {session.url}")
-    print_told(session, {"client": own, "branch": branch}, lines)
+    print_result(session, {"client": own, "branch": branch}, lines)

@@ -70,7 +70,7 @@ def wait(session: Session, words: Sequence[str], state: str | None) -> int:
             str(row["name"]) for row in rows if row.get("is_enabled", True) or state != "running"
         ]
         if not names:
-            session.say("There is nothing to wait for.")
+            session.info("There is nothing to wait for.")
             return Exit.OK
     waiting.wait_for(session, names, waiting.in_state(state), state)
     for release in filter(None, awaited):

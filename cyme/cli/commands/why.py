@@ -9,7 +9,7 @@ import click
 
 from cyme.cli.exits import Exit
 from cyme.cli.options import OUTPUT, Named, command, option
-from cyme.cli.printing import print_told
+from cyme.cli.printing import print_result
 from cyme.cli.session import Session
 from cyme.cli.text import figures
 from cyme.cli.text.clean import one_line
@@ -38,7 +38,7 @@ def why(session: Session, subject: str | None) -> int:
         found = session.get("cluster", "why", subject=subject, app=session.app if subject else None)
     except InvalidRequest:  # a branch of an older release takes no app
         found = session.get("cluster", "why", subject=subject)
-    print_told(session, found, _diagnosis(session, found))
+    print_result(session, found, _diagnosis(session, found))
     if found["stuck"]:
         return Exit.FAILED
     return Exit.OK if found["is_whole"] else Exit.UNREACHABLE
@@ -88,12 +88,12 @@ def finding_lines(session: Session, findings: Sequence[Mapping[str, Any]]) -> It
 @OUTPUT
 def stack(session: Session, uuid: str, everything: bool) -> None:
     found = session.get("cluster", "tasks", uuid, "stack")
-    print_told(session, found, _frames(session, found, everything=everything))
+    print_result(session, found, _frames(session, found, everything=everything))
 
 
 def _frames(session: Session, found: Mapping[str, Any], *, everything: bool) -> Iterator[str]:
     name = found["name"] or "The task"
-    session.say(f"{name} runs on {found['instance']} as process {found['pid']}:")
+    session.info(f"{name} runs on {found['instance']} as process {found['pid']}:")
     for thread in found["threads"][: None if everything else 1]:
         if everything:
             yield f"thread {one_line(thread['name']) or '?'}"

@@ -89,7 +89,7 @@ _TAG = "$"
 _BROKER = _TAG + Broker.__name__
 
 #: The old names of renamed classes, which branches of earlier versions still expect.
-_NAMES = {"PlannedMove": "Move", "TaskOutcome": "Outcome"}
+_NAMES = {"CodeLocations": "Places", "PlannedMove": "Move", "TaskOutcome": "Outcome"}
 
 #: These types are read with the limits of the wire format, because they may be stored like records
 #: that arrive by gossip or sync.

@@ -146,7 +146,7 @@ class Remember:
     branches: Mapping[str, str]
 
 
-Action = (
+ProtocolAction = (
     Publish
     | Send
     | SendBack

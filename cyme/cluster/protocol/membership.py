@@ -102,7 +102,7 @@ class MembershipChange:
         before: The previous winning statement; None if the branch was unknown.
         after: The winning statement now.
         taken: Whether the winning statement changed.
-        worth_telling: Whether to gossip the statement: it is new, or confirms a suspicion.
+        is_news: Whether to gossip the statement: it is new, or confirms a suspicion.
         disputed: Whether direct contact contradicts the statement, so its subject should be
             notified.
     """
@@ -110,7 +110,7 @@ class MembershipChange:
     before: Statement | None
     after: Statement
     taken: bool = False
-    worth_telling: bool = False
+    is_news: bool = False
     disputed: bool = False
 
 
@@ -173,7 +173,7 @@ class Membership:
             return self._meet(now, statement)
         before = member.statement
         if statement.order <= before.order:
-            return MembershipChange(before, before, worth_telling=self._confirms(before, statement))
+            return MembershipChange(before, before, is_news=self._confirms(before, statement))
         if _is_hearsay(statement) and _is_first_hand(now, member, statement):
             return MembershipChange(before, before, disputed=True)
         member.statement = statement
@@ -182,7 +182,7 @@ class Membership:
         if statement.by == statement.branch:
             member.heard_at = max(member.heard_at, now)
         self._changed(now, member)
-        return MembershipChange(before, statement, taken=True, worth_telling=True)
+        return MembershipChange(before, statement, taken=True, is_news=True)
 
     def overdue(self, now: float) -> list[Member]:
         """Return the suspects that have failed to refute in time, sorted by id."""
@@ -205,7 +205,7 @@ class Membership:
         self._forgotten.pop(statement.branch, None)
         member = self._members[statement.branch] = Member(statement, since=now, heard_at=now)
         self._changed(now, member)
-        return MembershipChange(None, statement, taken=True, worth_telling=True)
+        return MembershipChange(None, statement, taken=True, is_news=True)
 
     def _is_forgotten(self, statement: Statement) -> bool:
         last = self._forgotten.get(statement.branch)

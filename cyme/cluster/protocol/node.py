@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from random import Random
 
-from cyme.cluster.protocol.actions import Action, Link, Publish, ReportEvent, Settle
+from cyme.cluster.protocol.actions import Link, ProtocolAction, Publish, ReportEvent, Settle
 from cyme.cluster.protocol.calls import CallTable
 from cyme.cluster.protocol.cluster_state import ClusterState
 from cyme.cluster.protocol.exchange import ItemExchange
@@ -88,7 +88,7 @@ class Node:
     def __init__(self, settings: NodeSettings, records: Iterable[Record]) -> None:
         me = LocalBranch(settings.branch, settings.boot, settings.profile)
         self._me = me
-        self._actions: list[Action] = []
+        self._actions: list[ProtocolAction] = []
         self._random = Random(settings.seed)  # noqa: S311 - not used for secrets
         self.cluster = ClusterState(me, records, fenced=bool(settings.known))
         self._joining = Joining(settings.joins, settings.known)
@@ -126,14 +126,14 @@ class Node:
 
     # --- time -----------------------------------------------------------------------------------
 
-    def start(self, now: float) -> list[Action]:
+    def start(self, now: float) -> list[ProtocolAction]:
         self._ticked_at = self._next_heartbeat = now
         self.cluster.fence.start(now)
         self._syncs.start(now)
         self._peers.start(now)
         return self._done(now)
 
-    def on_tick(self, now: float) -> list[Action]:
+    def on_tick(self, now: float) -> list[ProtocolAction]:
         """Do the work that is due. After a stall, pass in the waiting messages first."""
         self._check_lateness(now)
         self._peers.on_tick(now)
@@ -152,7 +152,7 @@ class Node:
             self._actions += self.ownership.on_tick(now)
         return self._done(now)
 
-    def on_slept(self, now: float, slept_s: float) -> list[Action]:
+    def on_slept(self, now: float, slept_s: float) -> list[ProtocolAction]:
         """Handle a sleep of the machine, which the monotonic clock does not count."""
         self._raise_fence(
             now, f"this machine slept for {slept_s:.0f} s, or its clock was set ahead"
@@ -192,7 +192,7 @@ class Node:
 
     # --- messages -------------------------------------------------------------------------------
 
-    def on_message(self, now: float, link: Link | None, message: Message) -> list[Action]:
+    def on_message(self, now: float, link: Link | None, message: Message) -> list[ProtocolAction]:
         """Handle a message; ``link`` leads back to its sender, and is None if it was published."""
         if message.sender.branch != self._me.id:
             self.cluster.fence.heard()
@@ -202,7 +202,7 @@ class Node:
             self._peers.identity.on_message(now, link, message)
         return self._done(now)
 
-    def on_found(self, now: float, endpoint: str) -> list[Action]:
+    def on_found(self, now: float, endpoint: str) -> list[ProtocolAction]:
         self._peers.on_found(endpoint)
         return self._done(now)
 
@@ -223,7 +223,9 @@ class Node:
 
     # --- records --------------------------------------------------------------------------------
 
-    def on_applied(self, now: float, records: Sequence[Record], *, here: bool) -> list[Action]:
+    def on_applied(
+        self, now: float, records: Sequence[Record], *, here: bool
+    ) -> list[ProtocolAction]:
         """Handle records that were stored and applied; ``here`` means this branch wrote them."""
         for record in records:
             before = self.cluster.table.get(key_of(record))
@@ -254,31 +256,31 @@ class Node:
         for record in records:
             self.cluster.forget(record)
 
-    def on_status(self, now: float, instance: str, status: InstanceStatus) -> list[Action]:
+    def on_status(self, now: float, instance: str, status: InstanceStatus) -> list[ProtocolAction]:
         self._exchange.statuses.on_status(instance, status)
         return self._done(now)
 
     # --- ownership ------------------------------------------------------------------------------
 
-    def on_not_written(self, now: float, instance: Instance) -> list[Action]:
+    def on_not_written(self, now: float, instance: Instance) -> list[ProtocolAction]:
         self._actions += self.ownership.on_not_written(now, instance)
         return self._done(now)
 
     def on_examined(
         self, now: float, instance: Instance, verdict: Verdict, why: str = ""
-    ) -> list[Action]:
+    ) -> list[ProtocolAction]:
         self._check_stall(now)
         self._actions += self.ownership.on_examined(now, instance, verdict, why)
         return self._done(now)
 
     def on_standby(
         self, now: float, instance: Instance, *, running: bool, why: str = ""
-    ) -> list[Action]:
+    ) -> list[ProtocolAction]:
         self._check_stall(now)
         self._actions += self.ownership.on_standby(now, instance, running=running, why=why)
         return self._done(now)
 
-    def take(self, now: float, instance: Instance) -> list[Action]:
+    def take(self, now: float, instance: Instance) -> list[ProtocolAction]:
         """Begin to move an instance here, at the request of its living owner."""
         self._check_stall(now)
         self._actions += self.ownership.take(now, instance)
@@ -295,7 +297,7 @@ class Node:
         method: str,
         arguments: bytes,
         timeout_s: float,
-    ) -> list[Action]:
+    ) -> list[ProtocolAction]:
         """Ask another branch to perform a call; exactly one ``Settle`` follows by the deadline."""
         member = self.cluster.members.get(target)
         if member is None or not member.present:
@@ -315,45 +317,45 @@ class Node:
 
     def on_performed(
         self, now: float, call: str, *, ok: bool, value: bytes, reads: bool = False
-    ) -> list[Action]:
+    ) -> list[ProtocolAction]:
         self._actions += self._calls.on_performed(now, call, ok=ok, value=value, reads=reads)
         return self._done(now)
 
     # --- this branch's state, and the deletion of others ----------------------------------------
 
-    def change_profile(self, now: float, profile: Profile) -> list[Action]:
+    def change_profile(self, now: float, profile: Profile) -> list[ProtocolAction]:
         """Announce a new profile of this branch. The endpoints and the nonce must not change."""
         self._me.profile = profile
         self._peers.identity.announce_change()
         return self._done(now)
 
-    def leave(self, now: float) -> list[Action]:
+    def leave(self, now: float) -> list[ProtocolAction]:
         """Announce that this branch is about to stop. Its workers stay, and it is expected back."""
         self._me.state = BranchState.LEAVING
         self._peers.identity.announce_change()
         return self._done(now)
 
-    def left(self, now: float) -> list[Action]:
+    def left(self, now: float) -> list[ProtocolAction]:
         """Announce that this branch has stopped, and flush all gossip.
 
         The messages are sent three times, because no branch can sync with this one afterwards.
         """
         self._me.state = BranchState.LEFT
         self._peers.identity.announce_change()
-        last: list[Action] = []
+        last: list[ProtocolAction] = []
         while self._outbox.waits:
             last.append(Publish(self._outbox.flush(now)))
         self._actions += last * 3
         return self._done(now)
 
-    def delete_branch(self, now: float, branch: str) -> list[Action]:
+    def delete_branch(self, now: float, branch: str) -> list[ProtocolAction]:
         """Declare that an absent branch is permanently gone; a present branch is not affected."""
         self._peers.delete(now, branch)
         return self._done(now)
 
     # --- the end of every input -----------------------------------------------------------------
 
-    def _done(self, now: float) -> list[Action]:
+    def _done(self, now: float) -> list[ProtocolAction]:
         """Return the actions of an input, with those that follow from what it changed."""
         self._actions += self._exchange.merges.begin()
         self._peers.follow_changes(now)

@@ -7,9 +7,9 @@ from dataclasses import replace
 from random import Random
 
 from cyme.cluster.protocol.actions import (
-    Action,
     Link,
     Listen,
+    ProtocolAction,
     Remember,
     ReportEvent,
     Send,
@@ -58,7 +58,7 @@ class Peers:
         syncs: SyncSchedule,
         calls: CallTable,
         random: Random,
-        actions: list[Action],
+        actions: list[ProtocolAction],
     ) -> None:
         self._cluster = cluster
         self._me = cluster.local
@@ -201,7 +201,7 @@ class Peers:
         if change.taken:
             self._cluster.table.put(change.after)
             self._on_change(now, change.before, change.after)
-        if change.worth_telling and not gossiped:
+        if change.is_news and not gossiped:
             self._outbox.tell(statement)
         return change
 

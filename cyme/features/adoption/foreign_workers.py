@@ -19,7 +19,7 @@ from typing import Final
 
 import psutil
 
-from cyme.application.environment import MARK
+from cyme.application.environment import MARKER
 from cyme.errors import InvalidRequest
 from cyme.features.adoption.rules.process_managers import Ancestor, manager_of
 from cyme.features.adoption.rules.steps import ForeignWorker, node_name_of
@@ -72,7 +72,13 @@ def _worker(process: Process, hostname: str) -> ForeignWorker | None:
     is_in_pool = _words(int(status["PPid"][0])) == words
     is_of_cyme = any(word.endswith("/".join(COMMAND.parts[-4:])) for word in words)
     env = _environment(pid)
-    if not arguments or "multi" in arguments[:3] or is_in_pool or is_of_cyme or MARK in (env or {}):
+    if (
+        not arguments
+        or "multi" in arguments[:3]
+        or is_in_pool
+        or is_of_cyme
+        or MARKER in (env or {})
+    ):
         return None
     command, *_ = read_command(arguments, env or {})
     if command.action != WORKER:

@@ -74,7 +74,7 @@ class Twins(UseCases):
         check_changes(given)
         told = spec_with(WorkerSpec(), given).over(base)
         self._controller.applications.load_here(told, timeout_s - ANSWER_S)
-        application = self._records.said(told) or Application()
+        application = self._records.find_application(told) or Application()
         broker = told.broker or application.broker or self._default_broker
         spec = replace(told, broker=replace(broker, options=application.broker_options))
         profile = self._profile(worker, workers, spec)

@@ -157,7 +157,7 @@ class Observed:
         return Unseen.OVER if is_known else Unseen.UNKNOWN
 
     def _leads(self, app: App) -> bool:
-        broker = broker_of(None, app, self._sources.default_broker, self._records.said)
+        broker = broker_of(None, app, self._sources.default_broker, self._records.find_application)
         return self._sources.leads(broker)
 
     def _of_applications(self) -> Iterator[Condition]:

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import gevent
 
-from cyme.application.launch import told_spec
+from cyme.application.launch import explicit_spec
 from cyme.controller.workers import ASKABLE
 from cyme.errors import CymeError
 from cyme.features.cancelling import file as cancelled_tasks
@@ -418,7 +418,7 @@ class CancelRun:
 
     def _prefetch(self, node: str) -> int:
         instance, records = self._plan.instances[node], self._parts.records
-        application = records.said(told_spec(instance, records.app(instance.app)))
+        application = records.find_application(explicit_spec(instance, records.app(instance.app)))
         multiplier = application.prefetch_multiplier if application is not None else None
         slots = self._controller.find.effective(instance).max_concurrency or 1
         return slots * (multiplier or PREFETCH_MULTIPLIER)

@@ -187,7 +187,7 @@ class TaskCancelling(UseCases):
                 self._controller.applications.insist_on(app, LOADING_PART * timeout_s)
 
         def unloaded() -> list[App]:
-            return [app for app in apps if self._records.said(app.spec) is None]
+            return [app for app in apps if self._records.find_application(app.spec) is None]
 
         for_all(unloaded(), load, at_once_max=len(apps) or 1, timeout_s=LOADING_PART * timeout_s)
         return combined(

@@ -203,7 +203,7 @@ class Diagnoses(UseCases):
         of the question.
         """
         wanted = None if queues is None else frozenset(queues)
-        key = self._records.place_of(key)
+        key = self._records.namespace_of(key)
         known = [each for each in self._places(wanted, instances) if each.key == key]
         # Other apps on the broker may take tasks from these queues, or have similar queues.
         others = [
@@ -299,7 +299,7 @@ class Diagnoses(UseCases):
         return [each for each in seen if subject in {each.uuid, each.name}]
 
     def _is_task_name(self, subject: str) -> bool:
-        applications = (self._records.said(app.spec) for app in self._records.apps())
+        applications = (self._records.find_application(app.spec) for app in self._records.apps())
         return any(each is not None and subject in each.tasks for each in applications)
 
     def _queues_of(self, subject: str, tasks: Iterable[TaskSighting]) -> frozenset[str] | None:
@@ -333,7 +333,11 @@ class Diagnoses(UseCases):
         self, queues: frozenset[str] | None, instances: tuple[str, ...] = ()
     ) -> list[Asked]:
         """Return the brokers that know some of the queues; all for None."""
-        apps, records, said = self._records.apps(), self._records.instances(), self._records.said
+        apps, records, said = (
+            self._records.apps(),
+            self._records.instances(),
+            self._records.find_application,
+        )
         brokers, _ = self._find.brokers_in_use(apps, records)
         declared = (queue for app in apps for queue in self._records.queues_of(app.name))
         there = queues_by_broker(apps, declared, records, self._default_broker, said)
@@ -343,7 +347,7 @@ class Diagnoses(UseCases):
             if queues is None or not queues.isdisjoint(names):
                 unconsumed = set(known.queues).difference(*known.consumers.values())
                 asked = Asked(
-                    key=self._records.place_of(access[0]),
+                    key=self._records.namespace_of(access[0]),
                     broker=brokers[access],
                     there=known,
                     queues=None if queues is None else queues & names,
@@ -365,7 +369,7 @@ class Diagnoses(UseCases):
         brokers: Mapping[Access, Broker],
     ) -> tuple[str, ...]:
         """Return the workers of the queue's apps that consume from it on another broker."""
-        apps, place_of = there[here].queues[queue], self._records.place_of
+        apps, place_of = there[here].queues[queue], self._records.namespace_of
         instances = (
             (brokers[access].masked_url, self._records.instance(name))
             for access, known in there.items()

@@ -48,7 +48,7 @@ class TaskLimits(UseCases):
         record = self._find.app(app)
         with suppress(CymeError):  # an application that cannot be loaded has no tasks
             self._controller.applications.insist_on(record, timeout_s)
-        said = self._records.said(record.spec)
+        said = self._records.find_application(record.spec)
         names = said.tasks if said is not None else ()
         found = {name: TaskType(name=name, limits={}) for name in names}
         return sorted((found | self._ask(app, timeout_s)).values(), key=lambda task: task.name)

@@ -13,7 +13,14 @@ from cyme.controller.writes import check_match
 from cyme.errors import BrokerRefused, CymeError, NotFound, NotSupported, Remedy, TooLarge
 from cyme.greenlets.gather import for_all
 from cyme.models.access import Caller, Role, require
-from cyme.models.limits import KIND, LIMITS_PER_APP_MAX, Limit, LimitUsage, changed_limit, limits_in
+from cyme.models.limits import (
+    KIND,
+    LIMITS_PER_APP_MAX,
+    LimitUsage,
+    TaskLimit,
+    changed_limit,
+    limits_in,
+)
 from cyme.models.policies import policy_name, value_of
 from cyme.models.records import Policy
 from cyme.peers.remote import UseCases, remote
@@ -61,7 +68,7 @@ class Limits(UseCases):
         super().__init__(controller)
         self._read: dict[str, _Reading] = {}
 
-    def all(self, app: str, *, removed: bool = False) -> list[Limit]:
+    def all(self, app: str, *, removed: bool = False) -> list[TaskLimit]:
         """Return the limits of an app; with ``removed`` also those that tasks may be left of."""
         limits = limits_in(self._records.policies_of(app, KIND))
         return [each for each in limits if removed or not each.is_removed]
@@ -72,12 +79,14 @@ class Limits(UseCases):
             raise NotFound.of("limit", task, Remedy("create-limit", app, task))
         return policy
 
-    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> Limit:
+    def proposal(self, app: str, task: str, changes: Mapping[str, Any]) -> TaskLimit:
         """Return a limit as a change would leave it, or raise the fault of the change."""
         policy = self._policy(app, task)
         if policy is None and len(self.all(app)) >= LIMITS_PER_APP_MAX:
             raise TooLarge(f"The app {app!r} has {LIMITS_PER_APP_MAX} limits already. Delete one.")
-        return changed_limit((policy and value_of(policy, Limit)) or Limit(task=task), changes)
+        return changed_limit(
+            (policy and value_of(policy, TaskLimit)) or TaskLimit(task=task), changes
+        )
 
     def put(
         self,
@@ -97,7 +106,7 @@ class Limits(UseCases):
             record, before = self._find.app(app), self._policy(app, task)
             check_match(KIND, before, if_match)
             limit = self.proposal(app, task, changes)
-            if before is not None and value_of(before, Limit) == limit:
+            if before is not None and value_of(before, TaskLimit) == limit:
                 return Written(before, created=False, changed=False)
             policy = self._writes.policy_with(record, policy_name(KIND, task), limit)
             self._writes.commit([policy], deadline)
@@ -105,7 +114,7 @@ class Limits(UseCases):
         self._writes.record(kind, caller, f"{task} limited to {limit}", app=app, task=task)
         return Written(policy, created=before is None, changed=True)
 
-    def _check_permissions(self, app: str, limit: Limit, timeout_s: float) -> None:
+    def _check_permissions(self, app: str, limit: TaskLimit, timeout_s: float) -> None:
         """Raise if the broker would refuse the limit. A broker that is away is no obstacle."""
         broker, timeout_s = self._find.broker_of(self._find.app(app)), min(CHECK_S, timeout_s / 2)
         try:
@@ -120,7 +129,7 @@ class Limits(UseCases):
     def check_limit_here(self, app: str, task: str, *, timeout_s: float) -> None:
         if (reader := self._parts.limit_reader) is not None:
             broker = self._find.broker_of(self._find.app(app))
-            reader.check(broker, app, Limit(task=task), timeout_s=timeout_s)
+            reader.check(broker, app, TaskLimit(task=task), timeout_s=timeout_s)
 
     def delete(
         self, app: str, task: str, *, caller: Caller, if_match: int | None = None, timeout_s: float
@@ -131,14 +140,14 @@ class Limits(UseCases):
         with self._writes.holding(KIND, app, task, deadline):
             check_match(KIND, self.get(app, task), if_match)
             name = policy_name(KIND, task)
-            removed = self._writes.policy_with(self._find.app(app), name, Limit(task=task))
+            removed = self._writes.policy_with(self._find.app(app), name, TaskLimit(task=task))
             self._writes.commit([removed, *self._oldest_removed(app)], deadline)
         action = f"the limit of {task} deleted"
         self._writes.record("limit.deleted", caller, action, app=app, task=task)
 
     def warning(self, app: str, task: str) -> str:
         """Return why a limit may have no effect; empty if no reason is known."""
-        application = self._records.said(self._find.app(app).spec)
+        application = self._records.find_application(self._find.app(app).spec)
         if application is not None and application.tasks and task not in application.tasks:
             return f"The application of {app} has no task named {task!r}."
         if application is not None and task in application.own_strategies:
@@ -148,7 +157,7 @@ class Limits(UseCases):
             )
         return self._find.missing_addition("limits", [app])
 
-    def cost_warning(self, app: str, limit: Limit) -> str:
+    def cost_warning(self, app: str, limit: TaskLimit) -> str:
         """Return why a limit is costly on the app's broker; empty if it is not."""
         if not (limit.rate and limit.per and self._find.broker_of(self._find.app(app)).is_amqp):
             return ""
@@ -225,5 +234,5 @@ class Limits(UseCases):
 
 
 def _is_removed(policy: Policy) -> bool:
-    limit = value_of(policy, Limit)
+    limit = value_of(policy, TaskLimit)
     return limit is None or limit.is_removed

@@ -16,7 +16,7 @@ from uuid import uuid4
 import gevent
 from gevent.pool import Pool
 
-from cyme.application.launch import broker_of, direct_queue_of, pool_of, source_of, told_spec
+from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
 from cyme.application.places import redirected_spec
 from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
@@ -33,7 +33,7 @@ from cyme.models import releases
 from cyme.models.application import Application, ApplicationSource
 from cyme.models.parameters import check_options
 from cyme.models.records import App, Broker, Instance, Release, ReleaseState, WorkerSpec
-from cyme.models.releases import Places
+from cyme.models.releases import CodeLocations
 from cyme.models.tasks import TaskRequest, TaskState
 from cyme.models.worker_options import suggestion
 from cyme.peers.remote import UseCases, remote
@@ -99,7 +99,7 @@ class ReleaseChecks(UseCases):
         ]
 
     @remote(writes=False)
-    def code_places_here(self, app: str, spec: WorkerSpec) -> Places:
+    def code_places_here(self, app: str, spec: WorkerSpec) -> CodeLocations:
         """Compare where the workers of an app run from with where ``spec`` would start them."""
         record, machine = self._find.app(app), self._parts.machine
         running = releases.current(record, self._records.release(app)).spec
@@ -121,7 +121,7 @@ class ReleaseChecks(UseCases):
             }
             links |= moved
             has_unmoved |= not moved
-        return Places(links=tuple(sorted(links)), has_unmoved=has_unmoved and not links)
+        return CodeLocations(links=tuple(sorted(links)), has_unmoved=has_unmoved and not links)
 
     @remote(writes=False)
     def release_report_here(self, app: App, release: Release) -> BranchReport:
@@ -253,7 +253,7 @@ class ReleaseChecks(UseCases):
             slip = suggestion(release.gate, application.tasks)
             raise Conflict(f"it has no task {release.gate!r} to run as the gate{slip}")
         broker = self._broker_of(app, after, application)
-        if broker != self._broker_of(app, before, self._records.said(before)):
+        if broker != self._broker_of(app, before, self._records.find_application(before)):
             self._brokers.control(broker).poll([], with_limits=False, timeout_s=BROKER_S)
 
     def _broker_of(self, app: App, spec: WorkerSpec, application: Application | None) -> Broker:
@@ -308,7 +308,7 @@ class ReleaseChecks(UseCases):
 
     def _send_gate(self, app: App, release: Release, instance: Instance) -> str:
         """Send the gate to one instance. The new code sends it, as the old may lack the task."""
-        application = self._records.said(app.spec)
+        application = self._records.find_application(app.spec)
         broker = self._broker_of(app, app.spec, application)
         machine = self._parts.machine
         workdir = machine.place_of(app.spec).workdir if machine else app.spec.workdir
@@ -368,7 +368,7 @@ def _awaits_gate(release: Release, instance: str) -> bool:
 
 def enabled(app: App, instances: list[Instance]) -> list[Instance]:
     """Return the instances of an app that are enabled."""
-    return [each for each in instances if told_spec(each, app).is_enabled is not False]
+    return [each for each in instances if explicit_spec(each, app).is_enabled is not False]
 
 
 def without_secrets(text: str, release: Release, instances: Iterable[Instance] = ()) -> str:

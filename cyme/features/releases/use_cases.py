@@ -16,7 +16,7 @@ from cyme.models.access import Caller, Role, require
 from cyme.models.changes import what_changed
 from cyme.models.parameters import check_changes
 from cyme.models.records import App, Record, Release, ReleaseKind, ReleaseState, Revision
-from cyme.models.releases import OPEN, Places, RolloutOptions, Writer
+from cyme.models.releases import OPEN, CodeLocations, RolloutOptions, Writer
 from cyme.models.status import InstanceState
 from cyme.models.trust import changed_connections
 from cyme.peers.remote import UseCases, remote
@@ -115,7 +115,7 @@ class Releases(UseCases):
         nobody = Fleet(driver=self._records.branch_id, instances=(), reports={})
         return self.take_step(app, release, next_step(release, nobody), deadline)
 
-    def _places(self, app: str, changes: Mapping[str, object]) -> Places:
+    def _places(self, app: str, changes: Mapping[str, object]) -> CodeLocations:
         """Ask the branches which symbolic links have moved since their workers started."""
         record = self._find.app(app)
         found = self._owners.gather(
@@ -125,7 +125,7 @@ class Releases(UseCases):
             spec=self._controller.judge.app_spec(record.spec, changes),
             timeout_s=PLACES_S,
         )
-        return Places(
+        return CodeLocations(
             links=tuple(sorted({pair for each in found.values() for pair in each.links})),
             has_unmoved=any(each.has_unmoved for each in found.values()),
         )
@@ -257,7 +257,9 @@ class Releases(UseCases):
             return False
         return any(
             each.spec.max_concurrency is None
-            and not pool_of(effective_spec(each, after, None, self._records.said)).can_autoscale
+            and not pool_of(
+                effective_spec(each, after, None, self._records.find_application)
+            ).can_autoscale
             for each in self._records.instances_of(after.name)
         )
 

@@ -178,7 +178,7 @@ class TaskRetries(UseCases):
             each for each in self._brokers_of(wanted) if self._owners.leader_of(each) == here
         ]
         for run in self._running.values():
-            if any(shares_queues(run.broker, each, self._records.place_of) for each in brokers):
+            if any(shares_queues(run.broker, each, self._records.namespace_of) for each in brokers):
                 raise Conflict(
                     f"A retry is already under way on the broker {run.broker.masked_url}. Wait "
                     "until it ends (GET /cluster/tasks/retry/)."
@@ -246,7 +246,7 @@ class TaskRetries(UseCases):
         self._retries[retry.id] = retry
         wanted = self._of_broker(broker, wanted)
         everywhere = broker_plans(self._records, self._default_broker)
-        place_of = self._records.place_of
+        place_of = self._records.namespace_of
         plans = [each for each in everywhere if shares_queues(each.broker, broker, place_of)]
         run = self._running[retry.id] = RetryRun(
             self._gateway,
@@ -391,7 +391,7 @@ class TaskRetries(UseCases):
         in_use, _ = self._find.brokers_in_use(apps, instances)
         found: list[Broker] = []
         for broker in in_use.values():
-            if not any(shares_queues(broker, each, self._records.place_of) for each in found):
+            if not any(shares_queues(broker, each, self._records.namespace_of) for each in found):
                 found.append(broker)
         return found
 
@@ -402,7 +402,7 @@ class TaskRetries(UseCases):
 
         @cache
         def is_it(other: Broker) -> bool:
-            return shares_queues(broker, other, self._records.place_of)
+            return shares_queues(broker, other, self._records.namespace_of)
 
         names = {app.name for app in self._records.apps() if is_it(self._find.broker_of(app))}
         for instance in self._records.instances():

@@ -23,7 +23,7 @@ from gevent.pool import Pool
 from cyme.errors import CymeError, DeadlineExceeded, NotSupported, Unavailable
 from cyme.features.alerts.rules.firing import AlertKey, AlertKind, Condition
 from cyme.features.scaling.facts import Question, Queues, ScalingFacts
-from cyme.features.scaling.rules.inputs import Action, Group, GroupReport, Step
+from cyme.features.scaling.rules.inputs import Group, GroupReport, ScalingAction, Step
 from cyme.features.scaling.rules.plan import Memory, plan, retirements
 from cyme.features.scaling.use_cases import SCALER
 from cyme.greenlets.periodic_task import PeriodicTask
@@ -352,7 +352,7 @@ class Scaler(UseCases):
         obstacle = ""
         for step in steps:
             try:
-                if step.action is not Action.ADD:
+                if step.action is not ScalingAction.ADD:
                     self._change(app, bounds, step, attention)
                 elif not obstacle:
                     self._add(app, bounds, step, attention)
@@ -384,22 +384,22 @@ class Scaler(UseCases):
         write = partial(self._controller.scaling.write_mark, instance, timeout_s=WRITE_S)
         record = partial(self._journal.record, app=app.name, instance=instance.name)
         match step.action:
-            case Action.RAISE_POOL:
+            case ScalingAction.RAISE_POOL:
                 size = attention.facts.raised(app, instance, bounds)
                 write(concurrency=size)
                 record("scaling.pool", f"its pool may run {size} tasks at a time: {step.reason}")
-            case Action.LOWER_POOL:
+            case ScalingAction.LOWER_POOL:
                 write(concurrency=None)
                 record("scaling.pool", f"its pool has its own limit again: {step.reason}")
-            case Action.RECALL:
+            case ScalingAction.RECALL:
                 write(is_retiring=False)
                 record("scaling.up", f"it returns to its queues: {step.reason}")
-            case Action.RETIRE if mark.is_transient:
+            case ScalingAction.RETIRE if mark.is_transient:
                 write(is_retiring=True)
                 record(
                     "scaling.down", f"it leaves its queues and finishes its tasks: {step.reason}"
                 )
-            case Action.DELETE if mark.is_retiring:
+            case ScalingAction.DELETE if mark.is_retiring:
                 if self._owners.is_absent(instance.owner):
                     # Its worker would go on consuming, and nothing would list or count it.
                     control = self._brokers.control(self._find.broker_of(instance))

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from typing import TYPE_CHECKING, Final
 
-from cyme.application.launch import effective_spec, told_spec
+from cyme.application.launch import effective_spec, explicit_spec
 from cyme.brokers.keys import shares_queues
 from cyme.errors import BrokerUnavailable, CymeError, InvalidRequest
 from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, Worker
@@ -81,7 +81,7 @@ class ScalingFacts:
     def members(self, app: App) -> dict[Queues, list[Instance]]:
         """Return the instances by their queues on the app's broker, the oldest first."""
         find, groups = self._controller.find, dict[Queues, list[Instance]]()
-        broker, place_of = find.broker_of(app), self._controller.parts.records.place_of
+        broker, place_of = find.broker_of(app), self._controller.parts.records.namespace_of
         for each in sorted(find.instances_of(app.name), key=lambda each: each.created_at):
             is_there = shares_queues(find.broker_of(each), broker, place_of)
             queues = tuple(sorted(find.queues_consumed(each))) if is_there else ()
@@ -98,7 +98,7 @@ class ScalingFacts:
         records = self._controller.parts.records
         if app.spec.celery_app is None:
             return tuple(each.name for each in records.queues_of(app.name))
-        return tuple(sorted((records.said(app.spec) or Application()).consumed))
+        return tuple(sorted((records.find_application(app.spec) or Application()).consumed))
 
     def groups(
         self, app: App, question: Question, probe: LoadProbe, *, with_outcomes: Iterable[Queues]
@@ -257,11 +257,11 @@ class ScalingFacts:
     def _slots(self, app: App, instance: Instance | None, question: Question) -> tuple[int, int]:
         """Return the concurrency of an instance, and the limit to which it may be raised."""
         parts = self._controller.parts
-        spec = effective_spec(instance, app, parts.default_broker, parts.records.said)
-        own, given = spec.max_concurrency or 1, told_spec(instance, app)
+        spec = effective_spec(instance, app, parts.default_broker, parts.records.find_application)
+        own, given = spec.max_concurrency or 1, explicit_spec(instance, app)
         if question.is_advice:
             return own, own
-        is_set = _sets_concurrency(given, parts.records.said(given) or Application())
+        is_set = _sets_concurrency(given, parts.records.find_application(given) or Application())
         return own, concurrency_max(question.bounds, spec, is_set=is_set)
 
     def _unmanaged_of(self, app: App) -> Sequence[UnmanagedWorker]:
@@ -279,7 +279,7 @@ class ScalingFacts:
     def _due_queues(self, app: App, names: Iterable[Queues]) -> set[str]:
         """Return the queues that need a worker although they may be empty."""
         records, now = self._controller.parts.records, self._controller.parts.clock.wall()
-        application = records.said(app.spec) or Application()
+        application = records.find_application(app.spec) or Application()
         due = {each.name for each in application.queues if each.is_broadcast}
         for schedule in records.schedules_of(app.name):
             with suppress(InvalidRequest):  # a newer Cyme may have written it

@@ -122,7 +122,7 @@ class BeatSchedules(UseCases):
     def follow_beat_here(self, app: App, *, timeout_s: float) -> None:
         """Update the schedules of an app if its application changed since the last check."""
         self._insist_on(app, timeout_s)
-        said = self._records.said(app.spec)
+        said = self._records.find_application(app.spec)
         code, version = self._read.get(app.name, (None, ""))
         if code is not said:
             self._controller.schedules.renew(app, timeout_s=timeout_s)
@@ -153,7 +153,7 @@ class BeatSchedules(UseCases):
     ) -> Sequence[TakenOver]:
         """Read beat's entries, unless they and the code are unchanged, and store them."""
         source = self._controller.applications.sender_of(app, timeout_s)
-        said = self._records.said(app.spec)
+        said = self._records.find_application(app.spec)
         _, known = self._read.get(app.name, (None, ""))
         told = self._gateway.beat_schedule(
             source, known, is_new=is_new, is_dry_run=dry_run, timeout_s=timeout_s

@@ -142,7 +142,7 @@ class Scheduler(PeriodicTask):
 
     def judge(self) -> None:
         """Ask for the leases of the brokers that carry runs, and release the others."""
-        default, said = self._default_broker, self._records.said
+        default, said = self._default_broker, self._records.find_application
         apps = [
             app
             for app in self._records.apps()

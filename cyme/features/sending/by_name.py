@@ -154,5 +154,5 @@ class TaskSending(UseCases):
             )
 
     def _names(self, app: App) -> Sequence[str]:
-        application = self._records.said(app.spec)
+        application = self._records.find_application(app.spec)
         return () if application is None else application.tasks

@@ -15,7 +15,7 @@ from cyme.controller.instances import ANSWER_S
 from cyme.errors import CymeError, InvalidRequest, NotSupported
 from cyme.models.access import Caller, Role, require
 from cyme.models.records import App, BranchId
-from cyme.models.task_events import QUEUED_URL_TASK, exception_class, url_told
+from cyme.models.task_events import QUEUED_URL_TASK, exception_class, shown_url
 from cyme.models.task_ids import branch_hint, origin_hint
 from cyme.models.tasks import SendOptions, TaskOutcome, TaskState, WebhookRequest
 from cyme.monitoring.lost_tasks import WHY_LOST
@@ -78,7 +78,7 @@ class Tasks(UseCases):
             name=QUEUED_URL_TASK,
             app=app,
             queue=declaration.name,
-            url=url_told(request.url),
+            url=shown_url(request.url),
         )
         return task_id
 

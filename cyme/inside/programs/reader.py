@@ -227,7 +227,7 @@ def check_result_backend(app: Any) -> None:
             raise LookupError(f"The result backend {name!r} is not installed: {exc}") from exc
 
 
-def what_it_says(loaded: Loaded) -> dict[str, Any]:
+def describe_application(loaded: Loaded) -> dict[str, Any]:
     app, conf, options = loaded.app, loaded.app.conf, loaded.options
     check_result_backend(app)
     transport, left_out = sayable(conf.broker_transport_options)
@@ -321,7 +321,7 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
         return {"lacks": exc.name or str(exc)}
     try:
         loaded = load(name, arguments)
-        said = what_it_says(loaded)
+        said = describe_application(loaded)
         said["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)

@@ -41,7 +41,7 @@ from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE, MISSING_
 logger = logging.getLogger(__name__)
 
 #: The variable that marks the workers of a branch. Other workers get no additions.
-MARK = "CYME_WORKER"
+MARKER = "CYME_WORKER"
 
 
 class Addition(NamedTuple):
@@ -148,7 +148,7 @@ _SINCE = {"_maximum_prefetch_restored": (5, 3)}
 
 def on_worker_init(sender: Any, **_: object) -> None:
     """Install the additions in a worker that a branch has started."""
-    if MARK not in os.environ:
+    if MARKER not in os.environ:
         return
     disabled = os.environ.get(DISABLED_VARIABLE, "").split(",")
     points, missing = Points(), {}

@@ -48,7 +48,7 @@ SENT_MAX = 50_000
 
 #: Celery asks the result backend for each id of a ``revoke`` command, and takes no task meanwhile.
 #: For more ids than this, each result is stored when its task is discarded.
-MARKED_MAX = 200
+STORED_AT_ONCE_MAX = 200
 
 #: The worker remembers this many tasks that it has begun.
 BEGUN_MAX = 10_000
@@ -164,7 +164,7 @@ class Cancellations(Gate):
             return original(panel, task_id, *args, **options)
         ids = set(task_id)
         self._ids.sent.update(ids)
-        if len(ids) <= MARKED_MAX:
+        if len(ids) <= STORED_AT_ONCE_MAX:
             original(panel, task_id)
 
         def named(requests: Iterable[Any]) -> list[Any]:

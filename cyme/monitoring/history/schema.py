@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Any, Final
 from uuid import UUID
 
-from cyme.models.task_events import place_in
+from cyme.models.task_events import location_in
 from cyme.models.tasks import TaskState
 from cyme.monitoring.positions import moment_at
 from cyme.monitoring.vitals import TaskSighting
@@ -248,7 +248,7 @@ def sighting(row: Sequence[Any]) -> TaskSighting:
         parent=None if parent is None else told_id(parent),
         group=None if group is None else told_id(group),
         release=release or None,
-        place=place_in(frames or "") or None,
+        place=location_in(frames or "") or None,
         traceback=frames if arguments else None,
         args=args,
         kwargs=kwargs,

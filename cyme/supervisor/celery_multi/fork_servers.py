@@ -28,7 +28,7 @@ from gevent import socket
 from gevent.event import Event
 from gevent.pool import Group
 
-from cyme.application.environment import MARK, command_line
+from cyme.application.environment import MARKER, command_line
 from cyme.errors import WorkerStartFailed
 from cyme.inside.programs.fork_server import FLAG, RESERVE, TITLE_BYTES_MAX
 from cyme.interpreter.children import Child, inherit_orphans
@@ -88,7 +88,7 @@ class Fork:
         variables = {name: launch.env[name] for name in _OWN_VARIABLES & launch.env.keys()}
         identity = {
             "options": _split(command)[1],
-            "variables": {**variables, MARK: str(place)},
+            "variables": {**variables, MARKER: str(place)},
             "title": " ".join(command),
             "directory": None if launch.workdir else str(place),
         }

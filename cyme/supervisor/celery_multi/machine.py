@@ -13,7 +13,7 @@ import psutil
 
 from cyme.application import places
 from cyme.models.records import WorkerSpec
-from cyme.models.releases import CodePlace
+from cyme.models.releases import CodeLocation
 
 #: The files in which a container sees how much memory it may use, and does use: of version 2 of
 #: control groups, and of version 1.
@@ -59,10 +59,10 @@ class LocalMachine:
             return f"the branch's user may not enter its working directory {workdir!r}"
         return ""
 
-    def place_of(self, spec: WorkerSpec) -> CodePlace:
+    def place_of(self, spec: WorkerSpec) -> CodeLocation:
         return places.place_of(spec.workdir, spec.python)
 
-    def place_of_worker(self, pid: int) -> CodePlace | None:
+    def place_of_worker(self, pid: int) -> CodeLocation | None:
         return places.place_of_worker(pid)
 
 

@@ -33,12 +33,12 @@ from pathlib import Path
 
 from gevent.lock import BoundedSemaphore
 
-from cyme.application.environment import MARK, command_line
+from cyme.application.environment import MARKER, command_line
 from cyme.application.places import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.children import Child, spawn
-from cyme.interpreter.programs import Interpreter, check_place
+from cyme.interpreter.programs import Interpreter, check_paths
 from cyme.models.names import check_name
 from cyme.models.workers import CodeVersion, Launch, Process, ProcessState, ProcessStatus
 from cyme.supervisor.celery_multi.fork_servers import Fork, ForkServers, NotForked
@@ -123,7 +123,7 @@ class Worker:
                 self.main = self.process
             elif (
                 any(each.pid == pid for each in processes.descendants(self.process.pid))
-                or processes.variable(pid, MARK) == str(self.place)
+                or processes.variable(pid, MARKER) == str(self.place)
             ) and (found := processes.identify(pid, self.process.digest)):
                 self.main = found
                 remember(self.place, found)
@@ -218,7 +218,7 @@ class CeleryMulti:
     def obstacle(self, launch: Launch) -> str:
         place = self._place(launch.instance)
         try:
-            check_place(launch.python, launch.workdir or str(self._root))
+            check_paths(launch.python, launch.workdir or str(self._root))
             self._make(place)
         except WorkerStartFailed as exc:
             return exc.detail.removesuffix(".")
@@ -228,14 +228,14 @@ class CeleryMulti:
 
     def _spawn(self, launch: Launch, place: Path) -> Worker:
         workdir = launch.workdir or str(place)
-        check_place(launch.python, workdir)
+        check_paths(launch.python, workdir)
         with self._tending:
             log_fd = open_output(place)
         try:
             if (fork := self._forks.get(launch.instance)) is not None:
                 child = fork.become_worker(place, log_fd)
             else:
-                env = self._interpreter.environment({**launch.env, MARK: str(place)})
+                env = self._interpreter.environment({**launch.env, MARKER: str(place)})
                 command = command_line(launch, place)
                 child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
@@ -299,7 +299,7 @@ class CeleryMulti:
         """
         if time.monotonic() - self._looked_at > LOOK_S:
             root = f"{self._root}{os.sep}"
-            self._seen = self._processes.carrying(MARK, lambda mark: mark.startswith(root))
+            self._seen = self._processes.carrying(MARKER, lambda mark: mark.startswith(root))
             self._looked_at = time.monotonic()
         is_alive = self._processes.is_alive
         return {process: mark for process, mark in self._seen.items() if is_alive(process)}
@@ -438,7 +438,7 @@ class CeleryMulti:
 
         def search() -> Iterable[Process]:
             return {
-                *(self._processes.carrying(MARK, str(place).__eq__) if is_alone else ()),
+                *(self._processes.carrying(MARKER, str(place).__eq__) if is_alone else ()),
                 *filter(self._processes.is_alive, remembered),
             }
 

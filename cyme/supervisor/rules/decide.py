@@ -50,7 +50,7 @@ from cyme.supervisor.rules.stopping import begin_stop, leaving, returning, stopp
 _SIGKILL: Final = 9
 
 #: A worker may apply a command this many seconds after it has confirmed it.
-HEEDING_S = 1.0
+COMMAND_DELAY_S = 1.0
 
 #: A worker that dies within this many seconds after a queue was added probably died of it.
 BAD_QUEUE_WINDOW_S = 10.0
@@ -92,7 +92,7 @@ def preloaded(memory: Memory, waited_s: float) -> Memory:
 
 
 def started(memory: Memory, process: Process, desired: DesiredState, now: float) -> Memory:
-    return memory.turned(
+    return memory.in_state(
         InstanceState.STARTING,
         now,
         "its worker has started and has not answered yet",
@@ -151,7 +151,7 @@ def queue_fits(memory: Memory, queue: str) -> Memory:
 
 def commanded(memory: Memory, now: float, *, is_sure: bool = True) -> Memory:
     """Return the memory after queue or limit commands, which may have failed."""
-    return replace(memory, told_at=now + HEEDING_S, queues=memory.queues if is_sure else None)
+    return replace(memory, told_at=now + COMMAND_DELAY_S, queues=memory.queues if is_sure else None)
 
 
 def withheld(before: Memory, memory: Memory) -> Memory:
@@ -201,7 +201,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
         # The state records for later decisions how far the worker had come.
         if memory.state not in (InstanceState.STARTING, InstanceState.UNKNOWN):
             reason = f"its process is gone and is not restarted yet: {why}"
-            memory = memory.turned(InstanceState.UNKNOWN, case.now, reason)
+            memory = memory.in_state(InstanceState.UNKNOWN, case.now, reason)
         return Decision(memory)
     if case.observed.broker_up is not True:
         return Decision(without_broker(case, memory))
@@ -276,7 +276,7 @@ def _stopped(case: Situation, memory: Memory, *, has_ended: bool = False) -> Dec
     if memory.leaving:
         return _waiting_for_leaving(case, memory)
     if memory.state is not InstanceState.STOPPED or memory.reason != why_not:
-        memory = memory.turned(
+        memory = memory.in_state(
             InstanceState.STOPPED, case.now, why_not, record=CLEAN, answered_since=None
         )
     if removed:
@@ -290,7 +290,7 @@ def _waiting_for_leaving(case: Situation, memory: Memory) -> Decision:
     reason = f"{why_not}; {workers} tasks"
     if memory.state is InstanceState.STOPPING and memory.reason == reason:
         return Decision(memory)
-    waiting = memory.turned(InstanceState.STOPPING, case.now, reason, cause=why_not)
+    waiting = memory.in_state(InstanceState.STOPPING, case.now, reason, cause=why_not)
     return Decision(waiting, events=(PendingEvent("instance.stopping", reason),))
 
 
@@ -305,9 +305,9 @@ def _absent(case: Situation, memory: Memory) -> Decision:
         case.observed
     ):
         since = memory.since if memory.state is InstanceState.PENDING else case.now
-        return Decision(memory.turned(InstanceState.PENDING, since, why, cause=memory.why_start))
+        return Decision(memory.in_state(InstanceState.PENDING, since, why, cause=memory.why_start))
     kind = "instance.restarting" if memory.starts else "instance.starting"
-    starting = memory.turned(InstanceState.STARTING, case.now, "its worker is starting")
+    starting = memory.in_state(InstanceState.STARTING, case.now, "its worker is starting")
     return Decision(starting, (Start(),), (PendingEvent(kind, memory.why_start),))
 
 
@@ -343,7 +343,7 @@ def _forgiven(case: Situation, memory: Memory) -> Memory:
     changed = is_held_back and case.desired.settings != memory.failed_with
     if not asked and not changed:
         return memory
-    return memory.turned(
+    return memory.in_state(
         InstanceState.PENDING,
         case.now,
         "a restart was requested" if asked else "it was changed",

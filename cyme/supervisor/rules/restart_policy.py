@@ -180,7 +180,7 @@ def after_failure(case: Situation, memory: Memory, why: str, *, passes: bool = F
         state = InstanceState.BACKOFF
         count = "" if passes else f"failure {record.failures}, "
         reason = f"{why}; {count}next try in {record.retry_at - case.now:.0f} s"
-    failed = memory.turned(
+    failed = memory.in_state(
         state,
         case.now,
         reason,

@@ -111,7 +111,7 @@ def without_broker(case: Situation, memory: Memory) -> Memory:
         return forgiven
     why = f": {case.observed.broker_fault}" if case.observed.broker_fault else ""
     reason = f"its process is alive, but its broker does not answer{why}"
-    return forgiven.turned(InstanceState.UNKNOWN, case.now, reason)
+    return forgiven.in_state(InstanceState.UNKNOWN, case.now, reason)
 
 
 def answered(case: Situation, memory: Memory, report: Report) -> Decision:
@@ -221,7 +221,7 @@ def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
         reason += ", and its process is paused"
     elif is_held_up:
         reason = HELD_UP
-    return Decision(memory.turned(InstanceState.UNRESPONSIVE, case.now, reason))
+    return Decision(memory.in_state(InstanceState.UNRESPONSIVE, case.now, reason))
 
 
 def _working(case: Situation, memory: Memory) -> Memory:
@@ -229,7 +229,7 @@ def _working(case: Situation, memory: Memory) -> Memory:
     if memory.state is InstanceState.RUNNING:
         return replace(memory, reason=WORKS)
     since = case.now if memory.answered_since is None else memory.answered_since
-    return memory.turned(InstanceState.RUNNING, case.now, WORKS, answered_since=since)
+    return memory.in_state(InstanceState.RUNNING, case.now, WORKS, answered_since=since)
 
 
 def _mend(case: Situation, memory: Memory) -> Decision:

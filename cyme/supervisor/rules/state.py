@@ -215,7 +215,7 @@ class Memory:
         settled = _SETTLED_WITHOUT_PROCESS if self.process is None else _SETTLED
         return self.state in settled and not self.leaving
 
-    def turned(
+    def in_state(
         self, state: InstanceState, now: float, reason: str, *, cause: str = "", **more: Any
     ) -> Memory:
         """Return a copy in a new state from ``now``, with the reason and other changes."""
@@ -293,7 +293,7 @@ class Autoscale:
 
 ProcessAction = Start | Signal | Leave | KillLeftovers | Discard
 Command = AddConsumer | CancelConsumer | Autoscale
-Action = ProcessAction | Command
+WorkerAction = ProcessAction | Command
 
 
 @dataclass(frozen=True, slots=True)
@@ -309,7 +309,7 @@ class Decision:
     """The new memory, the actions to perform, and the events to record."""
 
     memory: Memory
-    actions: tuple[Action, ...] = ()
+    actions: tuple[WorkerAction, ...] = ()
     events: tuple[PendingEvent, ...] = ()
 
 

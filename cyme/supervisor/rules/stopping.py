@@ -20,7 +20,6 @@ from math import inf
 from cyme.models.status import InstanceState
 from cyme.models.workers import ProcessState, ProcessStatus, RunningTasks
 from cyme.supervisor.rules.state import (
-    Action,
     Decision,
     KillLeftovers,
     Leave,
@@ -30,6 +29,7 @@ from cyme.supervisor.rules.state import (
     Signal,
     Situation,
     Stop,
+    WorkerAction,
 )
 
 #: At most this many earlier workers of an instance run at a time, because each uses as much memory
@@ -59,7 +59,7 @@ def begin_stop(case: Situation, memory: Memory, cause: str) -> Decision:
         was_silent=memory.state is InstanceState.UNRESPONSIVE,
     )
     told = f"{cause}; {_limit_told(limit_s, None)}"
-    begun = memory.turned(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
+    begun = memory.in_state(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
     return Decision(begun, (Signal("TERM"),))
 
 
@@ -80,7 +80,7 @@ def stopping(case: Situation, memory: Memory) -> Decision:
         cause, stop = "its worker was already stopping", Stop(signal="TERM", since=case.now)
         told = f"{cause}; it finishes its tasks first"
         return Decision(
-            memory.turned(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
+            memory.in_state(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
         )
     could_leave = _is_out_of_the_way(case, memory.stop)
     if could_leave and len(memory.leaving) < LEAVING_MAX:
@@ -99,7 +99,7 @@ def stopping(case: Situation, memory: Memory) -> Decision:
 def leaving(case: Situation, memory: Memory) -> Decision:
     """Return what to do about earlier workers that finish their tasks."""
     kept: list[Leaving] = []
-    actions: list[Action] = []
+    actions: list[WorkerAction] = []
     events: list[PendingEvent] = []
     for worker, process_status in zip(memory.leaving, case.observed.leaving, strict=True):
         who = f"its earlier worker, process {worker.process.pid}"
@@ -214,7 +214,7 @@ def returning(case: Situation, memory: Memory) -> Memory:
         state = InstanceState.DISABLED
     elif memory.record.retry_at > case.now:
         state = InstanceState.BACKOFF
-    return memory.turned(
+    return memory.in_state(
         state,
         case.now,
         memory.why_start,

@@ -23,7 +23,7 @@ from cyme.models.records import (
     Revision,
     WorkerSpec,
 )
-from cyme.models.releases import Places, RolloutOptions, Writer
+from cyme.models.releases import CodeLocations, RolloutOptions, Writer
 
 #: The kinds of request. ``set-unreleased`` is a change of the app by an earlier Cyme.
 REQUESTS = ("deploy", "set", "set-unreleased", "rollback")
@@ -64,7 +64,7 @@ def requested(
     latest = known[0] if known else None
     running = releases.current(app, latest)
     if kind == "deploy":
-        revisions = releases.deployed(running, spec, _number_after(latest), Places())
+        revisions = releases.deployed(running, spec, _number_after(latest), CodeLocations())
         return _starting(app, latest, revisions, ReleaseKind.DEPLOY, writer)
     if kind == "rollback":
         return _rolling_back(app, known, running, writer)

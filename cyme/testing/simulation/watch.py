@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 from cyme.cluster.protocol.actions import (
     Abandon,
-    Action,
     Examine,
     Prepare,
+    ProtocolAction,
     Publish,
     Send,
     SendBack,
@@ -150,7 +150,7 @@ class Watch:
         self.figures.acknowledged += 1
         self.acknowledged.append((record, life.name))
 
-    def performs(self, life: Life, action: Action) -> None:
+    def performs(self, life: Life, action: ProtocolAction) -> None:
         match action:
             case Publish() | Send() | SendBack():
                 self._says(life, action.message)

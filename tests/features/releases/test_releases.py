@@ -12,7 +12,7 @@ from cyme.features.releases.rules.rollout import WorkerProgress
 from cyme.models.application import Application
 from cyme.models.branches import BranchState
 from cyme.models.records import ReleaseState
-from cyme.models.releases import CodePlace, RolloutOptions
+from cyme.models.releases import CodeLocation, RolloutOptions
 from cyme.monitoring.vitals import TaskSighting
 from cyme.testing.brokers import FakeControl
 from tests.controller.town import Town
@@ -96,7 +96,7 @@ def test_a_change_that_does_not_load_is_released_when_it_does(town):
 
 def test_a_moved_link_is_found_on_the_branches_that_have_it(town):
     town["b2"].machine.links["/srv/current"] = "/srv/43"
-    town["b2"].machine.places[2] = CodePlace(workdir="/srv/42")
+    town["b2"].machine.places[2] = CodeLocation(workdir="/srv/42")
     release = deploy(town)
     assert release.before.links == (("/srv/43", "/srv/42"),)
     assert release.is_in_place, "the other machines have no link"

@@ -7,7 +7,7 @@ import pytest
 from cyme.errors import Conflict, DeadlineExceeded, NotSupported, Unavailable
 from cyme.features.schedules.rules.timetable import Run
 from cyme.models.application import Application
-from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, Plan, Sending, with_plan
+from cyme.models.prepared_tasks import BeatEntry, BeatSchedule, Sending, SendingPlan, with_plan
 from tests.features.schedules.test_broker_schedules import MESSAGE
 from tests.waiting import eventually
 
@@ -21,7 +21,9 @@ def run(three):
         house.code.there["shop"] = Application(tasks=("shop.report",))
     house = three["b1"]
     house.admin.apps.put("shop", {"celery_app": "shop", "workdir": "/shop"})
-    message = with_plan(MESSAGE, Plan(hook="Once overrides apply_async", entry="every night"))
+    message = with_plan(
+        MESSAGE, SendingPlan(hook="Once overrides apply_async", entry="every night")
+    )
     entry = BeatEntry(name="every night", task="shop.report", every_s=60.0, message=message)
     house.tasks.beat = BeatSchedule(source="application", version="", entries=(entry,))
     [taken] = house.operator.beat_schedules.take_over("shop", dry_run=False)

@@ -4,7 +4,7 @@ import pytest
 from gevent.event import Event
 
 from cyme.errors import BrokerUnavailable
-from cyme.models.prepared_tasks import Plan, Sending, with_plan
+from cyme.models.prepared_tasks import Sending, SendingPlan, with_plan
 from cyme.testing.clock import WALL_S
 from tests.features.schedules import test_broker_schedules
 from tests.features.schedules.broker import FakeLease
@@ -13,7 +13,7 @@ from tests.waiting import eventually
 
 ground = test_broker_schedules.ground
 
-HOOKED = schedule("hooked", message=with_plan(MESSAGE, Plan(hook="a lock")))
+HOOKED = schedule("hooked", message=with_plan(MESSAGE, SendingPlan(hook="a lock")))
 
 
 @pytest.fixture

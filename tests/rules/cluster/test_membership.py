@@ -42,9 +42,7 @@ ORDER = [
 def test_the_statement_of_the_highest_order_counts(later):
     before, after = ORDER[later - 1], ORDER[later]
     members = _members(before)
-    assert members.take(NOW, after) == MembershipChange(
-        before, after, taken=True, worth_telling=True
-    )
+    assert members.take(NOW, after) == MembershipChange(before, after, taken=True, is_news=True)
     assert members.take(NOW, before) == MembershipChange(after, after)
     assert members.take(NOW, after) == MembershipChange(after, after)
     assert _about(members) == after
@@ -178,7 +176,7 @@ def test_a_suspect_has_failed_the_sooner_the_more_suspect_it():
     before = statement("a", SUSPECT, by="b")
     members = _members(statement("a"), *_others(2), before)
     change = members.take(NOW, statement("a", SUSPECT, by="c"))
-    assert change == MembershipChange(before, before, worth_telling=True)
+    assert change == MembershipChange(before, before, is_news=True)
     assert _suspected_s(members) == 7.0
     assert [member.id for member in members.overdue(NOW + 7.0)] == ["a"]
 

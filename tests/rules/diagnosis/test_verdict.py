@@ -10,7 +10,7 @@ from cyme.features.diagnosis.rules.cluster import ClusterFacts, InstanceFacts, w
 from cyme.features.diagnosis.rules.compatibility import as_received, for_any_release
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 
@@ -149,11 +149,11 @@ def test_a_newer_cause_travels_beside_one_that_the_release_before_knows():
     assert causes(as_received(later)) == [Cause.TASK_NOT_REGISTERED]
 
 
-@pytest.mark.parametrize("action", Action)
+@pytest.mark.parametrize("action", RemedyAction)
 def test_each_action_has_a_command(action):
     assert Remedy(action, instances=("w1",), task="t1", size=2).command.startswith("cyme ")
 
 
 def test_a_name_that_a_sender_chose_is_quoted_for_the_shell():
-    command = Remedy(Action.FAILED_TASKS, name="a; b").command
+    command = Remedy(RemedyAction.FAILED_TASKS, name="a; b").command
     assert command == "cyme get tasks --state FAILURE --name 'a; b'"

@@ -1,6 +1,6 @@
 """Failed tasks are grouped by their exception class and their place in the application's code."""
 
-from cyme.models.task_events import place_in
+from cyme.models.task_events import location_in
 from cyme.monitoring.failure_groups import failure_id, grouped
 from cyme.monitoring.vitals import TaskSighting
 
@@ -10,10 +10,10 @@ SOCKET = '  File "/usr/lib/python3.11/socket.py", line 8, in connect\n    raise 
 
 def test_the_place_is_the_innermost_call_outside_of_libraries():
     own = '  File "/srv/releases/{}/shop/tasks.py", line 42, in charge\n    bank.pay()\n'
-    places = {place_in(TRACER + own.format(release) + SOCKET) for release in (1, 2)}
+    places = {location_in(TRACER + own.format(release) + SOCKET) for release in (1, 2)}
     assert places == {"tasks.py:42 in charge"}
-    assert place_in(TRACER + SOCKET) == "socket.py:8 in connect"
-    assert place_in("") == ""
+    assert location_in(TRACER + SOCKET) == "socket.py:8 in connect"
+    assert location_in("") == ""
 
 
 def test_tasks_that_fail_alike_form_a_group_whatever_their_messages_say():

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from cyme.models import releases
 from cyme.models.records import App, ReleaseKind, Stamp, WorkerSpec
-from cyme.models.releases import Places, RolloutOptions, Writer
+from cyme.models.releases import CodeLocations, RolloutOptions, Writer
 
 OLD = WorkerSpec(workdir="/srv/42", env=(("MODE", "old"),))
 NEW = WorkerSpec(workdir="/srv/43", env=(("MODE", "new"),))
@@ -19,7 +19,9 @@ def started(app, revisions, kind, number=43, **fields):
 
 
 def deploy(spec=NEW, places=None, *, app=APP, latest=None, number=43, **fields):
-    revisions = releases.deployed(releases.current(app, latest), spec, number, places or Places())
+    revisions = releases.deployed(
+        releases.current(app, latest), spec, number, places or CodeLocations()
+    )
     return started(app, revisions, ReleaseKind.DEPLOY, number, **fields)
 
 

@@ -8,11 +8,11 @@ import pytest
 from cyme.errors import Conflict, InvalidRequest
 from cyme.models import releases
 from cyme.models.records import ReleaseKind, ReleaseState, Stamp, WorkerSpec, merged
-from cyme.models.releases import EVERYONE, Places, released
+from cyme.models.releases import EVERYONE, CodeLocations, released
 from tests.rules.releases.samples import APP, NEW, OLD, WRITER, change, deploy, started
 
 CHECKING, FIRST, RUNNING, REVERTING, REVERTED, FAILED, DONE = ReleaseState
-MOVED = Places(links=(("/srv/43", "/srv/42"),))
+MOVED = CodeLocations(links=(("/srv/43", "/srv/42"),))
 
 
 def with_new(app, release):
@@ -167,7 +167,9 @@ def test_a_rejected_directory_is_avoided_until_the_next_deploy():
     ] * 2
     elsewhere = deploy(latest=rejected, number=44)
     assert (elsewhere.before.links, elsewhere.after.links) == (MOVED.links, ())
-    assert deploy(OLD, Places(has_unmoved=True), latest=rejected, number=44).before.links == ()
+    assert (
+        deploy(OLD, CodeLocations(has_unmoved=True), latest=rejected, number=44).before.links == ()
+    )
 
 
 def rollback(undone, latest, app=APP):
@@ -190,7 +192,7 @@ def test_a_rollback_undoes_a_moved_link_and_the_next_one_undoes_that():
 
 def test_a_rollback_finds_the_old_directory_after_the_link_moved_to_rejected_code():
     done = deploy(OLD, MOVED, state=DONE)
-    moved_on = Places(links=(("/srv/44", "/srv/43"),))
+    moved_on = CodeLocations(links=(("/srv/44", "/srv/43"),))
     rejected = deploy(OLD, moved_on, latest=done, number=44, state=REVERTED)
     assert dict(rollback(done, rejected).after.links)["/srv/44"] == "/srv/42"
 

@@ -4,7 +4,7 @@ import heapq
 from collections import deque
 from dataclasses import dataclass, field
 
-from cyme.features.scaling.rules.inputs import Action, Group, Outcome, Phase, Worker
+from cyme.features.scaling.rules.inputs import Group, Outcome, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import plan
 from cyme.models.scaling import WorkerLoad
 
@@ -129,17 +129,17 @@ class Plant:
     def _take(self, step):
         worker = next((each for each in self.workers if each.name == step.instance), None)
         match step.action:
-            case Action.ADD:
+            case ScalingAction.ADD:
                 name, ready_at = f"auto-{len(self.steps)}", self.now + START_S
                 self.workers.append(
                     SimulatedWorker(name, step.queues[0], ready_at, is_raised=step.is_raised)
                 )
-            case Action.RAISE_POOL | Action.LOWER_POOL:
-                worker.is_raised = step.action is Action.RAISE_POOL
-            case Action.RETIRE | Action.RECALL:
+            case ScalingAction.RAISE_POOL | ScalingAction.LOWER_POOL:
+                worker.is_raised = step.action is ScalingAction.RAISE_POOL
+            case ScalingAction.RETIRE | ScalingAction.RECALL:
                 assert worker.is_added
-                worker.is_retiring = step.action is Action.RETIRE
-            case Action.DELETE:
+                worker.is_retiring = step.action is ScalingAction.RETIRE
+            case ScalingAction.DELETE:
                 assert worker.is_retiring
                 assert not worker.running
                 assert not worker.reserved

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from cyme.features.scaling.rules.inputs import Action, Group, Phase, Worker
+from cyme.features.scaling.rules.inputs import Group, Phase, ScalingAction, Worker
 from cyme.features.scaling.rules.plan import LEAVE_S, plan, retirements
 from cyme.models.scaling import Bounds, WorkerLoad
 from tests.rules.scaling.plant import START_S, Plant
@@ -46,11 +46,11 @@ def actions(planned):
 def test_a_flood_raises_the_pool_then_adds_workers_and_is_gone_after_ten_calm_minutes():
     plant = flooded(count=10_000, runtime_s=0.2, prefetch=3)
     plant.run(60, lambda: plant.send(1, 0.2))
-    assert plant.times(Action.RAISE_POOL)[0] < plant.times(Action.ADD)[0] < 15
+    assert plant.times(ScalingAction.RAISE_POOL)[0] < plant.times(ScalingAction.ADD)[0] < 15
     assert plant.size() == 12
     plant.run(550)
     assert max(wait_s for sent_at, wait_s in plant.waits if sent_at > 40) < 30
-    assert not plant.times(Action.RETIRE)
+    assert not plant.times(ScalingAction.RETIRE)
     plant.run(120)
     assert [(each.is_added, each.is_raised) for each in plant.workers] == [(False, False)]
 
@@ -58,7 +58,7 @@ def test_a_flood_raises_the_pool_then_adds_workers_and_is_gone_after_ten_calm_mi
 def test_a_backlog_that_the_pool_can_serve_adds_no_worker():
     plant = flooded(count=40)
     plant.run(60)
-    assert [step.action for _, step in plant.steps] == [Action.RAISE_POOL]
+    assert [step.action for _, step in plant.steps] == [ScalingAction.RAISE_POOL]
 
 
 def test_a_backlog_within_the_bound_changes_nothing():
@@ -70,8 +70,8 @@ def test_a_backlog_within_the_bound_changes_nothing():
 def test_a_step_waits_for_the_workers_of_the_step_before():
     plant = flooded()
     plant.run(30)
-    first, second = sorted(set(plant.times(Action.ADD)))
-    assert [plant.times(Action.ADD).count(at) for at in (first, second)] == [3, 8]
+    first, second = sorted(set(plant.times(ScalingAction.ADD)))
+    assert [plant.times(ScalingAction.ADD).count(at) for at in (first, second)] == [3, 8]
     assert second - first >= START_S
 
 
@@ -88,8 +88,8 @@ def test_the_minimum_is_reached_at_once():
 
 
 def test_a_silent_worker_counts_as_busy_and_a_failing_one_is_replaced():
-    assert (Action.ADD, "") in actions(looked_at(worker(load=None), depth=100))
-    assert actions(looked_at(worker(load=None, phase=Phase.FAILING))) == [(Action.ADD, "")]
+    assert (ScalingAction.ADD, "") in actions(looked_at(worker(load=None), depth=100))
+    assert actions(looked_at(worker(load=None, phase=Phase.FAILING))) == [(ScalingAction.ADD, "")]
 
 
 def test_quick_tasks_add_workers_although_slots_are_idle_and_keep_them():
@@ -107,7 +107,7 @@ def test_quick_tasks_add_workers_although_slots_are_idle_and_keep_them():
         )
         memory = planned.memory
         seen += [step.action for step in planned.steps]
-    assert seen == [Action.ADD] * 3
+    assert seen == [ScalingAction.ADD] * 3
 
 
 def test_a_worker_that_restarts_counts_from_zero_again():
@@ -172,7 +172,7 @@ def test_it_returns_to_the_last_size_without_failures(connections, size, is_rais
     plant.run(200)
     assert (plant.size(), plant.workers[0].is_raised) == (size, is_raised)
     assert "failures rose from 0%" in plant.reports[0].obstacle
-    assert len(plant.times(Action.ADD)) <= 11
+    assert len(plant.times(ScalingAction.ADD)) <= 11
 
 
 def test_tasks_that_fail_at_any_size_do_not_stop_the_growth():
@@ -213,7 +213,7 @@ def test_idle_workers_go_first_and_a_busy_one_stays_until_it_has_finished():
 def test_a_retiring_worker_returns_before_a_new_one_starts():
     retiring = worker("a", is_added=True, is_retiring=True, active=1)
     planned = looked_at(worker(active=1), retiring, depth=99, bounds=replace(BOUNDS, max=3))
-    assert actions(planned) == [(Action.RECALL, "a"), (Action.ADD, "")]
+    assert actions(planned) == [(ScalingAction.RECALL, "a"), (ScalingAction.ADD, "")]
 
 
 def test_no_worker_retires_during_a_release():
@@ -229,7 +229,7 @@ def test_no_worker_retires_during_a_release():
 def test_a_branch_that_takes_over_waits_for_the_calm_time():
     workers = [worker(name, is_added=True) for name in "ab"]
     assert looked_at(*workers, seconds=range(0, 600, 50)).steps == ()
-    assert actions(looked_at(*workers, seconds=range(0, 650, 50))) == [(Action.RETIRE, "b")]
+    assert actions(looked_at(*workers, seconds=range(0, 650, 50))) == [(ScalingAction.RETIRE, "b")]
     assert looked_at(*workers, seconds=(0, 1000)).steps == ()
 
 
@@ -263,13 +263,17 @@ def test_the_last_worker_stays_for_eta_tasks_and_one_starts_for_a_run():
 )
 def test_a_retiring_worker_is_deleted_only_when_it_has_shown_that_it_is_done(retiring, is_deleted):
     group = Group(queues=QUEUES, workers=(replace(retiring, is_retiring=True),))
-    assert [step.action for step in retirements([group])] == [Action.DELETE] * is_deleted
+    assert [step.action for step in retirements([group])] == [ScalingAction.DELETE] * is_deleted
 
 
 def test_an_expired_instance_retires_and_never_returns():
-    assert (Action.RETIRE, "t") in actions(looked_at(worker(), worker("t", has_expired=True)))
+    assert (ScalingAction.RETIRE, "t") in actions(
+        looked_at(worker(), worker("t", has_expired=True))
+    )
     expired = worker("t", has_expired=True, is_retiring=True, active=1)
-    assert (Action.RECALL, "t") not in actions(looked_at(worker(active=1), expired, depth=99))
+    assert (ScalingAction.RECALL, "t") not in actions(
+        looked_at(worker(active=1), expired, depth=99)
+    )
 
 
 # --- several groups ------------------------------------------------------------------------------

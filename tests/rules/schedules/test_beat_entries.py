@@ -10,7 +10,7 @@ from cyme.errors import InvalidRequest
 from cyme.features.schedules.rules.beat_entries import missed_run, names_of, schedule_of
 from cyme.features.schedules.rules.timetable import recurrence
 from cyme.models.names import NAME_CHARS_MAX
-from cyme.models.prepared_tasks import BeatEntry, Plan, plan_of, with_plan
+from cyme.models.prepared_tasks import BeatEntry, SendingPlan, plan_of, with_plan
 from cyme.models.records import EPOCH_STAMP, AppName, Schedule, ScheduleName
 
 NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
@@ -132,7 +132,9 @@ def test_names_of_any_characters_become_names_of_schedules():
 
 
 def planned(body="", **plan):
-    return with_plan(json.dumps({"headers": {}, "properties": {}, "body": body}), Plan(**plan))
+    return with_plan(
+        json.dumps({"headers": {}, "properties": {}, "body": body}), SendingPlan(**plan)
+    )
 
 
 def test_a_missed_run_past_the_starting_deadline_is_not_announced():
@@ -146,7 +148,9 @@ def test_one_more_stored_run_releases_the_lock_that_an_earlier_version_took(stor
     before = replace(taken(entry(since=NOON)), message=stored)
     locking = replace(entry(since=NOON), message=planned(hook="a lock", may_lock=True))
     after = taken(locking, before, now=NOON + 70)
-    assert plan_of(after.message) == Plan(hook="a lock", may_lock=True, stored_until=NOON + 120)
+    assert plan_of(after.message) == SendingPlan(
+        hook="a lock", may_lock=True, stored_until=NOON + 120
+    )
     assert taken(locking, after, now=NOON + 500) is after
     assert plan_of(taken(locking).message).stored_until == 0, "a new schedule has no such lock"
     for other in (planned(hook="a signal"), planned(None, hook="a lock", may_lock=True)):

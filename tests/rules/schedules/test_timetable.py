@@ -11,7 +11,7 @@ from cyme.features.schedules.rules.timetable import (
     recurrence,
     run_id,
 )
-from cyme.models.prepared_tasks import Plan, with_plan
+from cyme.models.prepared_tasks import SendingPlan, with_plan
 from cyme.models.records import AppName, Schedule, ScheduleName, Stamp
 
 NOON = 1_799_582_400.0  # 2027-01-10 12:00 UTC
@@ -164,7 +164,7 @@ def test_a_schedule_that_this_machine_cannot_read_is_left_out_with_its_reason():
 
 
 def planned(**plan):
-    return with_plan('{"headers": {}, "properties": {}}', Plan(**plan))
+    return with_plan('{"headers": {}, "properties": {}}', SendingPlan(**plan))
 
 
 def test_a_run_past_the_starting_deadline_is_left_out():

@@ -108,7 +108,7 @@ def test_a_worker_that_does_no_work_is_restarted_all_the_same():
 
 def test_a_silent_worker_that_waits_for_its_turn_keeps_the_reason_of_its_silence():
     walk = running()
-    walk.memory = walk.memory.turned(InstanceState.UNRESPONSIVE, walk.now, "it is silent")
+    walk.memory = walk.memory.in_state(InstanceState.UNRESPONSIVE, walk.now, "it is silent")
     walk.desired = CHANGED
     assert walk.see(sees(waits_for="w2")) == ()
     assert walk.reason == "it is silent"

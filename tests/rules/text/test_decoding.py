@@ -2,7 +2,7 @@
 
 import pytest
 
-from cyme.text.decoding import decoded, without_mark
+from cyme.text.decoding import decoded, without_bom
 
 TEXT = 'name = "café"\r\n'
 
@@ -10,7 +10,7 @@ TEXT = 'name = "café"\r\n'
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 def test_reads_what_marks_its_encoding(encoding):
     assert decoded(TEXT.encode(encoding)) == TEXT
-    assert without_mark(TEXT.encode(encoding)) == TEXT.encode()
+    assert without_bom(TEXT.encode(encoding)) == TEXT.encode()
 
 
 def test_reads_utf_16_of_either_byte_order():
@@ -25,4 +25,4 @@ def test_refuses_others_and_says_what_to_do(encoding):
 
 @pytest.mark.parametrize("secret", [b"plain", b"\xff\xfe\x00", b"\xe9\x00"])
 def test_leaves_bytes_drawn_by_chance_as_they_are(secret):
-    assert without_mark(secret) == secret
+    assert without_bom(secret) == secret

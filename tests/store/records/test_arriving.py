@@ -9,7 +9,7 @@ from cyme.errors import InvalidRequest, StorageFull, TooLarge
 from cyme.models.changes import tombstone
 from cyme.models.records import App, Instance, Queue, Stamp
 from cyme.store import records as module
-from cyme.store.records import DROPPED_TOLD_PERIOD_S, MERGED_MAX, TOMBSTONE_S
+from cyme.store.records import DROPPED_LOG_PERIOD_S, MERGED_MAX, TOMBSTONE_S
 from cyme.testing import WALL_S
 from tests.rules import records
 from tests.store.records.known import APP, INSTANCE, QUEUE, TAKEN, Gate
@@ -64,7 +64,7 @@ def test_a_bounded_number_of_each_kind_is_held(record_store, clock, monkeypatch,
     assert record_store.merge([TAKEN], 1.0) == [], "what is known may change"
     told = "records of other branches are dropped: the limit on the number of records is reached"
     assert caplog.messages == [told]
-    clock.advance(DROPPED_TOLD_PERIOD_S)
+    clock.advance(DROPPED_LOG_PERIOD_S)
     assert record_store.merge([apps[1]], 1.0) == [apps[1]]
     assert caplog.messages == [told, told]
 

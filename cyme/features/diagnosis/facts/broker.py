@@ -173,7 +173,7 @@ class DiagnosisFacts(UseCases):
         workers = [self._worker(asked, each, inspection, seen, heard) for each in instances]
         apps = {app for names in asked.there.queues.values() for app in names}
         records = filter(None, map(self._records.app, apps))
-        applications = filter(None, (self._records.said(each.spec) for each in records))
+        applications = filter(None, (self._records.find_application(each.spec) for each in records))
         names = {name for each in applications for name in each.tasks}
         unmanaged = [
             each
@@ -284,7 +284,7 @@ class DiagnosisFacts(UseCases):
 
     def _application_of(self, instance: Instance) -> Application | None:
         app = self._records.app(instance.app)
-        return self._records.said(wanted_spec(self._records, instance, app))
+        return self._records.find_application(wanted_spec(self._records, instance, app))
 
     def _backend_of(self, instance: Instance) -> str | None:
         spec = self._find.effective(instance)

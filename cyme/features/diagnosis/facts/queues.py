@@ -63,7 +63,7 @@ class QueueFactFinder(UseCases):
             BrokerUnavailable: The broker does not answer.
         """
         deadline = time.monotonic() + LOOK_S
-        key_of = cache(lambda url: self._records.place_of(broker_key(Broker(url))))
+        key_of = cache(lambda url: self._records.namespace_of(broker_key(Broker(url))))
         rows = self._parts.watching.rows() if asked.queues is None else ()
         known = {
             row.name: row
@@ -171,7 +171,7 @@ class QueueFactFinder(UseCases):
         """Return the virtual hosts of a server that the cluster or an application names."""
         named = [self._default_broker]
         for app in self._records.apps() if broker.is_amqp else ():
-            its = self._records.said(app.spec)
+            its = self._records.find_application(app.spec)
             named += filter(None, (self._find.broker_of(app), its.broker if its else None))
         server = broker.hostname, broker.port
         hosts = {each.virtual_host for each in named if (each.hostname, each.port) == server}

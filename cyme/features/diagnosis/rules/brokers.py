@@ -8,7 +8,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import BackendFault, Facts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import UNREACHABLE, StrayQueue
 from cyme.text.words import counted, duration, listed
 
@@ -142,7 +142,7 @@ def sent_elsewhere(case: Case) -> Verdict:
                 f"from another broker: {listed(queue.consumed_at)}."
             ),
             evidence=case.evidence(),
-            remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
+            remedy=Remedy(RemedyAction.DESCRIBE_APP, app=queue.app),
             advice=_SAME_BROKER,
         )
     strays = [each for each in case.facts.strays if _is_meant_for(case, each)]
@@ -162,7 +162,7 @@ def sent_elsewhere(case: Case) -> Verdict:
             ),
             Evidence(f"the workers consume from {case.facts.broker}"),
         ),
-        remedy=Remedy(Action.DESCRIBE_APP, app=queue.app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=queue.app),
         advice=_SAME_PRIORITIES if is_priority else _SAME_BROKER,
         is_certain=False,
     )
@@ -184,7 +184,7 @@ def backend_down(backend: BackendFault) -> Finding:
         reason=f"The result backend of {backend.app}, {backend.url}, cannot be used: "
         f"{backend.fault}.",
         evidence=(Evidence(f"it is the result backend of {listed(backend.instances)}"),),
-        remedy=Remedy(Action.DESCRIBE_APP, app=backend.app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=backend.app),
         advice=(
             "Start it, or correct result_backend. Until then, tasks are slow or fail when they "
             "store their results, and chords do not finish."

@@ -8,7 +8,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.findings import Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, QueueFacts, TroubledTask, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask
 from cyme.monitoring.reserved import reserved_by_queue
 from cyme.text.words import counted, duration
@@ -118,7 +118,9 @@ class Case:
     def one_more(self, worker: WorkerFacts) -> Remedy:
         """Return the remedy that adds a worker like an existing one."""
         size = self.facts.sizes.get(worker.app, len(self.facts.workers))
-        return Remedy(Action.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1)
+        return Remedy(
+            RemedyAction.SCALE, app=worker.app, instances=(worker.instance,), size=size + 1
+        )
 
     def evidence(self, *seen: str) -> tuple[Evidence, ...]:
         """Return the observations as evidence, followed by the figures of the waiting tasks."""

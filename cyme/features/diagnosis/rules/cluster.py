@@ -14,7 +14,7 @@ from cyme.features.alerts.rules.firing import Alert, AlertKind
 from cyme.features.diagnosis.rules.consuming import instance_down
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Evidence, Finding, together
 from cyme.features.diagnosis.rules.inputs import WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.branches import BranchInfo, BranchState
 from cyme.models.status import InstanceState
 from cyme.text.words import duration, listed
@@ -71,7 +71,7 @@ class _Meaning:
 
     cause: Cause
     sentence: str
-    action: Action | None
+    action: RemedyAction | None
     advice: str = ""
 
 
@@ -84,52 +84,52 @@ _MEANINGS: Final = {
     ),
     AlertKind.DATABASE_LOST: _Meaning(
         Cause.DATABASE_LOST, "The database of the branch {} cannot be written: {}.",
-        Action.DESCRIBE_BRANCH, "Check the database server, or free disk space.",
+        RemedyAction.DESCRIBE_BRANCH, "Check the database server, or free disk space.",
     ),
     AlertKind.APP_NOT_LOADING: _Meaning(
-        Cause.APP_NOT_LOADING, "App {}: {}.", Action.DESCRIBE_APP,
+        Cause.APP_NOT_LOADING, "App {}: {}.", RemedyAction.DESCRIBE_APP,
         "Correct the code, or roll back to the last release. Cyme reloads the code automatically.",
     ),
     AlertKind.RELEASE_FAILED: _Meaning(
-        Cause.RELEASE_FAILED, "App {}: {}.", Action.DESCRIBE_APP,
+        Cause.RELEASE_FAILED, "App {}: {}.", RemedyAction.DESCRIBE_APP,
         "Correct the code or the settings, and deploy again.",
     ),
     AlertKind.INSTANCE_DISABLED: _Meaning(
-        Cause.INSTANCE_NOT_RUNNING, "{} is not healthy: {}.", Action.LOGS
+        Cause.INSTANCE_NOT_RUNNING, "{} is not healthy: {}.", RemedyAction.LOGS
     ),
     AlertKind.SCALING_LIMITED: _Meaning(
         Cause.SCALING_LIMITED, "The scaler cannot keep the waiting time of {}: {}.",
-        Action.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
+        RemedyAction.DESCRIBE_APP, "Remove the obstacle, or change the bounds with 'cyme scale'.",
     ),
     AlertKind.QUEUE_DEEP: _Meaning(
-        Cause.QUEUE_DEEP, "{} has a backlog: {}.", Action.DESCRIBE_QUEUE,
+        Cause.QUEUE_DEEP, "{} has a backlog: {}.", RemedyAction.DESCRIBE_QUEUE,
         "Add workers, or raise --alert-queue-depth for this queue.",
     ),
     AlertKind.SCHEDULE_NOT_SENT: _Meaning(
         Cause.SCHEDULE_NOT_SENT, "The scheduled runs of {} are not sent: {}.",
-        Action.DESCRIBE_SCHEDULE,
+        RemedyAction.DESCRIBE_SCHEDULE,
     ),
     AlertKind.SCHEDULE_LATE: _Meaning(
-        Cause.SCHEDULE_LATE, "The schedule {} is late: {}.", Action.DESCRIBE_SCHEDULE
+        Cause.SCHEDULE_LATE, "The schedule {} is late: {}.", RemedyAction.DESCRIBE_SCHEDULE
     ),
     AlertKind.SCHEDULE_FAILING: _Meaning(
-        Cause.SCHEDULE_FAILING, "The schedule {} fails: {}.", Action.DESCRIBE_SCHEDULE
+        Cause.SCHEDULE_FAILING, "The schedule {} fails: {}.", RemedyAction.DESCRIBE_SCHEDULE
     ),
     AlertKind.BEAT_DOUBLED: _Meaning(
-        Cause.BEAT_DOUBLED, "{} may send periodic tasks twice: {}.", Action.DESCRIBE_INSTANCE,
+        Cause.BEAT_DOUBLED, "{} may send periodic tasks twice: {}.", RemedyAction.DESCRIBE_INSTANCE,
         "Remove -B from its arguments, or delete the schedules.",
     ),
     AlertKind.MEMORY_GROWING: _Meaning(
-        Cause.MEMORY_GROWING, "{} may leak memory: {}.", Action.DESCRIBE_INSTANCE,
+        Cause.MEMORY_GROWING, "{} may leak memory: {}.", RemedyAction.DESCRIBE_INSTANCE,
         "Find the leak. Until then, set max_memory, so that Cyme replaces the worker before the "
         "machine runs out of memory.",
     ),
     AlertKind.CLOCK_DIFFERS: _Meaning(
-        Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", Action.DESCRIBE_BRANCH,
+        Cause.CLOCK_DIFFERS, "Clocks differ: {1}.", RemedyAction.DESCRIBE_BRANCH,
         "Synchronize the clock of its machine (chrony, systemd-timesyncd).",
     ),
     AlertKind.ALERT_UNDELIVERED: _Meaning(
-        Cause.ALERT_UNDELIVERED, "Alerts do not reach the target {}: {}.", Action.TEST_ALERTS,
+        Cause.ALERT_UNDELIVERED, "Alerts do not reach the target {}: {}.", RemedyAction.TEST_ALERTS,
         "Correct the URL of the target. A test that succeeds resolves this alert.",
     ),
 }  # fmt: skip
@@ -170,7 +170,7 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
                 cause=Cause.BRANCH_FAILED,
                 reason=f"The branch {branch.id} {'has failed' if has_failed else 'is silent'}.",
                 evidence=(Evidence(f"it has been silent for {duration(branch.heard_s)}"),),
-                remedy=Remedy(Action.DESCRIBE_BRANCH, branch=branch.id),
+                remedy=Remedy(RemedyAction.DESCRIBE_BRANCH, branch=branch.id),
                 advice="Start it again on its machine. If the machine is gone for good, "
                 f"'cyme delete branch {branch.id}' removes it.",
                 is_certain=has_failed,
@@ -182,7 +182,7 @@ def _of_branches(facts: ClusterFacts) -> Iterator[Finding]:
                 f"The branch {facts.fenced} is fenced: it starts no workers until it has "
                 "synchronized with the cluster."
             ),
-            remedy=Remedy(Action.DESCRIBE_BRANCH, branch=facts.fenced),
+            remedy=Remedy(RemedyAction.DESCRIBE_BRANCH, branch=facts.fenced),
         )
 
 
@@ -222,7 +222,7 @@ def _of_alert(alert: Alert, now: float) -> Finding:
         name=subject if alert.kind in _OF_SCHEDULES else "",
     )
     if alert.kind is AlertKind.SCHEDULE_NOT_SENT and subject == alert.app:  # all its schedules
-        remedy = Remedy(Action.DESCRIBE_APP, app=subject)
+        remedy = Remedy(RemedyAction.DESCRIBE_APP, app=subject)
     elif alert.kind is AlertKind.SCHEDULE_NOT_SENT:
         advice = (
             f"Correct the cause. If a run was refused, 'cyme run {subject} -a {alert.app}' sends "

@@ -10,7 +10,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import QueueFacts, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.status import InstanceState
 from cyme.text.words import counted, does, duration, listed
 
@@ -26,14 +26,14 @@ DEFAULT_QUEUE: Final = "celery"
 #: For each state in which an instance does not run, a description and the remedy. If instances are
 #: in several states, the first one here is reported.
 _DOWN: Final = {
-    InstanceState.DISABLED: ("is disabled after repeated failures", Action.START),
-    InstanceState.BACKOFF: ("failed and waits for its next start", Action.LOGS),
-    InstanceState.UNRESPONSIVE: ("does not answer", Action.RESTART),
-    InstanceState.UNKNOWN: ("cannot be reached", Action.DESCRIBE_INSTANCE),
-    InstanceState.STOPPED: ("is stopped", Action.START),
-    InstanceState.STOPPING: ("is stopping", Action.START),
-    InstanceState.STARTING: ("is starting", Action.LOGS),
-    InstanceState.PENDING: ("waits to be started", Action.DESCRIBE_INSTANCE),
+    InstanceState.DISABLED: ("is disabled after repeated failures", RemedyAction.START),
+    InstanceState.BACKOFF: ("failed and waits for its next start", RemedyAction.LOGS),
+    InstanceState.UNRESPONSIVE: ("does not answer", RemedyAction.RESTART),
+    InstanceState.UNKNOWN: ("cannot be reached", RemedyAction.DESCRIBE_INSTANCE),
+    InstanceState.STOPPED: ("is stopped", RemedyAction.START),
+    InstanceState.STOPPING: ("is stopping", RemedyAction.START),
+    InstanceState.STARTING: ("is starting", RemedyAction.LOGS),
+    InstanceState.PENDING: ("waits to be started", RemedyAction.DESCRIBE_INSTANCE),
 }
 
 #: An instance in one of these states will consume in a moment.
@@ -78,7 +78,7 @@ def instance_down(worker: WorkerFacts) -> Finding:
         advice = "This is normal just after an instance is created or moved. Ask again in a moment."
     if worker.lost_branch:
         how = f"is on the branch {worker.lost_branch}, which has failed"
-        remedy = Remedy(Action.DESCRIBE_BRANCH, branch=worker.lost_branch)
+        remedy = Remedy(RemedyAction.DESCRIBE_BRANCH, branch=worker.lost_branch)
         advice = (
             "Start the branch again on its machine. Other branches will soon take over the workers "
             "that ended with it, unless they are pinned."
@@ -103,7 +103,7 @@ def paused(case: Case) -> Verdict:
         cause=Cause.QUEUE_PAUSED,
         reason=f"{queue.name} is paused.",
         evidence=case.evidence(),
-        remedy=Remedy(Action.RESUME, app=queue.app, queue=queue.name),
+        remedy=Remedy(RemedyAction.RESUME, app=queue.app, queue=queue.name),
     )
 
 
@@ -180,7 +180,7 @@ def _nobody(case: Case) -> Finding:
 
 def _consume(queue: str, app: str, instances: Sequence[str], *, is_declared: bool) -> Remedy:
     """Return the remedy that adds a consumer. An undeclared queue is declared in the app first."""
-    action = Action.CONSUME if is_declared else Action.DECLARE_AND_CONSUME
+    action = RemedyAction.CONSUME if is_declared else RemedyAction.DECLARE_AND_CONSUME
     return Remedy(action, app=app, instances=tuple(instances[:1]), queue=queue)
 
 
@@ -195,7 +195,7 @@ def _left_out(case: Case) -> Finding:
                 f"{refusal}."
             ),
             evidence=case.evidence(f"{worker.instance} runs without that queue"),
-            remedy=worker.remedy(Action.LOGS),
+            remedy=worker.remedy(RemedyAction.LOGS),
             advice="Correct the permissions of the user (rabbitmqctl set_permissions), or the "
             "declaration of the queue. Cyme keeps trying to add it.",
             instances=names(case.running),
@@ -208,7 +208,7 @@ def _left_out(case: Case) -> Finding:
             "should."
         ),
         evidence=case.evidence(f"{worker.instance} consumes from {listed(consumed) or 'no queue'}"),
-        remedy=worker.remedy(Action.RESTART),
+        remedy=worker.remedy(RemedyAction.RESTART),
         instances=names(case.running),
     )
 

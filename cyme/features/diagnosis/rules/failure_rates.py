@@ -18,7 +18,7 @@ from typing import Final
 
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import FailingName, Tally
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.monitoring.outcomes import STEP_S, NameOutcomes
 from cyme.text.words import counted, duration
 
@@ -128,7 +128,7 @@ def _about(failing: FailingName, reason: str, seen: str, now: float) -> Finding:
         name=failing.name,
         reason=reason,
         evidence=(Evidence(last, max(0.0, now - its.failed_at)), Evidence(seen)),
-        remedy=Remedy(Action.FAILED_TASKS, app=failing.app, name=failing.name),
+        remedy=Remedy(RemedyAction.FAILED_TASKS, app=failing.app, name=failing.name),
         advice=f"'cyme describe task {failing.uuid}' shows the traceback. Once the cause is "
         "corrected, 'cyme retry' runs the failed tasks again.",
         instances=(failing.instance,) if failing.app else (),

@@ -9,7 +9,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import BUSY_S, MINUTE_S, PATIENCE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, WorkerAnswer
 from cyme.text.words import counted, does, duration, listed
 
@@ -65,7 +65,7 @@ def tasks_held(case: Case) -> Verdict:
             Evidence(runs_text(case.facts, busy, busy.active[0])),
             Evidence(f"{does(names(idle), 'have')} nothing to run"),
         ),
-        remedy=busy.remedy(Action.RESTART),
+        remedy=busy.remedy(RemedyAction.RESTART),
         advice=(
             "A restart returns them to the queue. To stop workers from reserving more than they "
             "can run, set worker_prefetch_multiplier=1, and task_acks_late=True if the tasks may "
@@ -220,7 +220,7 @@ def consumer_stalled(case: Case) -> Verdict:
             f"{stalled[0].instance} answers, reports that it consumes from {case.queue.name}, and "
             "has no tasks", *counts
         ),
-        remedy=Remedy(Action.RESTART, app=stalled[0].app, instances=names(stalled)),
+        remedy=Remedy(RemedyAction.RESTART, app=stalled[0].app, instances=names(stalled)),
         advice=(
             "This happens to Celery workers after some lost connections. Cyme repairs it "
             "automatically within about two minutes."

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding, StrayQueue, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.models.task_events import Follower
@@ -102,7 +102,7 @@ class WorkerFacts:
     late_starts: int = 0
     refused: Mapping[str, str] = field(default_factory=dict)
 
-    def remedy(self, action: Action, task: str = "") -> Remedy:
+    def remedy(self, action: RemedyAction, task: str = "") -> Remedy:
         """Return an action on this instance, or on one of its tasks."""
         return Remedy(action, app=self.app, instances=(self.instance,), task=task)
 

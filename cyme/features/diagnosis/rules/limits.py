@@ -6,8 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 
 from cyme.features.diagnosis.rules.findings import Cause, Diagnosis, Finding, together
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
-from cyme.models.limits import Limit, LimitUsage
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
+from cyme.models.limits import LimitUsage, TaskLimit
 from cyme.text.words import counted
 
 
@@ -20,7 +20,7 @@ class LimitFacts:
     """
 
     app: str
-    limit: Limit
+    limit: TaskLimit
     usage: LimitUsage
     consumed: frozenset[str]
     refusal: str = ""
@@ -84,6 +84,6 @@ def _unserved(facts: LimitFacts) -> Iterator[Finding]:
                 name=facts.limit.task,
                 reason=f"No worker of {facts.app} consumes from {queue}, so the limit of "
                 f"{facts.limit.task} holds back {counted(count, 'task')} until one does.",
-                remedy=Remedy(Action.DESCRIBE_APP, app=facts.app),
+                remedy=Remedy(RemedyAction.DESCRIBE_APP, app=facts.app),
                 advice="A worker that was started by hand takes no task that waits for a limit.",
             )

@@ -13,7 +13,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import Case, Verdict
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, TroubledTask, UnreceivedTask
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.features.diagnosis.rules.seen import UNRECEIVED_FROM_S
 from cyme.text.words import counted, duration, listed
 
@@ -46,7 +46,7 @@ def queue_full(case: Case) -> Verdict:
         evidence=case.evidence(),
         remedy=case.one_more(case.consuming[0])
         if case.consuming
-        else Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        else Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
         advice=(
             "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
             "letter exchange."
@@ -71,7 +71,7 @@ def messages_expire(case: Case) -> Verdict:
         reason=f"Messages expire in {queue.name} before a worker takes them: its x-message-ttl is "
         f"{duration(ttl_s)}.",
         evidence=case.evidence(_never_received(tasks).text),
-        remedy=Remedy(Action.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
+        remedy=Remedy(RemedyAction.DESCRIBE_QUEUE, app=queue.app, queue=queue.name),
         advice=(
             "Add workers, or raise the limit. Those messages are lost unless the queue has a dead "
             "letter exchange."
@@ -101,7 +101,7 @@ def lost_with_worker(case: Case) -> Verdict:
                     Evidence(f"{counted(len(tasks), 'task')} lost, the last is {last.uuid}"),
                     Evidence(f"the last failure of {worker.instance}: {worker.failure}"),
                 ),
-                remedy=worker.remedy(Action.LOGS),
+                remedy=worker.remedy(RemedyAction.LOGS),
                 advice=(
                     "The usual cause is lack of memory. Route the task to a queue with its own "
                     "worker, so that other tasks are not lost with it."
@@ -157,7 +157,7 @@ def unrouted(facts: Facts) -> Finding | None:
             _never_received(tasks),
             Evidence("the sender named an exchange and no queue, and all queues are empty"),
         ),
-        remedy=Remedy(Action.DESCRIBE_APP, app=app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=app),
         advice="Compare the exchange and routing_key in task_routes with the bindings in "
         "task_queues. The broker drops a message that matches no binding.",
         tasks=tuple(each.uuid for each in tasks[:_TASKS_MAX]),

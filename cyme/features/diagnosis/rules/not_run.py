@@ -8,7 +8,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.consuming import near
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import Facts, UnrunTask, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.task_events import EXPIRED, REFUSALS, exception_class
 from cyme.text.words import counted, listed
 
@@ -73,7 +73,7 @@ def _unknown(facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
         tasks,
         f"{worker.instance} does not know the task {task.name}, and does not run it{known}.",
         evidence=(_count(tasks, "failed as not registered"), *others),
-        remedy=Remedy(Action.RESTART_APP, app=worker.app),
+        remedy=Remedy(RemedyAction.RESTART_APP, app=worker.app),
         advice=(
             "A worker knows only the tasks of the code that it started with. If a restart does not "
             "help, import the task's module in the application (include, autodiscover_tasks). Then "
@@ -94,7 +94,7 @@ def _shared(worker: WorkerFacts, other: WorkerFacts, tasks: Sequence[UnrunTask])
             _count(tasks, "failed as not registered"),
             Evidence(f"{other.instance} of {other.app} knows it, and consumes from {queue} too"),
         ),
-        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
         advice=(
             "Give each application its own queue (task_default_queue), virtual host or database. "
             "Then 'cyme retry' sends the tasks again."
@@ -113,7 +113,7 @@ def _refused(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
         tasks,
         f"{worker.instance} refuses messages{f' of {task.name}' if task.name else ''}: {why}.",
         evidence=(_count(tasks, "refused"), Evidence(task.exception, task.at_s)),
-        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
         advice=advice,
     )
 
@@ -128,7 +128,7 @@ def _expired(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> 
         f"{worker.instance} discards {tasks[0].name}: the tasks expire before the worker can "
         "start them.",
         evidence=(_count(tasks, "expired"),),
-        remedy=Remedy(Action.DESCRIBE_INSTANCE, app=worker.app, instances=(worker.instance,)),
+        remedy=Remedy(RemedyAction.DESCRIBE_INSTANCE, app=worker.app, instances=(worker.instance,)),
         advice="Send them with a later 'expires', or add workers. If they expire at once, compare "
         "the clocks and time zones of the sender and the worker.",
     )
@@ -148,7 +148,7 @@ def _broken(_facts: Facts, worker: WorkerFacts, tasks: Sequence[UnrunTask]) -> F
             Evidence(f"{task.uuid} raised {task.exception} on {worker.instance}", task.at_s),
             *([_count(tasks, "failed in this way")] if len(tasks) > 1 else []),
         ),
-        remedy=Remedy(Action.RETRY, app=worker.app, task=task.uuid),
+        remedy=Remedy(RemedyAction.RETRY, app=worker.app, task=task.uuid),
         advice=(
             "Correct the cause first. A chain continues when the failed task succeeds; a failed "
             "chord must be sent again. An error callback (link_error) can react to both."

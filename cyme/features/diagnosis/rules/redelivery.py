@@ -8,7 +8,7 @@ from typing import Final
 from cyme.features.diagnosis.rules.case import MINUTE_S, Case, Verdict, names
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.inputs import TroubledTask, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, Holding
 from cyme.text.words import counted, duration
 
@@ -128,7 +128,7 @@ def _redelivered(worker: WorkerFacts, task: HeldTask, held_s: float, deliveries:
             Evidence(f"{task.name} {does} ({task.uuid})"),
             *([Evidence(times)] if deliveries > 1 else []),
         ),
-        remedy=Remedy(Action.DESCRIBE_APP, app=worker.app),
+        remedy=Remedy(RemedyAction.DESCRIBE_APP, app=worker.app),
         advice=(
             "Set broker_transport_options = {'visibility_timeout': SECONDS} in the application and "
             "in the sender. SECONDS must exceed the longest task and the longest countdown."
@@ -159,7 +159,7 @@ def _loops(task: TroubledTask, worker: WorkerFacts) -> Finding:
         name=task.name,
         reason=f"The task {task.name} is requeued repeatedly and never ends.",
         evidence=(Evidence(seen, task.at_s),),
-        remedy=worker.remedy(Action.CANCEL, task.uuid),
+        remedy=worker.remedy(RemedyAction.CANCEL, task.uuid),
         advice="It raises Reject(requeue=True), or it fails with task_acks_on_failure_or_timeout "
         "off. Use retry() with max_retries.",
         instances=(worker.instance,),
@@ -184,7 +184,7 @@ def _ends(task: TroubledTask, worker: WorkerFacts) -> Finding:
             ),
             Evidence(ended),
         ),
-        remedy=worker.remedy(Action.CANCEL, task.uuid),
+        remedy=worker.remedy(RemedyAction.CANCEL, task.uuid),
         advice=(
             f"Then look for the cause in 'cyme logs {worker.instance}'. Usually the worker ran out "
             "of memory."
@@ -212,7 +212,7 @@ def tasks_stranded(case: Case) -> Verdict:
             Evidence(f"{each.name} was delivered to {instance} ({each.uuid})", age_s=each.at_s)
             for each in tasks[:_TOLD_MAX]
         ),
-        remedy=Remedy(Action.LOGS, app=case.queue.app, instances=(instance,)),
+        remedy=Remedy(RemedyAction.LOGS, app=case.queue.app, instances=(instance,)),
         advice=(
             "That delay is the application's visibility_timeout. You can shorten it, but not below "
             "the longest task and countdown. Find out why the worker ended."

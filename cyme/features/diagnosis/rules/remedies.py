@@ -8,7 +8,7 @@ from shlex import quote
 from typing import Final
 
 
-class Action(StrEnum):
+class RemedyAction(StrEnum):
     """What a remedy does."""
 
     START = "start"
@@ -33,27 +33,27 @@ class Action(StrEnum):
 
 
 _COMMANDS: Final = {
-    Action.START: "cyme start {instances}",
-    Action.RESTART: "cyme restart {instances}",
-    Action.RESTART_NOW: "cyme restart {instances} --stop-timeout 0",
-    Action.RESTART_APP: "cyme restart -a {app} --all",
-    Action.SCALE: "cyme scale {app} {size} --like {instances}",
-    Action.RESUME: "cyme resume {queue} -a {app}",
-    Action.CONSUME: "cyme create consumer {instances} {queue}",
-    Action.DECLARE_AND_CONSUME: (
+    RemedyAction.START: "cyme start {instances}",
+    RemedyAction.RESTART: "cyme restart {instances}",
+    RemedyAction.RESTART_NOW: "cyme restart {instances} --stop-timeout 0",
+    RemedyAction.RESTART_APP: "cyme restart -a {app} --all",
+    RemedyAction.SCALE: "cyme scale {app} {size} --like {instances}",
+    RemedyAction.RESUME: "cyme resume {queue} -a {app}",
+    RemedyAction.CONSUME: "cyme create consumer {instances} {queue}",
+    RemedyAction.DECLARE_AND_CONSUME: (
         "cyme create queue {queue} -a {app} && cyme create consumer {instances} {queue}"
     ),
-    Action.CANCEL: "cyme cancel {task}",
-    Action.RETRY: "cyme retry {task}",
-    Action.STACK: "cyme stack {task_or_instance}",
-    Action.TEST_ALERTS: "cyme alert-target test",
-    Action.LOGS: "cyme logs {instances}",
-    Action.FAILED_TASKS: "cyme get tasks --state FAILURE --name {name}",
-    Action.DESCRIBE_INSTANCE: "cyme describe instance {instances}",
-    Action.DESCRIBE_APP: "cyme describe app {app}",
-    Action.DESCRIBE_BRANCH: "cyme describe branch {branch}",
-    Action.DESCRIBE_QUEUE: "cyme describe queue {queue} -a {app}",
-    Action.DESCRIBE_SCHEDULE: "cyme describe schedule {name} -a {app}",
+    RemedyAction.CANCEL: "cyme cancel {task}",
+    RemedyAction.RETRY: "cyme retry {task}",
+    RemedyAction.STACK: "cyme stack {task_or_instance}",
+    RemedyAction.TEST_ALERTS: "cyme alert-target test",
+    RemedyAction.LOGS: "cyme logs {instances}",
+    RemedyAction.FAILED_TASKS: "cyme get tasks --state FAILURE --name {name}",
+    RemedyAction.DESCRIBE_INSTANCE: "cyme describe instance {instances}",
+    RemedyAction.DESCRIBE_APP: "cyme describe app {app}",
+    RemedyAction.DESCRIBE_BRANCH: "cyme describe branch {branch}",
+    RemedyAction.DESCRIBE_QUEUE: "cyme describe queue {queue} -a {app}",
+    RemedyAction.DESCRIBE_SCHEDULE: "cyme describe schedule {name} -a {app}",
 }
 
 
@@ -62,7 +62,7 @@ class Remedy:
     """An action and its arguments; the arguments that it does not take are empty.
 
     Attributes:
-        action: An ``Action``; a text, so that an action of a later release can be read.
+        action: An ``RemedyAction``; a text, so that an action of a later release can be read.
         task: The id of a task.
         name: The name of a task or of a schedule.
         size: The number of instances that the app is scaled to.
@@ -81,7 +81,7 @@ class Remedy:
     def command(self) -> str:
         """The command line. Names are quoted, since any sender of a task can choose them."""
         instances = " ".join(map(quote, self.instances)) or "INSTANCE"
-        return _COMMANDS[Action(self.action)].format(
+        return _COMMANDS[RemedyAction(self.action)].format(
             app=quote(self.app or "APP"),
             instances=instances,
             queue=quote(self.queue),

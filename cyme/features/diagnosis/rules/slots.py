@@ -12,7 +12,7 @@ from cyme.features.diagnosis.rules.consuming import SETTLED_S
 from cyme.features.diagnosis.rules.findings import Cause, Evidence, Finding
 from cyme.features.diagnosis.rules.holding import limited, runs_text
 from cyme.features.diagnosis.rules.inputs import Facts, WorkerFacts
-from cyme.features.diagnosis.rules.remedies import Action, Remedy
+from cyme.features.diagnosis.rules.remedies import Remedy, RemedyAction
 from cyme.models.inspection import HeldTask, WorkerAnswer
 from cyme.models.status import InstanceState
 from cyme.monitoring.reserved import queue_of
@@ -62,7 +62,7 @@ def _frozen(case: Case, worker: WorkerFacts) -> Finding | None:
         cause=Cause.INSTANCE_NOT_RUNNING,
         reason=f"{worker.instance} does not answer, and takes no tasks from {case.queue.name}.",
         evidence=case.evidence(f"{worker.instance} has taken no task for {duration(idle_s)}"),
-        remedy=worker.remedy(Action.RESTART),
+        remedy=worker.remedy(RemedyAction.RESTART),
         advice=f"Its process may be stopped or blocked: see 'cyme stack {worker.instance}'.",
         instances=(worker.instance,),
         is_certain=False,
@@ -102,7 +102,7 @@ def _all_busy(case: Case) -> Finding | None:
         cause=Cause.SLOTS_BUSY,
         reason=reason,
         evidence=_evidence(case, running),
-        remedy=Remedy(Action.STACK, task=hanging.uuid)
+        remedy=Remedy(RemedyAction.STACK, task=hanging.uuid)
         if hanging
         else case.one_more(case.consuming[0]),
         advice=advice,
@@ -173,10 +173,10 @@ def _pool_stalled(case: Case, worker: WorkerFacts) -> Finding:
             f"{duration(worker.took_s or 0)} ago"
         )
     ]
-    why, action, advice = "its pool does not accept them", Action.RESTART, ""
+    why, action, advice = "its pool does not accept them", RemedyAction.RESTART, ""
     if worker.late_starts:
         seen.append(f"it logged 'Timed out waiting for UP message' {worker.late_starts} times")
-        why, action = "its pool processes are killed before they have started", Action.LOGS
+        why, action = "its pool processes are killed before they have started", RemedyAction.LOGS
         advice = "Raise worker_proc_alive_timeout, or do less in worker_process_init."
     return Finding(
         cause=Cause.SLOTS_UNUSED,
@@ -204,7 +204,7 @@ def slots_unused(case: Case) -> Verdict:
                     runs_text(case.facts, worker, answer.active[0]),
                     *([takes] if answer.prefetch else []),
                 ),
-                remedy=worker.remedy(Action.RESTART),
+                remedy=worker.remedy(RemedyAction.RESTART),
                 advice=(
                     "An autoscaling worker can stay small after a lost connection. If that happens "
                     "again, set min_concurrency to max_concurrency."
@@ -248,7 +248,7 @@ def _blocks(case: Case, worker: WorkerFacts) -> Finding:
             *(f"{runs_text(case.facts, worker, task)} ({task.uuid})" for task in running),
             f"{name} does not answer meanwhile",
         ),
-        remedy=worker.remedy(Action.RESTART_NOW),
+        remedy=worker.remedy(RemedyAction.RESTART_NOW),
         advice=(
             "That drops the worker's running tasks. A blocking call in C code stops all greenlets "
             f"of a worker; the prefork pool does not have this problem. 'cyme stack {name}' shows "
@@ -265,7 +265,7 @@ def _silent(case: Case, worker: WorkerFacts) -> Finding:
         cause=Cause.SLOTS_BUSY,
         reason=f"{worker.instance} is busy, and does not answer meanwhile.",
         evidence=(Evidence(worker.reason, age_s=worker.heard_s), *case.evidence()),
-        remedy=worker.remedy(Action.STACK),
+        remedy=worker.remedy(RemedyAction.STACK),
         advice=(
             "A solo worker answers only between tasks. The stack shows what it is doing. With the "
             "prefork or threads pool, it would answer during a task too."
@@ -291,7 +291,7 @@ def task_hangs(facts: Facts, worker: WorkerFacts, task: HeldTask) -> Finding:
         name=task.name,
         reason=f"{task.name} runs much longer than usual on {worker.instance}.",
         evidence=(Evidence(f"{runs_text(facts, worker, task)} ({task.uuid})"),),
-        remedy=worker.remedy(Action.STACK, task.uuid),
+        remedy=worker.remedy(RemedyAction.STACK, task.uuid),
         advice=(
             f"The stack shows where it hangs. 'cyme cancel {task.uuid} --terminate' ends it; "
             "task_time_limit ends such tasks automatically."

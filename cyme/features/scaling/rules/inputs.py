@@ -83,7 +83,7 @@ class Group:
         return tuple(each for each in self.workers if each.is_counted)
 
 
-class Action(Enum):
+class ScalingAction(Enum):
     """A change of one instance."""
 
     RAISE_POOL = auto()
@@ -98,7 +98,7 @@ class Action(Enum):
 class Step:
     """An action, with its reason in words. ``instance`` is empty for ``ADD``."""
 
-    action: Action
+    action: ScalingAction
     queues: tuple[str, ...]
     instance: str
     reason: str

@@ -23,7 +23,14 @@ from typing import Final
 
 from cyme.features.scaling.rules.demand import Demand, observed
 from cyme.features.scaling.rules.failures import Growth, grown, judged
-from cyme.features.scaling.rules.inputs import Action, Group, GroupReport, Phase, Step, Worker
+from cyme.features.scaling.rules.inputs import (
+    Group,
+    GroupReport,
+    Phase,
+    ScalingAction,
+    Step,
+    Worker,
+)
 from cyme.models.scaling import Bounds
 
 #: A retiring worker has this long to leave its queues, in seconds. A branch of an earlier Cyme does
@@ -65,7 +72,7 @@ Memory = Mapping[tuple[str, ...], GroupMemory]
 
 
 @dataclass(frozen=True, slots=True)
-class Plan:
+class ScalingPlan:
     """The steps to take now, the figures behind them, and the memory for the next look."""
 
     steps: tuple[Step, ...]
@@ -80,7 +87,7 @@ def plan(
     now: float,
     *,
     is_releasing: bool = False,
-) -> Plan:
+) -> ScalingPlan:
     """Return the plan for an app. ``now`` is in seconds, on a clock that never goes back."""
     sized = [
         _Sizing(bounds, each, memory.get(each.queues), now, is_releasing=is_releasing)
@@ -96,9 +103,9 @@ def plan(
     steps: list[Step] = []
     for sizing, count in zip(sized, counts, strict=True):
         its = sizing.steps(count, room)
-        room -= sum(step.action is Action.ADD for step in its)
+        room -= sum(step.action is ScalingAction.ADD for step in its)
         steps += its
-    return Plan(
+    return ScalingPlan(
         steps=(*steps, *retirements(groups, but={step.instance for step in steps})),
         reports=tuple(each.report(count) for each, count in zip(sized, counts, strict=True)),
         memory={each.group.queues: each.memory for each in sized},
@@ -113,9 +120,9 @@ def retirements(groups: Iterable[Group], *, but: Iterable[str] = ()) -> Iterator
             if worker.name in left_out:
                 continue
             if worker.has_expired and not worker.is_retiring:
-                yield Step(Action.RETIRE, group.queues, worker.name, "its time has ended")
+                yield Step(ScalingAction.RETIRE, group.queues, worker.name, "its time has ended")
             elif worker.is_retiring and _has_finished(worker, group):
-                yield Step(Action.DELETE, group.queues, worker.name, "it has no tasks left")
+                yield Step(ScalingAction.DELETE, group.queues, worker.name, "it has no tasks left")
 
 
 def _has_finished(worker: Worker, group: Group) -> bool:
@@ -239,7 +246,7 @@ class _Sizing:
             )
         return steps
 
-    def _step(self, action: Action, worker: str, reason: str) -> Step:
+    def _step(self, action: ScalingAction, worker: str, reason: str) -> Step:
         return Step(action, self.group.queues, worker, reason)
 
     def _pool_steps(self) -> Iterator[Step]:
@@ -248,9 +255,9 @@ class _Sizing:
         for worker in self.workers:
             if worker.is_raised and (is_forbidden or not self.keeps_pools):
                 reason = self.growth.reason if is_forbidden else "the calm time has passed"
-                yield self._step(Action.LOWER_POOL, worker.name, reason)
+                yield self._step(ScalingAction.LOWER_POOL, worker.name, reason)
             elif self.is_behind and not is_forbidden and _can_rise(worker):
-                yield self._step(Action.RAISE_POOL, worker.name, self._backlog())
+                yield self._step(ScalingAction.RAISE_POOL, worker.name, self._backlog())
 
     def _growing(self, count: int, room: int) -> list[Step]:
         have = len(self.workers)
@@ -267,8 +274,10 @@ class _Sizing:
         retiring = [
             each for each in self.group.workers if each.is_retiring and not each.has_expired
         ]
-        steps = [self._step(Action.RECALL, each.name, reason) for each in retiring]
-        add = Step(Action.ADD, self.group.queues, "", reason, is_raised=self.has_raised_pools)
+        steps = [self._step(ScalingAction.RECALL, each.name, reason) for each in retiring]
+        add = Step(
+            ScalingAction.ADD, self.group.queues, "", reason, is_raised=self.has_raised_pools
+        )
         return [*steps, *[add] * room][: count - have]
 
     def _shrinking(self, count: int) -> list[Step]:
@@ -281,7 +290,7 @@ class _Sizing:
             reason = f"the maximum is {self.bounds.max}" if self.bounds.max else "scaling has ended"
         youngest_first = [each for each in reversed(self.workers) if each.is_added]
         surplus = sorted(youngest_first, key=_worth)[: len(self.workers) - count]
-        return [self._step(Action.RETIRE, each.name, reason) for each in surplus]
+        return [self._step(ScalingAction.RETIRE, each.name, reason) for each in surplus]
 
     # --- words -----------------------------------------------------------------------------------
 
@@ -322,7 +331,7 @@ class _Sizing:
         )
 
 
-_GROWING: Final = frozenset({Action.RAISE_POOL, Action.ADD, Action.RECALL})
+_GROWING: Final = frozenset({ScalingAction.RAISE_POOL, ScalingAction.ADD, ScalingAction.RECALL})
 
 
 def _can_rise(worker: Worker) -> bool:

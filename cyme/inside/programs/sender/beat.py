@@ -21,7 +21,7 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from cyme.inside.programs.sender.hooks import backend_class, is_stock
-from cyme.inside.programs.sender.recording import Call, written_down
+from cyme.inside.programs.sender.recording import TaskCall, written_down
 from cyme.inside.programs.sender.results import plain
 from cyme.inside.programs.zone_names import name_of_zone
 
@@ -34,7 +34,7 @@ _CLEANUP = "celery.backend_cleanup"
 class Entry(NamedTuple):
     """A periodic task, from the code or from a table."""
 
-    call: Call
+    call: TaskCall
     schedule: Any
     plan: dict[str, Any]  # how the application finds the call again
     fields: dict[str, Any]  # further fields of ``BeatEntry``
@@ -74,12 +74,12 @@ def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry
     return Entry(call, entry.schedule, plan, {"since": since})
 
 
-def as_from_beat(task: Any, args: Any, kwargs: Any, options: Any) -> Call:
+def as_from_beat(task: Any, args: Any, kwargs: Any, options: Any) -> TaskCall:
     """Return a call with the header that marks its task as periodic."""
     if not isinstance(task, str):
         raise TypeError(f"its task is a {type(task).__name__}, not a name")
     headers = {**(options.get("headers") or {}), "celery_beat_task": True}
-    return Call(task, list(args), dict(kwargs), {**options, "headers": headers})
+    return TaskCall(task, list(args), dict(kwargs), {**options, "headers": headers})
 
 
 def _last_runs(app: Any) -> dict[str, Any]:

@@ -36,7 +36,7 @@ _PUBLISHING = (
 _LAZY = Hook("its arguments are computed for each run", may_change_arguments=True)
 
 
-class Call(NamedTuple):
+class TaskCall(NamedTuple):
     """A task by its name, with the arguments of ``apply_async``."""
 
     task: str
@@ -49,7 +49,9 @@ class _Published(BaseException):
     """Ends the sending of a task at the moment when Celery would publish it."""
 
 
-def written_down(app: Any, call: Call, plan: dict[str, Any], *, declares: bool) -> dict[str, Any]:
+def written_down(
+    app: Any, call: TaskCall, plan: dict[str, Any], *, declares: bool
+) -> dict[str, Any]:
     """Return the message of a call, with its plan. The body is null if a hook must build it.
 
     Raises:
@@ -82,12 +84,12 @@ def _refusals() -> tuple[type[Exception], ...]:
     return TypeError, EncodeError
 
 
-def _check_arguments(task: Any, call: Call) -> None:
+def _check_arguments(task: Any, call: TaskCall) -> None:
     if task is not None and task.typing and hasattr(task, "__header__"):
         task.__header__(*call.args, **call.kwargs)
 
 
-def _recorded(app: Any, call: Call, *, declares: bool) -> dict[str, Any] | None:
+def _recorded(app: Any, call: TaskCall, *, declares: bool) -> dict[str, Any] | None:
     """Return the message that Celery's own code builds; None if a library replaced that code."""
     from celery import Celery, signals
     from celery.app.task import Task

@@ -24,7 +24,7 @@ from difflib import get_close_matches
 from typing import Any
 
 from cyme.inside.programs.sender.beat import as_from_beat
-from cyme.inside.programs.sender.recording import Call, written_down
+from cyme.inside.programs.sender.recording import TaskCall, written_down
 
 #: Exceptions by which celery-once and celery-singleton report that the task waits already.
 _DUPLICATES = frozenset({"AlreadyQueued", "DuplicateTaskError"})
@@ -73,7 +73,7 @@ def run_sent(app: Any, run: dict[str, Any]) -> dict[str, Any]:
         return {"failed": last_line(exc)}
 
 
-def _call_of_run(app: Any, run: dict[str, Any]) -> Call | None:
+def _call_of_run(app: Any, run: dict[str, Any]) -> TaskCall | None:
     from celery.beat import BeatLazyFunc
     from kombu.utils.json import loads
 
@@ -83,7 +83,7 @@ def _call_of_run(app: Any, run: dict[str, Any]) -> Call | None:
     request = run["task"]
     if run["options"]:  # a row of django-celery-beat, whose JSON may stand for dates
         args, kwargs = loads(request["arguments"])
-        return Call(request["name"], args, kwargs, loads(run["options"]))
+        return TaskCall(request["name"], args, kwargs, loads(run["options"]))
     if not run["entry"]:
         return _call_of(request) if request["name"] in app.tasks else None
     entry = app.conf.beat_schedule.get(run["entry"])
@@ -97,13 +97,13 @@ def _call_of_run(app: Any, run: dict[str, Any]) -> Call | None:
     )
 
 
-def _call_of(request: dict[str, Any]) -> Call:
+def _call_of(request: dict[str, Any]) -> TaskCall:
     args, kwargs = json.loads(request["arguments"])
     options = {each: request[each] for each in ("queue", "priority") if request[each] is not None}
     for each in ("eta", "expires"):
         if request[each] is not None:
             options[each] = datetime.fromtimestamp(request[each], timezone.utc)
-    return Call(request["name"], args, kwargs, options)
+    return TaskCall(request["name"], args, kwargs, options)
 
 
 def _unknown(app: Any, name: str) -> dict[str, Any] | None:
@@ -130,7 +130,7 @@ def _declare_broadcasts(app: Any) -> None:
                     exchange(producer.channel).declare()
 
 
-def _sent(app: Any, call: Call, task_id: str) -> dict[str, Any]:
+def _sent(app: Any, call: TaskCall, task_id: str) -> dict[str, Any]:
     options = {**call.options, "task_id": task_id}
     task, result, error = app.tasks.get(call.task), None, None
     _published.clear()
