@@ -1,8 +1,8 @@
 """Every error that Cyme raises, in one tree, with one class for each cause.
 
-The message of an error tells a person what to do. Its fields tell a program what happened.
-``cyme.http.problems`` turns these classes into HTTP answers, ``cyme.client.errors`` turns the
-answers back into them, and ``cyme.branch.command_line`` turns them into exit codes.
+The message of an error explains to a person what to do. Its fields show a program what happened.
+``cyme.http.problems`` converts these classes into HTTP answers, ``cyme.client.errors`` converts the
+answers back into them, and ``cyme.branch.command_line`` converts them into exit codes.
 
 No message contains a secret: a URL is masked before it enters an error.
 """
@@ -216,7 +216,7 @@ class Unavailable(ClientError):
     """A service that the request needs is temporarily unavailable.
 
     Attributes:
-        retry_after_s: When to try again, in seconds; None if the branch did not say.
+        retry_after_s: When to try again, in seconds; None if the branch gave no time.
     """
 
     def __init__(self, detail: str, retry_after_s: float | None = 5.0, **fields: Any) -> None:

@@ -102,13 +102,13 @@ class AppsResource(Resource):
     def show_application(self, req: ApiRequest, app: str) -> ApplicationReply:
         """Show the settings of an app's Celery application, and reload it if it changed."""
         in_use = self._service.applications.get(app, timeout_s=CALL_TIMEOUT_S)
-        said = in_use.application or Application()
+        application = in_use.application or Application()
         return reply(
             ApplicationReply,
-            said,
-            celery=said.celery or None,
+            application,
+            celery=application.celery or None,
             settings=in_use.settings,
-            queues=[queue_reply(QueueReply, each) for each in said.queues],
+            queues=[queue_reply(QueueReply, each) for each in application.queues],
             restart_order=in_use.restarts.order,
             restart_order_reason=in_use.restarts.reason,
             doubts=in_use.doubts,

@@ -85,9 +85,9 @@ class Authenticator:
         """Count a request with an unknown token, and log it within a rate limit."""
         self.unknown_tokens += 1
         if self._rate_limit.take(self._monotonic()):
-            address, told = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
+            address, count = env.get("REMOTE_ADDR", "?"), self.unknown_tokens
             logger.warning(
-                "%s sent an unknown token (%d such requests since the start)", address, told
+                "%s sent an unknown token (%d such requests since the start)", address, count
             )
 
 

@@ -138,27 +138,27 @@ class EventsResource(Resource):
     ) -> tuple[int, dict[str, Cursor] | None, Sequence[Event]]:
         """Return a stream's start in the feed, the cursors it has, and its first events."""
         feed = self._service.feed
-        mark = parse_event_id(req.env.get("HTTP_LAST_EVENT_ID", ""))
+        last_id = parse_event_id(req.env.get("HTTP_LAST_EVENT_ID", ""))
         position = feed.position
-        seen = feed.position_of(mark.branch, mark.cursor) if mark is not None else None
+        seen = feed.position_of(last_id.branch, last_id.cursor) if last_id is not None else None
         if seen is not None:
             return seen, None, ()
-        limit = _count_first(req.given, mark)
+        limit = _count_first(req.given, last_id)
         if not limit:
             return position, None, ()
-        since = wanted.since if mark is None else mark.at - OVERLAP_S
+        since = wanted.since if last_id is None else last_id.at - OVERLAP_S
         history = feed.history(replace(wanted, since=since), limit, timeout_s=HISTORY_TIMEOUT_S)
-        past = [each for each in history.events if mark is None or _is_after(each, mark)]
+        past = [each for each in history.events if last_id is None or _is_after(each, last_id)]
         return position, history.cursors, past
 
 
-def _count_first(given: Mapping[str, Any], mark: EventId | None) -> int:
+def _count_first(given: Mapping[str, Any], last_id: EventId | None) -> int:
     limit: int | None = given.get("limit")
-    if limit is not None and mark is None:
+    if limit is not None and last_id is None:
         return limit
-    return EVENTS_MAX if mark is not None or given.get("since") is not None else 0
+    return EVENTS_MAX if last_id is not None or given.get("since") is not None else 0
 
 
-def _is_after(event: Event, mark: EventId) -> bool:
-    """Return whether an event may be new to a client whose last event is ``mark``."""
-    return event.branch != mark.branch or event.cursor > mark.cursor
+def _is_after(event: Event, last_id: EventId) -> bool:
+    """Return whether an event may be new to a client whose last event is ``last_id``."""
+    return event.branch != last_id.branch or event.cursor > last_id.cursor

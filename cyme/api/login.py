@@ -27,8 +27,8 @@ DELAYED_MAX = 50
 
 #: Rate limit for the login and logout events of one token: the burst size, and events per second.
 #: It keeps one user from pushing the events of others out of the journal.
-_TOLD_AT_ONCE_MAX = 20
-_TOLD_PER_S = 1 / 60
+_EVENTS_AT_ONCE_MAX = 20
+_EVENTS_PER_S = 1 / 60
 _NAMES_MAX = 2_000
 
 _TOKEN_CHARS_MAX = 512
@@ -88,7 +88,7 @@ class LoginResource(Resource):
             self._refuse(req.env)
         self._sessions.end(req.env)
         session, cookie = self._sessions.begin(token, secure=is_secure(req.env))
-        self._tell("session.began", caller, f"{caller.name} logged in to the page")
+        self._record_event("session.began", caller, f"{caller.name} logged in to the page")
         req.resp.append_header("Set-Cookie", cookie)
         return self._reply(caller, session.csrf)
 
@@ -98,15 +98,15 @@ class LoginResource(Resource):
         if found is not None:
             session, caller = found
             check_csrf(session, req.env)
-            self._tell("session.ended", caller, f"{caller.name} logged out of the page")
+            self._record_event("session.ended", caller, f"{caller.name} logged out of the page")
         req.resp.append_header("Set-Cookie", self._sessions.end(req.env))
         return Ok()
 
-    def _tell(self, kind: str, caller: Caller, reason: str) -> None:
+    def _record_event(self, kind: str, caller: Caller, reason: str) -> None:
         if len(self._rate_limits) >= _NAMES_MAX:
             self._rate_limits.clear()
         rate_limit = self._rate_limits.setdefault(
-            caller.name, RateLimit(_TOLD_AT_ONCE_MAX, _TOLD_PER_S)
+            caller.name, RateLimit(_EVENTS_AT_ONCE_MAX, _EVENTS_PER_S)
         )
         if rate_limit.take(time.monotonic()):
             self._service.tell_session(kind, caller, reason)

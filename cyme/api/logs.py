@@ -121,15 +121,15 @@ class LogsResource(Resource):
 
 def _text_of(cursor: LogCursor) -> str:
     at = cursor.position
-    place = "" if at is None else f"{at.inode}-{at.head}-{at.offset}-{at.in_line:d}"
-    return f"{int(cursor.read_at)}:{place}:{cursor.branch}"
+    position_text = "" if at is None else f"{at.inode}-{at.head}-{at.offset}-{at.in_line:d}"
+    return f"{int(cursor.read_at)}:{position_text}:{cursor.branch}"
 
 
 def _cursor_of(text: str) -> LogCursor:
-    read_at, place, branch = text.split(":", 2)
+    read_at, position_text, branch = text.split(":", 2)
     position = None
-    if place:
-        inode, head, offset, in_line = map(int, place.split("-"))
+    if position_text:
+        inode, head, offset, in_line = map(int, position_text.split("-"))
         position = LogPosition(inode=inode % 2**64, head=head, offset=offset, in_line=bool(in_line))
     return LogCursor(branch=branch, position=position, read_at=float(read_at))
 

@@ -95,8 +95,8 @@ class ApiRequest(falcon.Request):
         self.given = {}
         path = str(env.get("RAW_URI", "")).partition("?")[0]
         if "%2f" in path.lower():  # ``PATH_INFO`` does not distinguish it from a slash
-            marked = re.sub("(?i)%2f", "%00", path.removesuffix("/"))
-            self.path = unquote_to_bytes(marked.encode("latin-1")).decode(errors="replace")
+            escaped = re.sub("(?i)%2f", "%00", path.removesuffix("/"))
+            self.path = unquote_to_bytes(escaped.encode("latin-1")).decode(errors="replace")
 
     @property
     def call(self) -> CallContext:
@@ -130,7 +130,7 @@ class Operation:
             falcon.MEDIA_JSON: typing.get_type_hints(self.method)["return"]
         }
 
-    def places(self) -> Iterator[tuple[str, str]]:
+    def endpoints(self) -> Iterator[tuple[str, str]]:
         """Yield every path and lower-case verb that the operation serves."""
         for route in self.routes:
             verb, _, path = route.partition(" ")
@@ -158,7 +158,7 @@ def operation(
     Args:
         summary: The operation in the imperative: 'List the apps'.
         routes: Verbs and paths, such as ``PUT /{app}``. GET also accepts HEAD, PUT also accepts
-            POST, and ANY accepts every verb. ``[/!]`` marks where ``!`` makes it asynchronous.
+            POST, and ANY accepts every verb. ``[/!]`` shows where ``!`` makes it asynchronous.
         role: The minimum role. The default is viewer for GET, and operator for other verbs.
         is_public: Whether the operation needs no token.
         takes: The struct of its parameters; None if the query and the body are not parameters.
@@ -236,7 +236,7 @@ def routes_of(*resources: object) -> list[Route]:
         for name, method in vars(type(resource)).items():
             described = getattr(method, "operation", None)
             if isinstance(described, Operation):
-                for template, verb in described.places():
+                for template, verb in described.endpoints():
                     route = routes.setdefault(template, Route(template))
                     route.operations[verb] = described
                     route.responders[verb] = getattr(resource, name)

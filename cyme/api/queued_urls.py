@@ -100,11 +100,11 @@ def target_of(env: Mapping[str, Any], app: str, queue: str) -> str:
     Some clients and proxies collapse ``//`` into ``/``, and others encode the whole URL. Both forms
     are accepted, because neither is ambiguous.
     """
-    path, mark, query = str(env["RAW_URI"]).partition("?")
-    if not mark and env["QUERY_STRING"]:
-        mark, query = "?", env["QUERY_STRING"]
+    path, separator, query = str(env["RAW_URI"]).partition("?")
+    if not separator and env["QUERY_STRING"]:
+        separator, query = "?", env["QUERY_STRING"]
     url = "".join(path.split("/", _SEGMENTS_BEFORE)[_SEGMENTS_BEFORE:])
-    url = _with_scheme(url, f"/{app}/queue/{quote(queue, safe='')}/") + mark + query
+    url = _with_scheme(url, f"/{app}/queue/{quote(queue, safe='')}/") + separator + query
     if not url.isascii():
         url = quote(url.encode("latin-1"), safe=_URL_KEPT)
     try:

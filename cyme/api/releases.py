@@ -77,9 +77,9 @@ class ReleaseReply(Struct, frozen=True, kw_only=True):
     """A release: what it changes, who started it, and its progress.
 
     ``updated`` counts the app's instances that the release has reached. ``passed`` is true once
-    the first worker has passed. ``way_back`` says what going back restores, and ``can_go_back``
-    whether a rollback would take back this release now. ``driver`` is the branch that wrote its
-    latest step.
+    the first worker has passed. ``way_back`` describes what going back restores, and
+    ``can_go_back`` whether a rollback would take back this release now. ``driver`` is the branch
+    that wrote its latest step.
     """
 
     number: int
@@ -134,7 +134,7 @@ class ReleasesResource(Resource):
         headers=CONDITIONS,
     )
     def deploy(self, req: ApiRequest, app: str) -> ReleaseReply:
-        """Start a release. Without settings it restarts the workers for new code in their place."""
+        """Start a release. Without settings it restarts the workers for new code in place."""
         given = dict(req.given)
         part, watch_s = given.pop("at_a_time", None), given.pop("watch", None)
         options = RolloutOptions(

@@ -22,7 +22,7 @@ RECORDS_PER_BATCH = 50
 
 #: The length of that pause, in seconds. It must be over 0: after ``sleep(0)``, a greenlet runs
 #: again before the event loop polls its sockets.
-TURN_S = 0.0005
+PAUSE_S = 0.0005
 
 
 class Figures(msgspec.Struct, frozen=True, kw_only=True):
@@ -78,9 +78,9 @@ def path_of(*segments: str) -> str:
     return "/" + "".join(f"{quote(segment, safe='')}/" for segment in segments)
 
 
-def cooperatively(items: Iterable[T], a_turn: int = RECORDS_PER_BATCH) -> Iterator[T]:
-    """Yield items, and let other greenlets run after every ``a_turn`` of them."""
+def cooperatively(items: Iterable[T], per_batch: int = RECORDS_PER_BATCH) -> Iterator[T]:
+    """Yield items, and let other greenlets run after every ``per_batch`` of them."""
     for count, item in enumerate(items, start=1):
         yield item
-        if count % a_turn == 0:
-            gevent.sleep(TURN_S)
+        if count % per_batch == 0:
+            gevent.sleep(PAUSE_S)

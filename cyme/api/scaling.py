@@ -98,7 +98,7 @@ class GroupReply(Figures, frozen=True, kw_only=True):
 class WantedReply(Struct, frozen=True, kw_only=True):
     """How many workers an app has, and how many it should have.
 
-    ``obstacles`` say why the waiting time is over its bound. ``branch`` measured it.
+    ``obstacles`` explain why the waiting time is over its bound. ``branch`` measured it.
     """
 
     app: str

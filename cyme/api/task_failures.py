@@ -1,4 +1,4 @@
-"""Failed tasks, grouped by their exception and the place in the code."""
+"""Failed tasks, grouped by their exception and the location in the code."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class FailuresReply(msgspec.Struct, frozen=True, kw_only=True):
 class TaskFailuresResource(Resource):
     @operation("List failed tasks by cause", "GET /cluster/failures", takes=FailureParameters)
     def list_failures(self, req: ApiRequest) -> FailuresReply:
-        """Group the failed tasks by exception class and by the place in the code."""
+        """Group the failed tasks by exception class and by the location in the code."""
         wanted = wanted_tasks(req, self._service)
         wanted = replace(wanted, states=wanted.states or (str(TaskState.FAILURE),))
         groups = grouped(self._service.task_reports.matching(wanted))

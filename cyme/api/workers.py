@@ -325,7 +325,7 @@ def _restored_text(
 
 
 def _has_mask(text: str) -> bool:
-    """Return whether a text has a mask in a place where replies have one, such as ``?key=``."""
+    """Return whether a text has a mask at a position where replies have one, such as ``?key=``."""
     if MASK not in text:
         return False
     return text == MASK or "://" in text or MASK in masked_in(text.replace(MASK, "x"))

@@ -63,10 +63,10 @@ class Autoreload(PeriodicTask):
             source = source_of(spec, self._python)
             if source is not None:
                 instances[source].append(instance)
-        for source, its in instances.items():
+        for source, users in instances.items():
             application = self._applications.known(source)
             if application is not None:
-                self._compare(source, dict(application.files), its)
+                self._compare(source, dict(application.files), users)
 
     def _compare(
         self, source: ApplicationSource, loaded: Moments, instances: Sequence[Instance]
@@ -85,13 +85,13 @@ class Autoreload(PeriodicTask):
         except WorkerStartFailed:  # which the watch of the code reports
             return
         self._journal.record(
-            "app.code-changed", f"{_told(changed)} changed, so its workers restart", app=app
+            "app.code-changed", f"{_listed(changed)} changed, so its workers restart", app=app
         )
         for instance in instances:
             self._restart(instance.name)
 
 
-def _told(paths: Sequence[str]) -> str:
+def _listed(paths: Sequence[str]) -> str:
     names = [Path(path).name for path in paths[:FILES_SHOWN_MAX]]
     more = len(paths) - len(names)
     return f"{', '.join(names)} and {more} more" if more else ", ".join(names)

@@ -26,10 +26,10 @@ MARKER = "CYME_WORKER"
 _FILES = {"--pidfile": "worker.pid", "--logfile": "worker.log", "--statedb": "worker.state"}
 
 
-def command_line(launch: Launch, place: Path) -> list[str]:
-    """Return the command line of a worker that has its files in ``place``."""
+def command_line(launch: Launch, directory: Path) -> list[str]:
+    """Return the command line of a worker that has its files in ``directory``."""
     settings = [shlex.quote(f"{setting}={value}") for setting, value in launch.config]
-    files = {option: str(place / name).replace("%", "%%") for option, name in _FILES.items()}
+    files = {option: str(directory / name).replace("%", "%%") for option, name in _FILES.items()}
     node = _PlainNode(
         launch.node,
         cmd="-m celery worker",

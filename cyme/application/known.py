@@ -44,7 +44,7 @@ class LoadedApplications(Protocol):
         """Return the answers of an application; it is loaded if it changed since it was last.
 
         Raises:
-            WorkerStartFailed: It cannot be loaded; the message says why.
+            WorkerStartFailed: It cannot be loaded; the message explains why.
         """
 
     def check(self, source: ApplicationSource) -> Application:
@@ -121,14 +121,14 @@ class KnownApplications:
 
     # --- answers --------------------------------------------------------------------------------
 
-    def __call__(self, told: WorkerSpec) -> Application | None:
-        if told.celery_app is None or (source := self._source(told)) is None:
+    def __call__(self, spec: WorkerSpec) -> Application | None:
+        if spec.celery_app is None or (source := self._source(spec)) is None:
             return None
         good = self._answering_for(source)
         if good is None:
             # Most options change no answer, and those that are new can be checked at once.
             is_new = source.options and self.known(source) is None
-            return self(replace(told, arguments=None)) if is_new else self.known(source)
+            return self(replace(spec, arguments=None)) if is_new else self.known(source)
         return self.known(self._source(good.spec) or source) or good.application
 
     def _answering_for(self, source: ApplicationSource) -> LastGood | None:
@@ -140,9 +140,9 @@ class KnownApplications:
 
     def spec_in_use(self, instance: Instance | None, app: App | None) -> WorkerSpec:
         """See ``SpecInUse``."""
-        told = wanted_spec(self._records, instance, app)
+        wanted = wanted_spec(self._records, instance, app)
         good = self._code.fallback(_user(instance, app))
-        return told if good is None else with_code(told, good.spec)
+        return wanted if good is None else with_code(wanted, good.spec)
 
     def last_good(self, instance: Instance | None, app: App | None) -> LastGood | None:
         spec = self.spec_in_use(instance, app)
@@ -155,29 +155,29 @@ class KnownApplications:
         """Return whether earlier code is in use, because the present code has not loaded."""
         return self._code.fallback(_user(instance, app)) is not None
 
-    def is_stand_in(self, told: WorkerSpec) -> bool:
+    def is_stand_in(self, spec: WorkerSpec) -> bool:
         """Return whether the answers for a spec are those of earlier code."""
-        source = self._source(told)
+        source = self._source(spec)
         good = None if source is None else self._answering_for(source)
         return good is not None and self._source(good.spec) != source
 
-    def is_here(self, told: WorkerSpec) -> bool:
-        source = self._source(told)
+    def is_here(self, spec: WorkerSpec) -> bool:
+        source = self._source(spec)
         return source is not None and self.known(source) is not None
 
     # --- other branches -------------------------------------------------------------------------
 
     def is_due(self, instance: Instance | None, app: App) -> bool:
         """Return whether other branches should be asked for the application of an instance."""
-        told = wanted_spec(self._records, instance, app)
-        source = self._source(told)
+        wanted = wanted_spec(self._records, instance, app)
+        source = self._source(wanted)
         if source is None:
             return False
         if self.is_behind(instance, app) or _user(instance, app) not in self._code.good:
             return True
         heard_at = self._heard_at.get(source)
         is_old = heard_at is None or self._clock.monotonic() - heard_at > HEARD_S
-        return is_old and not self.is_here(told)
+        return is_old and not self.is_here(wanted)
 
     def hear(self, instance: Instance | None, app: App, good: LastGood) -> None:
         """Note the last good code that another branch has for an instance, or for an app."""
@@ -214,17 +214,17 @@ class KnownApplications:
         self._breaks += 1
         self._applications.break_off(source)
 
-    def load_for(self, told: WorkerSpec) -> None:
+    def load_for(self, spec: WorkerSpec) -> None:
         """Load the application of a spec on this machine; raises as ``load``."""
-        if (source := self._source(told)) is not None:
+        if (source := self._source(spec)) is not None:
             self.load(source)
 
-    def check_for(self, told: WorkerSpec) -> Application | None:
+    def check_for(self, spec: WorkerSpec) -> Application | None:
         """Try the application of a spec, and change no answers; raises as ``load``."""
-        return None if (source := self._source(told)) is None else self.check(source)
+        return None if (source := self._source(spec)) is None else self.check(source)
 
-    def break_off_for(self, told: WorkerSpec) -> None:
-        if (source := self._source(told)) is not None:
+    def break_off_for(self, spec: WorkerSpec) -> None:
+        if (source := self._source(spec)) is not None:
             self.break_off(source)
 
     def _attempt(
@@ -253,15 +253,15 @@ class KnownApplications:
         """Return whether an app or instance is behind until some code has loaded."""
         return any(self._code.fallback(user) for user in self._code.users_of(source))
 
-    def source(self, told: WorkerSpec) -> ApplicationSource | None:
-        return self._source(told)
+    def source(self, spec: WorkerSpec) -> ApplicationSource | None:
+        return self._source(spec)
 
     def wanted_here(self) -> Mapping[ApplicationSource, Sequence[Instance]]:
         """Return the code that the enabled instances of this branch should run."""
         found: dict[ApplicationSource, list[Instance]] = defaultdict(list)
         for instance in self._records.instances_owned():
-            told = next_spec(self._records, instance)
-            if told.is_enabled is not False and (source := self._source(told)) is not None:
+            spec = next_spec(self._records, instance)
+            if spec.is_enabled is not False and (source := self._source(spec)) is not None:
                 found[source].append(instance)
         return found
 
@@ -280,14 +280,14 @@ class KnownApplications:
             LoadFailure(
                 app=app,
                 branch=self._records.branch_id,
-                instances=tuple(sorted(its)),
+                instances=tuple(sorted(users)),
                 celery_app=source.celery_app,
                 workdir=source.workdir,
                 since=self._failures[source].since,
                 error=self._failures[source].error,
                 has_fallback=has_fallback,
             )
-            for (app, source, has_fallback), its in names.items()
+            for (app, source, has_fallback), users in names.items()
         ]
 
 

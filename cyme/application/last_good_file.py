@@ -64,8 +64,8 @@ class LastGoodFile:
         for user, each in good:
             users.setdefault(each, []).append(user)
         without_files = [
-            (replace(each, application=replace(each.application, files=())), its)
-            for each, its in users.items()
+            (replace(each, application=replace(each.application, files=())), names)
+            for each, names in users.items()
         ]
         self._path.parent.mkdir(mode=0o700, exist_ok=True)
         replace_file(self._path, msgspec.json.encode(_Content(without_files, failures)).decode())

@@ -109,8 +109,8 @@ class ApplicationLoader:
         if known is not None and is_complete and in_thread(lambda: _is_current(known)):
             return known
         try:
-            told = self._ask(source)
-            application = application_of(told)
+            answer = self._ask(source)
+            application = application_of(answer)
         except (KeyError, TypeError, ValueError) as exc:
             raise WorkerStartFailed(
                 f"Cyme cannot read the settings that the application {source.celery_app!r} "
@@ -124,7 +124,7 @@ class ApplicationLoader:
             )
         while len(self._checked) >= KNOWN_MAX:
             del self._checked[next(iter(self._checked))]
-        self._checked[source] = application, repr(dict(told))
+        self._checked[source] = application, repr(dict(answer))
         return application
 
     def _ask(self, source: ApplicationSource) -> Mapping[str, object]:
@@ -136,25 +136,25 @@ class ApplicationLoader:
                 f"The application {source.celery_app!r} did not load within {LOAD_TIMEOUT_S:.0f} "
                 f"s; {self._file(source, '.out')} shows where it stopped"
             )
-        said: Any = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
-        if not isinstance(said, Mapping):
+        data: Any = ast.literal_eval(answer) if answer else {"error": _last_line(output, status)}
+        if not isinstance(data, Mapping):
             raise TypeError("it is not a map")
-        if "lacks" in said:
+        if "lacks" in data:
             raise WorkerStartFailed(
-                f"{source.python!r} has no {said['lacks']}. Install it there (pip install celery), "
+                f"{source.python!r} has no {data['lacks']}. Install it there (pip install celery), "
                 "or set the parameter python to an interpreter that has it."
             )
-        if "error" in said:
+        if "error" in data:
             secrets = secrets_of(self._interpreter.environment(dict(source.env)))
-            reason = masked_text(str(said["error"]), secrets)[:REASON_CHARS_MAX]
-            where = f" ({said['where']})" if said.get("where") else ""
+            reason = masked_text(str(data["error"]), secrets)[:REASON_CHARS_MAX]
+            where = f" ({data['where']})" if data.get("where") else ""
             raise WorkerStartFailed(
                 f"{reason.removesuffix('.')}{where}. Cyme loaded {source.celery_app!r} with "
                 f"{source.python} in {workdir}. The full output is in "
                 f"{self._file(source, '.out')}"
             )
         environment = str(Path(source.python).parent.parent)
-        return {**said, "files": _as_named(_as_named(said["files"], workdir), environment)}
+        return {**data, "files": _as_named(_as_named(data["files"], workdir), environment)}
 
     # --- stored settings ------------------------------------------------------------------------
 
@@ -222,8 +222,8 @@ def _is_current(application: Application) -> bool:
 
 def _last_line(output: str, status: int) -> str:
     lines = output.strip().splitlines()
-    said = f": {lines[-1]}" if lines else ""
-    return f"Its interpreter ended with {status}{said}"
+    detail = f": {lines[-1]}" if lines else ""
+    return f"Its interpreter ended with {status}{detail}"
 
 
 def _run_reader(interpreter: Interpreter, source: ApplicationSource) -> tuple[str, str, int | None]:

@@ -18,7 +18,7 @@ from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
 
-#: The variable in which a worker carries the place that it was started in.
+#: The variable in which a worker carries the location that it was started in.
 LOCATION_VARIABLE = "CYME_CODE_PLACE"
 
 #: Lists of directories in which a worker finds code.
@@ -27,7 +27,7 @@ _SEARCH_PATHS = ("PYTHONPATH", "PATH")
 Links = Sequence[tuple[str, str]]
 
 
-def place_of(workdir: str | None, python: str | None, links: Links = ()) -> CodeLocation:
+def location_of(workdir: str | None, python: str | None, links: Links = ()) -> CodeLocation:
     """Return the directories that a worker would run from if it started now."""
     return CodeLocation(
         workdir=workdir and _resolved(workdir, links),
@@ -44,23 +44,23 @@ def _resolved(directory: str, links: Links) -> str:
     return str(target)
 
 
-def _interpreter(python: str, place: CodeLocation) -> str:
+def _interpreter(python: str, location: CodeLocation) -> str:
     if not Path(python).is_absolute():
         return python  # the start refuses it, and names it as the user did
-    return str(Path(place.environment or "", *Path(python).parts[1:][-2:]))
+    return str(Path(location.environment or "", *Path(python).parts[1:][-2:]))
 
 
 def resolved_spec(spec: WorkerSpec, links: Links) -> WorkerSpec:
     """Return a spec that names directories instead of links."""
-    place = place_of(spec.workdir, spec.python, links)
-    env = spec.env and tuple(_with_paths(dict(spec.env), spec.workdir, place).items())
-    python = spec.python and _interpreter(spec.python, place)
-    return replace(spec, workdir=place.workdir, python=python, env=env)
+    location = location_of(spec.workdir, spec.python, links)
+    env = spec.env and tuple(_with_paths(dict(spec.env), spec.workdir, location).items())
+    python = spec.python and _interpreter(spec.python, location)
+    return replace(spec, workdir=location.workdir, python=python, env=env)
 
 
 def redirected_spec(spec: WorkerSpec, links: Links) -> WorkerSpec:
     """Return a spec that avoids the rejected target of a link; unchanged if it uses none."""
-    if not links or place_of(spec.workdir, spec.python, links) == place_of(
+    if not links or location_of(spec.workdir, spec.python, links) == location_of(
         spec.workdir, spec.python
     ):
         return spec
@@ -69,22 +69,24 @@ def redirected_spec(spec: WorkerSpec, links: Links) -> WorkerSpec:
 
 def resolved_launch(launch: Launch) -> Launch:
     """Return a launch that names directories instead of links, and records them in the worker."""
-    place = place_of(launch.workdir, launch.python)
-    env = _with_paths(launch.env, launch.workdir, place)
-    env[LOCATION_VARIABLE] = json.dumps([place.workdir, place.environment])
+    location = location_of(launch.workdir, launch.python)
+    env = _with_paths(launch.env, launch.workdir, location)
+    env[LOCATION_VARIABLE] = json.dumps([location.workdir, location.environment])
     return replace(
-        launch, workdir=place.workdir, python=_interpreter(launch.python, place), env=env
+        launch, workdir=location.workdir, python=_interpreter(launch.python, location), env=env
     )
 
 
-def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodeLocation) -> dict[str, str]:
+def _with_paths(
+    env: Mapping[str, str], workdir: str | None, location: CodeLocation
+) -> dict[str, str]:
     """Return an environment whose search paths lead into the resolved working directory."""
     resolved = dict(env)
-    if workdir is None or place.workdir is None or Path(workdir) == Path(place.workdir):
+    if workdir is None or location.workdir is None or Path(workdir) == Path(location.workdir):
         return resolved
     for name in resolved.keys() & _SEARCH_PATHS:
         resolved[name] = os.pathsep.join(
-            str(place.workdir / Path(entry).relative_to(workdir))
+            str(location.workdir / Path(entry).relative_to(workdir))
             if Path(entry).is_relative_to(workdir)
             else entry
             for entry in env[name].split(os.pathsep)
@@ -92,8 +94,8 @@ def _with_paths(env: Mapping[str, str], workdir: str | None, place: CodeLocation
     return resolved
 
 
-def place_of_worker(pid: int) -> CodeLocation | None:
-    """Return the place that a worker was started in; None if the process is gone."""
+def location_of_worker(pid: int) -> CodeLocation | None:
+    """Return the location that a worker was started in; None if the process is gone."""
     try:
         process = psutil.Process(pid)
         recorded = process.environ().get(LOCATION_VARIABLE)

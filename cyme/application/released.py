@@ -54,6 +54,6 @@ def as_named(spec: WorkerSpec, wanted: WorkerSpec, named: WorkerSpec) -> WorkerS
 
 
 def digest_with_code(digest: str, release: Release | None, instance: str) -> str:
-    """Return a digest that also changes when a release brings new code in the same place."""
+    """Return a digest that also changes when a release brings new code in the same location."""
     code = 0 if release is None else releases.revision_for(release, instance).code
     return sha256(f"{digest} {code}".encode()).hexdigest() if code else digest

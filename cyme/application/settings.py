@@ -32,7 +32,7 @@ _TYPED = re.compile(r"\A\((?:json|string|bool|int|float)\)")
 class Origin(Enum):
     """Where the value of a setting comes from."""
 
-    TOLD = "told"
+    EXPLICIT = "told"
     APPLICATION = "application"
     DEFAULT = "default"
 
@@ -53,7 +53,7 @@ def settings_in_use(
     default_result_backend: str | None = None,
 ) -> Sequence[SettingInUse]:
     """Return the settings of an app's workers, unless an instance overrides them."""
-    spec = effective_spec(None, app, default_broker, lambda _told: application)
+    spec = effective_spec(None, app, default_broker, lambda _spec: application)
     results = result_backend_of(spec, default_broker, default_result_backend) or "rpc://"
     if app.spec.result_backend is not None:
         results = app.spec.result_backend
@@ -62,22 +62,22 @@ def settings_in_use(
     broker, mine = spec.broker or default_broker, app.spec
     usual = {name: _text(value) for name, value in usual_settings(spec, application).items()}
     given = explicit_settings(mine.extra_config or "")
-    told = {name: masked_in(_text(value)) for name, value in given}
+    explicit = {name: masked_in(_text(value)) for name, value in given}
     values = {
         "broker_url": broker.masked_url,
         "result_backend": masked(results) or None,
         "worker_pool": spec.pool,
         "worker_concurrency": _concurrency(spec),
-        **({} if application is None else _said(application, broker.options)),
+        **({} if application is None else _configured(application, broker.options)),
         **usual,
-        **told,
+        **explicit,
     }
     by_cyme = {
         "broker_url": mine.broker,
         "result_backend": mine.result_backend,
         "worker_pool": mine.pool,
         "worker_concurrency": mine.max_concurrency or mine.min_concurrency,
-        **told,
+        **explicit,
     }
     by_it: dict[str, object] = {}
     if application is not None:
@@ -92,7 +92,7 @@ def settings_in_use(
 
     def origin(name: str) -> Origin:
         if by_cyme.get(name) is not None:
-            return Origin.TOLD
+            return Origin.EXPLICIT
         return Origin.APPLICATION if by_it.get(name) else Origin.DEFAULT
 
     return [SettingInUse(name=name, value=values[name], origin=origin(name)) for name in values]
@@ -101,14 +101,14 @@ def settings_in_use(
 def doubts(app: App, application: Application, default_broker: Broker) -> Sequence[str]:
     """Return warnings for a user who expects an application to run unchanged."""
     found = []
-    told, own = app.spec.broker, application.broker
-    if told is not None and own is not None and _place(told) != _place(own):
+    explicit, own = app.spec.broker, application.broker
+    if explicit is not None and own is not None and _address(explicit) != _address(own):
         found.append(
-            f"Workers use the broker that is set in Cyme, {told.masked_url}. The application "
+            f"Workers use the broker that is set in Cyme, {explicit.masked_url}. The application "
             f"itself names {own.masked_url}, so no worker receives the tasks that it sends from "
             "other programs."
         )
-    if told is None and own is None:
+    if explicit is None and own is None:
         found.append(
             "The application names no broker, so its workers use the branch's default broker, "
             f"{default_broker.masked_url}. For programs that send tasks, set CELERY_BROKER_URL to "
@@ -133,7 +133,7 @@ def doubts(app: App, application: Application, default_broker: Broker) -> Sequen
     return found
 
 
-def _said(application: Application, options: BrokerOptions) -> Mapping[str, str | None]:
+def _configured(application: Application, options: BrokerOptions) -> Mapping[str, str | None]:
     seconds = application.process_start_timeout_s
     prefetch = application.prefetch_multiplier
     return {
@@ -170,7 +170,7 @@ def _harmless(options: Mapping[str, object]) -> str | None:
     return ", ".join(f"{name}={value}" for name, value in harmless_options(options).items()) or None
 
 
-def _place(broker: Broker) -> tuple[object, ...]:
+def _address(broker: Broker) -> tuple[object, ...]:
     """Return the normalized address of a broker."""
     host = "" if broker.hostname in _THIS_MACHINE else broker.hostname
     return (host, broker.port, broker.virtual_host)

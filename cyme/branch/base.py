@@ -43,8 +43,8 @@ class Base:
     lifetimes: ShutdownStack  # every started part is registered here
     clock: Clock
     branch_id: str
-    place: BranchDirectory  # the branch's directory, which remembers its id
-    directory: Path  # the absolute path of ``place``
+    files: BranchDirectory  # the branch's directory, which remembers its id
+    directory: Path  # the absolute path of ``files``
     log: Path | None  # the log file; None for standard error
     tokens: TokenFile
     database: Database
@@ -57,10 +57,10 @@ class Base:
 def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     """Open the shared resources in order; raise the errors of ``start_branch``."""
     settings, clock = loaded.settings, SystemClock()
-    place = BranchDirectory(settings.instance_dir.absolute())
-    lifetimes.step(f"opening the directory {place.path}", place.open, end=place.close)
-    branch_id, directory = place.branch_id(settings.branch_id), place.path
-    _insist_on_own_id(settings, place, branch_id)
+    files = BranchDirectory(settings.instance_dir.absolute())
+    lifetimes.step(f"opening the directory {files.path}", files.open, end=files.close)
+    branch_id, directory = files.branch_id(settings.branch_id), files.path
+    _insist_on_own_id(settings, files, branch_id)
     log = _open_log(settings, directory)
     tokens = open_tokens(directory)
     database = Database(
@@ -88,7 +88,7 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
         lifetimes=lifetimes,
         clock=clock,
         branch_id=branch_id,
-        place=place,
+        files=files,
         directory=directory,
         log=log,
         tokens=tokens,
@@ -100,13 +100,13 @@ def open_base(loaded: Loaded, lifetimes: ShutdownStack) -> Base:
     )
 
 
-def _insist_on_own_id(settings: Settings, place: BranchDirectory, branch_id: str) -> None:
+def _insist_on_own_id(settings: Settings, files: BranchDirectory, branch_id: str) -> None:
     """Refuse the id of another running branch of this user, before the conflict harms either."""
     if settings.cluster_secret is not None:
         return  # it may be another cluster of the same name
     for other in running(shared_dir(settings)):
         if (other.id, other.cluster) == (branch_id, settings.cluster):
-            place.forget_new_id()
+            files.forget_new_id()
             raise DuplicateBranch(
                 f"Another branch {branch_id!r} runs on this machine, at {other.url or 'no URL'} "
                 f"in {other.directory}. A branch id is unique in its cluster: start this one with "

@@ -51,7 +51,7 @@ class ClusterSetup:
         memory = ClusterMemory(base.directory)
         # One native thread serializes the writes, and keeps the disk from blocking the hub.
         writing = ThreadPool(1)
-        self._name, self._place = settings.cluster, base.place
+        self._name, self._files = settings.cluster, base.files
         self._on_halt, self._has_joined = on_halt, False
         self.links = ZmqLinks(
             settings.bind.host,
@@ -95,7 +95,7 @@ class ClusterSetup:
     def _halt(self, why: str) -> None:
         """End the branch. If it never joined, the next start may choose another id."""
         if not self._has_joined:
-            self._place.forget_new_id()
+            self._files.forget_new_id()
         self._on_halt(why)
 
     def stretch(self) -> float:
@@ -105,8 +105,8 @@ class ClusterSetup:
     def described(self) -> str:
         """Return the cluster's name, size and address, for the banner."""
         others = self.members.alive() - 1
-        told = {0: "no other branch yet", 1: "1 other branch"}.get(others, f"{others} others")
-        return f"{self._name}, {told} (at {self.links.calls_at})"
+        peers = {0: "no other branch yet", 1: "1 other branch"}.get(others, f"{others} others")
+        return f"{self._name}, {peers} (at {self.links.calls_at})"
 
 
 def check(settings: Settings) -> None:

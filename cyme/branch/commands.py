@@ -117,20 +117,20 @@ def broker() -> None:
 def status(**given: Any) -> int:
     """Show whether the broker runs, and where. The exit code is 3 if it does not run."""
     report = _embedded(given).status()
-    place = f"Its directory is {report.directory}."
+    where = f"Its directory is {report.directory}."
     match report.state:
         case EmbeddedState.STOPPED:
-            click.echo(f"The embedded broker does not run. {place}")
+            click.echo(f"The embedded broker does not run. {where}")
             return _NOT_RUNNING
         case EmbeddedState.SILENT:
             click.echo(
                 "The embedded broker runs but does not answer: it is loading its data, or it "
-                f"hangs. {place}"
+                f"hangs. {where}"
             )
             return 1
     if report.service is not None:
         url, pid = report.service.broker.masked_url, report.service.pid
-        click.echo(f"The embedded broker runs at {url} as process {pid}. {place}")
+        click.echo(f"The embedded broker runs at {url} as process {pid}. {where}")
     return 0
 
 

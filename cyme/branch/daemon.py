@@ -63,7 +63,7 @@ def detach(arguments: Sequence[str]) -> int:
             child.wait()
             raise
     if is_ready:
-        # The child outlives this process, so mark it as needing no wait.
+        # The child outlives this process, so it needs no wait.
         child.returncode = 0
         return 0
     return child.wait() or 1
@@ -171,16 +171,16 @@ def become(uid: int | None, gid: int | None) -> None:
         take_home_of(uid)
 
 
-def check_readable(uid: int, places: Sequence[str]) -> None:
+def check_readable(uid: int, paths: Sequence[str]) -> None:
     """Check that the process's new user can read the files of Python and Cyme.
 
     Modules are imported on demand, and workers run the same interpreter. If it is in a private home
     directory, both would fail later with a traceback.
     """
-    for place in places:
-        if not os.access(place, os.R_OK):
+    for path in paths:
+        if not os.access(path, os.R_OK):
             raise SettingsError(
-                f"--uid: the user {uid} may not read {place}, which the branch needs. Install "
+                f"--uid: the user {uid} may not read {path}, which the branch needs. Install "
                 "Python and Cyme where that user can read them, such as in /opt."
             )
 

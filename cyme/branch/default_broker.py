@@ -91,9 +91,9 @@ def _keep_for_others(
 ) -> None:
     """Run the embedded broker if existing apps still use it; new apps do not."""
     try:
-        places = embedded.places()
+        addresses = embedded.places()
         named: list[App | Instance] = [*records.apps(), *records.instances()]
-        if any(each.spec.broker in places for each in named):
+        if any(each.spec.broker in addresses for each in named):
             _run(embedded, records, clock, lifetimes)
     except EmbeddedBrokerFailed as exc:
         logger.warning("apps of this cluster use the embedded broker. %s", exc.detail)

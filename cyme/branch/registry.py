@@ -91,7 +91,7 @@ def register(state: Path, branch: RunningBranch) -> Callable[[], None]:
 
 
 def start_token(pid: int) -> str:
-    """Return a mark that distinguishes a process from others that reuse its pid.
+    """Return a token that distinguishes a process from others that reuse its pid.
 
     It is empty if the system does not provide one, or the process does not exist.
     """
@@ -119,8 +119,8 @@ def _lives(branch: RunningBranch) -> bool:
 def _read(path: Path) -> RunningBranch | None:
     try:
         with path.open("rb") as file:
-            told = json.loads(file.read(FILE_BYTES_MAX))
-        branch = RunningBranch(**{each.name: told[each.name] for each in fields(RunningBranch)})
+            data = json.loads(file.read(FILE_BYTES_MAX))
+        branch = RunningBranch(**{each.name: data[each.name] for each in fields(RunningBranch)})
         is_process = branch.pid > 0  # other values would address groups of processes
     except (OSError, ValueError, KeyError, TypeError):
         return None

@@ -17,7 +17,7 @@ from cyme.branch.banner import BranchFacts, banner
 from cyme.branch.binding import bind, tls_of
 from cyme.branch.containers import stops_workers
 from cyme.branch.registry import register
-from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, tell
+from cyme.branch.shutdown_stack import ShutdownStack, StopAsked, log_step
 from cyme.branch.signals import Signals
 from cyme.branch.systemd import ServiceManager
 from cyme.branch.wiring import start_branch
@@ -63,7 +63,7 @@ def serve(loaded: Loaded, *, ready_fd: int | None = None) -> int:
         signals.wait()
         lifetimes.is_for_good = signals.is_for_good
         fate = _fate_of_workers(lifetimes.is_for_good)
-        tell(f"stopping; {fate}")
+        log_step(f"stopping; {fate}")
         logger.info("the branch stops; %s", fate)
     except StopAsked:
         lifetimes.is_for_good = signals.is_for_good  # an earlier run may have left workers

@@ -47,7 +47,7 @@ class ShutdownStack:
         """Run a step of the start, and register ``end``, which must limit its own duration."""
         if self._is_stop_asked():
             raise StopAsked
-        tell(title)
+        log_step(title)
         value = begin()
         if end is not None:
             self._ends.append((end_title, end))
@@ -72,7 +72,7 @@ class ShutdownStack:
         """Undo all steps, the latest first. A failure does not prevent the remaining steps."""
         while self._ends:
             title, end = self._ends.pop()
-            tell(title)
+            log_step(title)
             try:
                 end()
             except CymeError as exc:
@@ -81,7 +81,7 @@ class ShutdownStack:
                 logger.exception("%s failed", title or end)
 
 
-def tell(step: str) -> None:
+def log_step(step: str) -> None:
     """Log a step at debug level, and print it if standard error is a terminal."""
     if not step:
         return

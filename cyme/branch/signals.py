@@ -19,7 +19,7 @@ _FORCED = 1  # the exit code of a branch that a second signal ended
 
 
 class Signals:
-    """Turns signals into a request to stop.
+    """Converts signals into a request to stop.
 
     TERM and INT request a stop. A second signal ends the process at once, which is safe because
     acknowledged writes are durable and workers do not depend on their branch. QUIT also stops the

@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import application, kinds
-from cyme.cli.exits import CommandFailed, Exit, exit_of, told
+from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.reading import instance, limited, limits_of, row_of
 from cyme.client.calls import value_of
@@ -237,7 +237,7 @@ def each_of(
             if not (missing_ok and code is Exit.NOT_FOUND):
                 if len(things) == 1 or (isinstance(exc, ConnectionFailed) and not done):
                     raise
-                session.warn(told(exc))
+                session.warn(error_text(exc))
                 codes.append(code)
                 continue
         done += 1

@@ -41,42 +41,47 @@ def warn_of(session: Session, app: Row) -> None:
 
 def lines_of(session: Session, app: str) -> Iterator[str]:
     """Yield the settings, queues and tasks of an app's application."""
-    said = _read(session, app)
-    if said is None:
+    application = _read(session, app)
+    if application is None:
         return
-    notes = _notes(said)
+    notes = _notes(application)
     if notes:
         yield "application"
         yield from (f"  {one_line(each)}" for each in notes)
-    if order := said.get("restart_order"):  # an older branch does not report it
+    if order := application.get("restart_order"):  # an older branch does not report it
         yield "restarts"
         yield f"  {order}: {_ORDERS.get(order, 'see the manual')}"
-        yield f"  reason: {one_line(said['restart_order_reason'])}"
+        yield f"  reason: {one_line(application['restart_order_reason'])}"
     yield "settings"
-    yield from table(session, _SETTINGS, said["settings"], indent="  ")
-    if said["queues"]:
+    yield from table(session, _SETTINGS, application["settings"], indent="  ")
+    if application["queues"]:
         yield "queues of the application"
-        rows = [{**each, "consumed": each["name"] in said["consumed"]} for each in said["queues"]]
+        rows = [
+            {**each, "consumed": each["name"] in application["consumed"]}
+            for each in application["queues"]
+        ]
         yield from table(session, _QUEUES, rows, indent="  ")
-    if said["tasks"]:
-        yield f"tasks of the application, which runs with Celery {said['celery']}"
-        yield from (f"  {one_line(name)}" for name in said["tasks"])
+    if application["tasks"]:
+        yield f"tasks of the application, which runs with Celery {application['celery']}"
+        yield from (f"  {one_line(name)}" for name in application["tasks"])
 
 
-def _notes(said: Row | None) -> Sequence[str]:
+def _notes(application: Row | None) -> Sequence[str]:
     """Return the application's load errors and warnings."""
-    if not said:
+    if not application:
         return []
-    failures = said.get("load_failures", ())  # an older branch does not report them
+    failures = application.get("load_failures", ())  # an older branch does not report them
     notes = [f"Since {clock_time(each['since'])} {each['summary']}" for each in failures]
-    is_repeated = any(each["error"] == said["error"] for each in failures)
+    is_repeated = any(each["error"] == application["error"] for each in failures)
     return [
-        each for each in ("" if is_repeated else said["error"], *notes, *said["doubts"]) if each
+        each
+        for each in ("" if is_repeated else application["error"], *notes, *application["doubts"])
+        if each
     ]
 
 
 def _read(session: Session, app: str) -> Row | None:
-    said: Row | None = None
+    application: Row | None = None
     with suppress(ClientError):  # an older branch also answers with an error
-        said = session.get(app, "application")
-    return said
+        application = session.get(app, "application")
+    return application

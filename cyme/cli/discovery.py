@@ -58,14 +58,14 @@ def choose(url: str | None, context: str | None, state_dir: str | None = None) -
     """Return the branches to talk to, given ``--url``, ``--context`` and ``--state-dir``."""
     if url is not None and context is not None:
         raise BadUsage("Give --url or --context, not both.")
-    said = {
+    given = {
         "--url": url,
         "--context": context,
         "CYME_URL": variable("CYME_URL"),
         "CYME_CONTEXT": variable("CYME_CONTEXT"),
     }
-    source = next((name for name, text in said.items() if text is not None), "'cyme context use'")
-    text = said[source] if source in said else read_config().current
+    source = next((name for name, text in given.items() if text is not None), "'cyme context use'")
+    text = given[source] if source in given else read_config().current
     if state_dir is not None and url is None and context is None:
         text = None  # an option takes precedence over variables and the current context
     if url is not None and not url.strip():
@@ -130,11 +130,11 @@ def _is_cyme(url: str) -> bool:
 
 def _on_this_machine(urls: Sequence[str], state_dir: str | None) -> Mapping[str, RunningBranch]:
     """Return this user's local branches among the URLs."""
-    wanted = {_place(url): url for url in urls}
+    wanted = {_address(url): url for url in urls}
     if not any(host == "loopback" for host, _ in wanted):
         return {}
     running = _running(state_dir).items()
-    return {wanted[_place(url)]: branch for url, branch in running if _place(url) in wanted}
+    return {wanted[_address(url)]: branch for url, branch in running if _address(url) in wanted}
 
 
 def _tokens_of(branches: Mapping[str, RunningBranch]) -> tuple[Mapping[str, str], str]:
@@ -158,7 +158,7 @@ def _running(state_dir: str | None) -> Mapping[str, RunningBranch]:
     return {address_of(branch.url).url: branch for branch in found if branch.url}
 
 
-def _place(url: str) -> tuple[str, int]:
+def _address(url: str) -> tuple[str, int]:
     """Return a URL's host and port. All loopback names count as one host."""
     address = address_of(url)
     return ("loopback" if address.host in LOOPBACK else address.host, address.port)

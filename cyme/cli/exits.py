@@ -97,7 +97,7 @@ class BadUsage(CommandFailed):
         super().__init__(detail, Exit.USAGE)
 
 
-def told(error: CymeError) -> str:
+def error_text(error: CymeError) -> str:
     """Return an error's message, with its remedies worded for the command line."""
     return worded(error.detail, error.remedies, _REMEDIES)
 

@@ -11,7 +11,7 @@ from contextlib import suppress
 import click
 
 from cyme.cli.environment import takes_colour, wants_tracebacks
-from cyme.cli.exits import Exit, exit_of, told
+from cyme.cli.exits import Exit, error_text, exit_of
 from cyme.cli.root import COMPLETE_VARIABLE, PROGRAM, root
 from cyme.cli.text.clean import one_line
 from cyme.cli.text.paint import Paint, painted
@@ -49,7 +49,7 @@ def run(arguments: Sequence[str]) -> int:
         if wants_tracebacks() and not isinstance(exc, _FORESEEN):
             raise
         _flushed(Exit.FAILED)  # earlier output precedes the error message
-        code = _told(exc)
+        code = _report(exc)
     return _flushed(code)
 
 
@@ -65,7 +65,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
     return returned if isinstance(returned, int) else Exit.OK
 
 
-def _told(error: Exception) -> int:
+def _report(error: Exception) -> int:
     """Print an error, and return its exit code."""
     match error:
         case click.exceptions.Exit():
@@ -74,23 +74,23 @@ def _told(error: Exception) -> int:
             error.show()
             return Exit.USAGE
         case click.ClickException():
-            _say(error.format_message())
+            _print_error(error.format_message())
             return Exit.FAILED
         case CymeError():
             if wants_tracebacks():
                 import traceback  # noqa: PLC0415 - only with CYME_DEBUG
 
                 traceback.print_exception(error)
-            _say(told(error))
+            _print_error(error_text(error))
             return exit_of(error)
-    _say(
+    _print_error(
         f"Internal error: {type(error).__name__}: {error}. CYME_DEBUG=1 shows the traceback; "
         "please report it."
     )
     return Exit.FAILED
 
 
-def _say(text: str) -> None:
+def _print_error(text: str) -> None:
     word = painted(f"{PROGRAM}:", Paint.BAD, colour=takes_colour(sys.stderr))
     with suppress(OSError):
         sys.stderr.write(f"{word} {one_line(text)}\n")
@@ -112,5 +112,5 @@ def _unwritten(error: OSError) -> int:
         os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
     if isinstance(error, BrokenPipeError):
         return Exit.BROKEN_PIPE
-    _say(f"The output cannot be written: {error.strerror}.")
+    _print_error(f"The output cannot be written: {error.strerror}.")
     return Exit.FAILED

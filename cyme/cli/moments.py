@@ -36,8 +36,8 @@ def _moment_in(text: str) -> datetime:
 
 
 def since(what: str) -> Decorator:
-    told = f"Show {what} newer than this: 90s, 10m, 2h, 1d, or 2030-01-31T12:00:00Z."
-    return option("--since WHEN", told, type=when_in)
+    description = f"Show {what} newer than this: 90s, 10m, 2h, 1d, or 2030-01-31T12:00:00Z."
+    return option("--since WHEN", description, type=when_in)
 
 
 def until(what: str) -> Decorator:

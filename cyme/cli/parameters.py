@@ -123,7 +123,7 @@ def _value(name: str, text: str) -> Any:
     if not text:
         return None
     if name == "args" and not text.startswith(("[", "@")):
-        # The branch would turn a list of words into strings, but 42 is meant as a number.
+        # The branch would convert a list of words into strings, but 42 is meant as a number.
         raise BadUsage(f"args must be a JSON list, such as args='[{text}]'.")
     if name == "cron" or not text.startswith("@"):  # @daily is no file
         return _number(name, text) if name in NOTATIONS else text

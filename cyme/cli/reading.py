@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from cyme.cli import kinds
-from cyme.cli.exits import CommandFailed, Exit, did_you_mean, told
+from cyme.cli.exits import CommandFailed, Exit, did_you_mean, error_text
 from cyme.cli.kinds import ResourceKind
 from cyme.cli.text.figures import clock_time, parsed, seconds
 from cyme.cli.text.paint import Paint, state_paint
@@ -147,8 +147,8 @@ def _queues(session: Session, wanted: Wanted) -> list[Row]:
         asked = [_queue_vitals(session, row["app"], row["name"], found) for row in rows]
         found = {**found, "queues": asked}
     # A queue is on several brokers while its app changes broker. Show the fullest one.
-    told = sorted(queues_in(found), key=lambda each: each.get("waiting") or 0)
-    known = {(each.get("app"), each.get("name")): each for each in told}
+    queues = sorted(queues_in(found), key=lambda each: each.get("waiting") or 0)
+    known = {(each.get("app"), each.get("name")): each for each in queues}
     rows = [{**known.pop((row["app"], row["name"]), _UNWATCHED), **row} for row in rows]
     if not wanted.names:
         # Applications also consume from queues that are not declared in Cyme.
@@ -343,13 +343,13 @@ def queues_in(vitals: Mapping[str, Any]) -> list[Row]:
     ``trouble`` describes a read error, stale figures and the queue's alerts. It is empty for a
     healthy queue. ``alerts`` has the kinds of those alerts.
     """
-    told: dict[tuple[Any, Any], list[Row]] = {}
+    by_queue: dict[tuple[Any, Any], list[Row]] = {}
     for alert in vitals.get("alerts", []):
         if str(alert.get("kind")).startswith("queue-") and alert.get("holds", True):
-            told.setdefault((alert.get("app"), alert.get("subject")), []).append(alert)
+            by_queue.setdefault((alert.get("app"), alert.get("subject")), []).append(alert)
 
     def with_trouble(row: Row) -> Row:
-        alerts = told.get((row.get("app"), row.get("name")), [])
+        alerts = by_queue.get((row.get("app"), row.get("name")), [])
         age_s = row.get("age_s") or 0.0
         stale = f"its figures are {age_s:.0f} s old" if age_s > _FRESH_S else ""
         reasons = [row.get("error"), stale, *(alert["reason"] for alert in alerts)]
@@ -386,7 +386,9 @@ def _things_in(session: Session, names: Sequence[str], *collection: str) -> list
                 known = [str(each) for each in session.get(*collection)]
             except ClientError:
                 known = []
-            raise CommandFailed(f"{told(exc)}{did_you_mean(name, known)}", Exit.NOT_FOUND) from exc
+            raise CommandFailed(
+                f"{error_text(exc)}{did_you_mean(name, known)}", Exit.NOT_FOUND
+            ) from exc
     return rows
 
 

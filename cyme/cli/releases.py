@@ -36,7 +36,7 @@ ROLLED = frozenset(
 ROLLING_WATCH_S = 5.0
 
 
-#: When a step has taken this long, the command says which instances it waits for, in seconds.
+#: When a step has taken this long, the command shows which instances it waits for, in seconds.
 SLOW_S = 20.0
 
 #: All branches have read a change of an app after this many seconds.
@@ -67,7 +67,7 @@ def check_outcome(session: Session, release: Row) -> None:
 
 
 def start(session: Session, app: str, what: str, members: Mapping[str, Any]) -> Row:
-    """Post to ``releases`` or ``rollback``, and say what changes and what can be restored."""
+    """Post to ``releases`` or ``rollback``, and show what changes and what can be restored."""
     release: Row = session.calls.value("POST", path_of(app, what), members=members)
     if is_taken_back(release):
         return release
@@ -146,7 +146,7 @@ def roll_out(session: Session, app: str, members: Mapping[str, Any]) -> None:
         planned = session.calls.value(
             "POST", path_of(app, "releases"), members={**members, "dry_run": True}
         )
-    except NotFound:  # an earlier branch, which restarts the workers in turns by itself
+    except NotFound:  # an earlier branch, which restarts the workers one at a time by itself
         planned = None
     if (
         planned is None

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from cyme.cli import waiting
-from cyme.cli.exits import CommandFailed, Exit, exit_of, told
+from cyme.cli.exits import CommandFailed, Exit, error_text, exit_of
 from cyme.cli.reading import instance
 from cyme.client.errors import ClientError
 
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
     from cyme.cli.text.tables import Row
 
 
-def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None]) -> Exit:
-    """Restart instances with ``action``. Start each turn when the previous turn's workers run.
+def in_batches(session: Session, names: Sequence[str], action: Callable[[Row], None]) -> Exit:
+    """Restart instances with ``action``. Start a batch when the previous batch's workers run.
 
-    If an instance does not come back, skip the rest. Then return PARTLY, or raise if no turn was
+    If an instance does not come back, skip the rest. Then return PARTLY, or raise if no batch was
     completed.
     """
     if not names:
         return Exit.OK
     done: list[str] = []
     while len(done) < len(names):
-        turn = names[len(done) : len(done) + (session.given.at_a_time or 1)]
+        batch = names[len(done) : len(done) + (session.given.at_a_time or 1)]
         asked: list[str] = []
         try:
-            _take(session, turn, action, asked)
+            _take(session, batch, action, asked)
         except (ClientError, CommandFailed, KeyboardInterrupt) as exc:
             error = None if isinstance(exc, KeyboardInterrupt) else exc
             if error is not None:
-                session.warn(told(error))
+                session.warn(error_text(error))
             session.warn(f"restarted: {', '.join(done) or 'none'}")
             if asked:
                 session.warn(f"restart requested, but not running yet: {', '.join(asked)}")
@@ -44,18 +44,18 @@ def in_turn(session: Session, names: Sequence[str], action: Callable[[Row], None
             if done:
                 return Exit.PARTLY
             raise CommandFailed("No instance is known to run again.", exit_of(error)) from exc
-        done += turn
+        done += batch
     session.info(f"{len(done)} {'instance was' if len(done) == 1 else 'instances were'} restarted.")
     return Exit.OK
 
 
 def _take(
-    session: Session, turn: Sequence[str], action: Callable[[Row], None], asked: list[str]
+    session: Session, batch: Sequence[str], action: Callable[[Row], None], asked: list[str]
 ) -> None:
     """Restart instances and wait for them. Add those that were not refused to ``asked``."""
     before = {}
 
-    def tell(name: str) -> None:
+    def restart(name: str) -> None:
         before[name] = instance(session, name)
         if name not in asked:  # it is already there on a retry
             asked.append(name)
@@ -66,8 +66,8 @@ def _take(
                 asked.remove(name)
             raise
 
-    for name in turn:
-        waiting.over_restarts(session, partial(tell, name))
+    for name in batch:
+        waiting.over_restarts(session, partial(restart, name))
     anew = waiting.runs_anew({name: row.get("pids", ()) for name, row in before.items()})
 
     def goal(name: str, row: Row | None) -> bool:
@@ -84,4 +84,4 @@ def _take(
             )
         return anew(name, row)
 
-    waiting.wait_for(session, turn, goal, "running again", before=before.values())
+    waiting.wait_for(session, batch, goal, "running again", before=before.values())

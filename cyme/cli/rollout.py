@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import TYPE_CHECKING
 
-from cyme.cli.exits import BadUsage, CommandFailed, Exit, exit_of, told
+from cyme.cli.exits import BadUsage, CommandFailed, Exit, error_text, exit_of
 from cyme.cli.releases import ROLLED, roll_out
-from cyme.cli.restarts import in_turn
+from cyme.cli.restarts import in_batches
 from cyme.client import fleet
 from cyme.client.errors import ClientError
 from cyme.client.fleet import Action, Change, Kind, Plan
@@ -58,7 +58,7 @@ class Rollout:
                     case _:
                         code = self._at_once(changes)
             except (ClientError, CommandFailed) as exc:
-                self.session.warn(told(exc))
+                self.session.warn(error_text(exc))
                 code = exit_of(exc)
             if code is not Exit.OK:
                 return Exit.PARTLY if self.done else code
@@ -88,7 +88,7 @@ class Rollout:
         stopped = {row["name"] for row in rows if row.get("state") == "stopped"}
         by_name = {change.name: change for change in changes}
         names = [name for name in by_name if name not in stopped]
-        code = in_turn(self.session, names, lambda row: self._one(by_name[row["name"]]))
+        code = in_batches(self.session, names, lambda row: self._one(by_name[row["name"]]))
         others = [change for change in changes if change.name in stopped]
         return self._at_once(others) if code is Exit.OK else code
 

@@ -185,12 +185,14 @@ def _worker_state(row: Row) -> tuple[object, ...]:
 def _why_not(name: str, first: Row, last: Row) -> str:
     """Describe an instance's state, and any restarts during the wait, which the state may hide."""
     state, reason = _state(last)
-    told = f"{name} is {state}{f' ({reason})' if reason else ''}."
+    message = f"{name} is {state}{f' ({reason})' if reason else ''}."
     restarts = int(last.get("restarts") or 0) - int(first.get("restarts") or 0)
     if restarts < 1:
-        return told
+        return message
     times = "once" if restarts == 1 else f"{restarts} times"
-    return f"{told} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
+    return (
+        f"{message} It was restarted {times} meanwhile; 'cyme describe instance {name}' shows why."
+    )
 
 
 def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | None]]:
@@ -210,19 +212,19 @@ def _rows(session: Session, names: Sequence[str]) -> Iterator[tuple[str, Row | N
 
 def wait_until_empty(session: Session, branch: str) -> None:
     """Wait until no worker is left on a drained branch, and report the remaining ones."""
-    told = ""
+    reported = ""
 
     def poll(is_last: bool) -> bool:
-        nonlocal told
+        nonlocal reported
         row = session.get("branches", branch)
         if not row.get("drained"):
             raise CommandFailed(f"The branch {branch} accepts instances again.")
         left = _left(row)
         if is_last and left:
             raise CommandFailed(f"The branch {branch} still has {left}.", Exit.TIMED_OUT)
-        if left and left != told:
+        if left and left != reported:
             session.info(f"The branch {branch} still has {left}.")
-            told = left
+            reported = left
         return not left
 
     until(session, DRAIN_WAIT_S, poll)

@@ -69,16 +69,16 @@ def watch_rows(session: Session, kind: ResourceKind, wanted: Wanted) -> None:
 def follow_events(session: Session, query: Mapping[str, Any]) -> None:
     """Print events as they happen, until Ctrl-C."""
     print_more = printer(session, kinds.EVENTS)
-    told = 0
+    reported = 0
     stream: EventStream[Event] = EventStream(session.calls, query)
     with stream:
         for event in stream:
             print_more([{**asdict(event), "at": event.at.isoformat(), "data": plain(event.data)}])
-            if stream.dropped > told:
+            if stream.dropped > reported:
                 session.warn(
-                    f"{stream.dropped - told} events were dropped because they came too fast."
+                    f"{stream.dropped - reported} events were dropped because they came too fast."
                 )
-                told = stream.dropped
+                reported = stream.dropped
 
 
 def _as_they_change(

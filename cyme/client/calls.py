@@ -193,8 +193,8 @@ def list_of(reply: Reply) -> list[Any]:
     return found
 
 
-def _no_branch(reply: Reply, said: str) -> BadReply:
-    detail = f"{reply.url} answered with {said}. Is it the URL of a branch?"
+def _no_branch(reply: Reply, description: str) -> BadReply:
+    detail = f"{reply.url} answered with {description}. Is it the URL of a branch?"
     return BadReply(detail, status=reply.status, url=reply.url)
 
 

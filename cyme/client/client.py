@@ -195,7 +195,7 @@ class Client(Apps):
         return self._calls.info("GET", path_of("cluster", "tasks", uuid))
 
     def failures(self, **filters: Unpack[TaskFilters]) -> Info:
-        """Return the failed tasks as ``groups``, by exception and place in the code.
+        """Return the failed tasks as ``groups``, by exception and location in the code.
 
         The filters are those of ``tasks``. A group's ``id`` is the ``failure`` by which ``tasks``
         lists its tasks and ``retry_tasks`` runs them again.

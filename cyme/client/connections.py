@@ -300,7 +300,7 @@ class _AnswerBytes(io.RawIOBase):
     def __init__(self, connection: _BranchConnection, sock: socket.socket) -> None:
         self._connection = connection
         self._socket = sock
-        self._hold = sock.makefile("rb", buffering=0)
+        self._reference = sock.makefile("rb", buffering=0)
 
     def makefile(self, _mode: str) -> io.BufferedReader:
         return io.BufferedReader(self, _PART_BYTES)
@@ -321,7 +321,7 @@ class _AnswerBytes(io.RawIOBase):
             self._socket.shutdown(socket.SHUT_RDWR)
 
     def close(self) -> None:
-        self._hold.close()
+        self._reference.close()
         super().close()
 
 

@@ -80,7 +80,7 @@ class TaskPending(Timeout):
 class ConnectionFailed(ClientError, ConnectionError):
     """No branch could be reached, or the connection broke before the answer had come.
 
-    ``was_sent`` says whether the branch may have received the request.
+    ``was_sent`` is whether the branch may have received the request.
     """
 
     def __init__(self, detail: str, *, was_sent: bool = False, **fields: Any) -> None:

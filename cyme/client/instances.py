@@ -217,9 +217,9 @@ class Instance(RunsWorkers):
             if self.state in wanted:
                 return self
             if deadline.left_s() == 0:
-                told = " or ".join(sorted(wanted))
+                listed = " or ".join(sorted(wanted))
                 raise Timeout(
-                    f"The instance {self.name!r} is not {told} after {timeout_s:g} s: it is "
+                    f"The instance {self.name!r} is not {listed} after {timeout_s:g} s: it is "
                     f"{self.state} ({self.reason})."
                 )
             time.sleep(deadline.at_most_s(POLL_S))

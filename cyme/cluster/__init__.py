@@ -1,5 +1,5 @@
 """The branches as a cluster.
 
-``protocol`` makes the decisions and does no I/O. ``codec`` turns messages into bytes, ``sockets``
+``protocol`` makes the decisions and does no I/O. ``codec`` encodes messages as bytes, ``sockets``
 carries them, and ``rpc`` performs the calls of other branches.
 """

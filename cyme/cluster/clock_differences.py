@@ -28,19 +28,21 @@ AGREED_S: Final = 3600.0
 
 class ClockDifferences:
     def __init__(self) -> None:
-        self._told: dict[BranchId, deque[tuple[float, float]]] = {}
+        self._samples: dict[BranchId, deque[tuple[float, float]]] = {}
 
     def note(self, branch: BranchId, now: float, ahead_s: float) -> None:
         """Record a heartbeat that arrived at the monotonic time ``now``.
 
         ``ahead_s`` is the local time minus the time in the heartbeat, so it includes the transit.
         """
-        if branch not in self._told:
+        if branch not in self._samples:
             # Prune old entries, because branches keep coming and going.
-            self._told = {each: told for each, told in self._told.items() if _new(told, now)}
-            if len(self._told) >= BRANCHES_MAX:
+            self._samples = {
+                each: samples for each, samples in self._samples.items() if _new(samples, now)
+            }
+            if len(self._samples) >= BRANCHES_MAX:
                 return
-        self._told.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
+        self._samples.setdefault(branch, deque(maxlen=COMPARED_MAX)).append((now, ahead_s))
 
     def fault(self, me: BranchId, now: float) -> str:
         """Return the text of an alert if this branch must raise one, else an empty string.
@@ -70,11 +72,13 @@ class ClockDifferences:
         return bool(found) and abs(median(found.values())) < AGREED_S
 
     def _found(self, now: float) -> dict[BranchId, float]:
-        return {id_: min(each) for id_, told in self._told.items() if (each := _new(told, now))}
+        return {
+            id_: min(each) for id_, samples in self._samples.items() if (each := _new(samples, now))
+        }
 
 
-def _new(told: Sequence[tuple[float, float]], now: float) -> list[float]:
-    return [ahead_s for at, ahead_s in told if now - at < AGE_S_MAX]
+def _new(samples: Sequence[tuple[float, float]], now: float) -> list[float]:
+    return [ahead_s for at, ahead_s in samples if now - at < AGE_S_MAX]
 
 
 def _difference(ahead_s: float) -> str:

@@ -317,9 +317,9 @@ class Driver:
         """Ask a branch for its time, because the heartbeats of older versions lack it."""
         settled = self.call(branch, "vitals_here", encode({}), timeout_s=TIME_TIMEOUT_S)
         if settled.ok and settled.value is not None:
-            told = decode(settled.value, BranchVitals)
-            assert isinstance(told, BranchVitals)
-            self._clocks.note(branch, self.now(), self._clock.wall() - told.as_of)
+            vitals = decode(settled.value, BranchVitals)
+            assert isinstance(vitals, BranchVitals)
+            self._clocks.note(branch, self.now(), self._clock.wall() - vitals.as_of)
 
     # --- actions --------------------------------------------------------------------------------
 
@@ -356,13 +356,13 @@ class Driver:
             return replace(message, wall_ms=int(self._clock.wall() * 1000))
         return message
 
-    def _record(self, told: ReportEvent) -> None:
+    def _record(self, event: ReportEvent) -> None:
         """Record an event. Other branches cause the events about branches, so limit their rate."""
-        if told.instance is None and not self._rate_limit.take(self.now()):
-            self._log.warn("one or more events were dropped", f"{told.kind}, {told.reason}")
+        if event.instance is None and not self._rate_limit.take(self.now()):
+            self._log.warn("one or more events were dropped", f"{event.kind}, {event.reason}")
             return
         self._journal.record(
-            told.kind, told.reason, app=told.app, instance=told.instance, **told.data
+            event.kind, event.reason, app=event.app, instance=event.instance, **event.data
         )
 
     def _on_performed(self, call: str, ok: bool, value: bytes, reads: bool) -> None:

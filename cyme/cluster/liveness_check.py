@@ -34,7 +34,7 @@ TURN_TIMEOUT_S = 60.0
 
 
 @dataclass(slots=True, eq=False)
-class _Turns:
+class _Polls:
     """The checks that share the polls of one broker. A poll costs the same for one worker or many.
 
     Attributes:
@@ -72,7 +72,7 @@ class LivenessCheck:
         self._default_broker = default_broker
         self._applications, self._spec_in_use = applications, spec_in_use
         self._wait_after_revived_s = wait_after_revived_s
-        self._turns: dict[Broker, _Turns] = {}
+        self._polls: dict[Broker, _Polls] = {}
 
     def examine(self, instance: Instance) -> tuple[Verdict, str]:
         """Return whether this branch may run an instance, and if not, the reason.
@@ -128,26 +128,26 @@ class LivenessCheck:
 
     def _answers(self, broker: Broker, control: Control, node: str) -> bool:
         """Return whether a worker answers. The holder of the lock polls for all waiting checks."""
-        turns = self._turns.setdefault(broker, _Turns())
-        turns.waiting.add(node)
+        polls = self._polls.setdefault(broker, _Polls())
+        polls.waiting.add(node)
         try:
             gevent.sleep(0)  # let concurrent checks join this poll
-            if not turns.lock.acquire(timeout=TURN_TIMEOUT_S):
+            if not polls.lock.acquire(timeout=TURN_TIMEOUT_S):
                 raise DeadlineExceeded("The broker was too busy to answer in time.")
             try:
-                if node not in turns.answers:
-                    asked = frozenset({node, *turns.waiting})
+                if node not in polls.answers:
+                    asked = frozenset({node, *polls.waiting})
                     answering = _answering(control, asked)
-                    turns.answers |= {each: each in answering for each in asked}
-                    turns.waiting -= asked
-                return turns.answers[node]
+                    polls.answers |= {each: each in answering for each in asked}
+                    polls.waiting -= asked
+                return polls.answers[node]
             finally:
-                turns.lock.release()
+                polls.lock.release()
         finally:
-            turns.waiting.discard(node)
-            turns.answers.pop(node, None)  # the next check must poll again
-            if not turns.waiting and not turns.answers:
-                self._turns.pop(broker, None)
+            polls.waiting.discard(node)
+            polls.answers.pop(node, None)  # the next check must poll again
+            if not polls.waiting and not polls.answers:
+                self._polls.pop(broker, None)
 
 
 def _answering(control: Control, nodes: frozenset[str]) -> frozenset[str]:

@@ -89,13 +89,13 @@ class ClusterMembers:
         heard_at = self._cluster.heard_at(owner) or self._started_at
         age_s = max(0.0, self._clock.monotonic() - heard_at)
         status_update = self._cluster.status_update(instance.name)
-        told = status_update is not None and (status_update.branch, status_update.epoch) == (
+        is_current = status_update is not None and (status_update.branch, status_update.epoch) == (
             owner,
             instance.epoch,
         )
         if state is None or state not in PRESENT:
-            return self._left_alone(instance, status_update if told else None), age_s
-        if status_update is None or not told:
+            return self._left_alone(instance, status_update if is_current else None), age_s
+        if status_update is None or not is_current:
             return _unknown(f"its branch {owner!r} has not reported it yet"), age_s
         status = InstanceStatus(
             state=status_update.state,

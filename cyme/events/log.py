@@ -111,12 +111,12 @@ class Journal:
 
     def before(self, moment: float) -> Cursor:
         """Return the cursor before the first event at or after a time."""
-        place = self.cursor
+        cursor = self.cursor
         for event in reversed(self._events.values()):
             if event.at < moment:
                 return event.cursor
-            place = Cursor(event.life, event.seq - 1)
-        return place
+            cursor = Cursor(event.life, event.seq - 1)
+        return cursor
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:
         """Call ``subscriber`` with every event from now on.

@@ -121,7 +121,7 @@ class EventPulling(PeriodicTask):
         self._clock = clock
         self._branch_id = branch_id
         self._arrive = arrive
-        self._places = BoundedSemaphore(WAITING_CALLS_MAX)
+        self._slots = BoundedSemaphore(WAITING_CALLS_MAX)
         self._pullers = Pullers(self._pull, "events")
         self._since = clock.monotonic()
         self.cursors: dict[str, Cursor] = {}
@@ -137,7 +137,7 @@ class EventPulling(PeriodicTask):
     def _pull(self, branch: BranchId) -> float:
         are_many = len(self._pullers.branches) > WAITING_CALLS_MAX
         wait_s = 0.0 if are_many else WAIT_S
-        with self._places:
+        with self._slots:
             page = self._members.forward(
                 branch,
                 "events_here",

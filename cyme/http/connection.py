@@ -1,6 +1,6 @@
 """One client's connection: reads with deadlines, and the body of a request.
 
-A client that sends a byte a second must not hold a connection forever. So every deadline covers a
+A client that sends a byte a second must not keep a connection forever. So every deadline covers a
 whole head or body, never just the next byte.
 
 A client that sends continuously must not block the process either. gevent switches only when a
@@ -34,7 +34,7 @@ _TRAILER_LINES_MAX = 20
 CHUNKS_MAX = 32 * 1024
 
 #: Yield to other greenlets after this many chunks.
-_CHUNKS_A_TURN = 128
+_CHUNKS_PER_BATCH = 128
 
 #: A sleep of this many seconds lets the event loop run once.
 _MOMENT_S = 1e-6
@@ -240,7 +240,7 @@ class Body:
         self._chunks += 1
         if self._chunks > CHUNKS_MAX:
             raise Refusal(413, "The chunked body has too many small chunks; send larger ones.")
-        if not self._chunks % _CHUNKS_A_TURN:
+        if not self._chunks % _CHUNKS_PER_BATCH:
             gevent.sleep(_MOMENT_S)
         line = self._connection.read_line(_CHUNK_LINE_BYTES_MAX, deadline)
         digits = line.split(b";")[0].rstrip(b" \t")

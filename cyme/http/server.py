@@ -134,7 +134,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         origin = str(address[0])
         reason = self._why_not_admitted(origin)
         if reason is not None:
-            self._turn_away(sock, reason)
+            self._reject(sock, reason)
             return
         self._open_from[origin] += 1
         try:
@@ -181,7 +181,7 @@ class HttpServer(WSGIServer):  # type: ignore[misc] # gevent is untyped
         self._handlers[longest].kill(block=False)
         return True
 
-    def _turn_away(self, sock: Any, reason: str) -> None:
+    def _reject(self, sock: Any, reason: str) -> None:
         logger.debug("Connection refused: %s", reason)
         if self._tls is not None or self._turning_away >= _TURNED_AWAY_MAX:
             return

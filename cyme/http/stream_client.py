@@ -116,7 +116,7 @@ class StreamClient:
         """Report to the client that events were lost upstream."""
         self._dropped += count
         if not self._waiting:
-            self._tell_dropped()
+            self._report_dropped()
 
     def close(self) -> None:
         """End the connection; ``on_gone`` is not called."""
@@ -147,7 +147,7 @@ class StreamClient:
             self._gone()
             return
         if not self._waiting and self._dropped:
-            self._tell_dropped()
+            self._report_dropped()
         if self._waiting:
             self._stalled_since = self._stalled_since or time.monotonic()
             if not self._writing.active:
@@ -167,7 +167,7 @@ class StreamClient:
             return True
         return time.monotonic() - self._stalled_since > STALLED_S_MAX
 
-    def _tell_dropped(self) -> None:
+    def _report_dropped(self) -> None:
         frame, self._dropped = self._dropped_frame(self._dropped), 0
         self.push(frame)
 

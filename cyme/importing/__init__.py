@@ -1,4 +1,4 @@
-"""Turns the files of other process managers into a fleet: ``cyme import``.
+"""Converts the files of other process managers into a fleet: ``cyme import``.
 
 A reader for each format (``systemd``, ``supervisord``, ``procfile``, ``compose``) yields services.
 ``commands`` finds Celery in a service's command, and ``fleets`` groups the workers into apps.

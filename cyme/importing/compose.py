@@ -109,8 +109,8 @@ class _Project:
         if parent := own.get("extends"):
             parent = parent if isinstance(parent, dict) else {"service": parent}
             file = path.parent / str(parent.get("file") or path.name)
-            its_base = base if file == path else file.parent
-            inherited = self._extended(file, str(parent.get("service")), its_base, depth + 1)
+            parent_base = base if file == path else file.parent
+            inherited = self._extended(file, str(parent.get("service")), parent_base, depth + 1)
             return _merged(inherited, definition)
         return definition
 
@@ -125,9 +125,9 @@ class _Project:
                 document = {name: each for part in parts for name, each in _table(part).items()}
                 self._documents[key] = self._interpolated(document)
             except (yaml.YAMLError, RecursionError, TypeError) as exc:
-                # PyYAML's message has the line itself, which may hold a secret.
-                mark = getattr(exc, "problem_mark", None)
-                where = "" if mark is None else f", line {mark.line + 1}"
+                # PyYAML's message has the line itself, which may contain a secret.
+                position = getattr(exc, "problem_mark", None)
+                where = "" if position is None else f", line {position.line + 1}"
                 raise Unreadable(f"{path}{where}: this is not valid YAML") from None
         return self._documents[key]
 
@@ -187,7 +187,7 @@ class _Project:
         if entrypoint is None and "celery" in _words(image.get("ENTRYPOINT"))[:3]:
             entrypoint = image["ENTRYPOINT"]
         service.commands = [[*_words(entrypoint), *_words(command)]]
-        _place(service, definition, image)
+        _set_directories(service, definition, image)
         _limits(service, definition)
         if named := _naming(service.env, hosts):
             service.notes.append(
@@ -209,7 +209,7 @@ class _Project:
         return found
 
 
-def _place(service: Service, definition: Definition, image: Definition) -> None:
+def _set_directories(service: Service, definition: Definition, image: Definition) -> None:
     """Set the directory of a service in its container, and where this machine has its files."""
     mounts: dict[str, str] = definition["volumes"]
     context = _table(definition.get("build")).get("context")

@@ -90,9 +90,9 @@ def import_files(
         fleet=fleet,
         file=written(fleet),
         notes={
-            origin: [writer.masked(note) for note in dict.fromkeys(its)]
-            for origin, its in notes.items()
-            if its
+            origin: [writer.masked(note) for note in dict.fromkeys(texts)]
+            for origin, texts in notes.items()
+            if texts
         },
         needed=sorted(writer.needed),
         stop_beats=beats,
@@ -155,7 +155,7 @@ def _app(app: str, group: Sequence[Process], names: dict[str, None], values: _Va
 
 @dataclass(slots=True)
 class _Values:
-    """Marks the values that the fleet file must not contain, and those that refer to variables."""
+    """Finds the values that the fleet file must not contain, or that refer to variables."""
 
     sources: Sources
     environments: Sequence[Mapping[str, str]] = field(repr=False)

@@ -21,7 +21,7 @@ SERVICES_MAX: Final = 10_000
 VARIABLE: Final = r"[A-Za-z_][A-Za-z0-9_]*"
 
 #: Stands in a text for a variable that no file sets. Without a name, it stands for the output of a
-#: command. The marks are private-use characters of Unicode.
+#: command. The markers are private-use characters of Unicode.
 UNKNOWN: Final = re.compile("\ue000(\\w*)\ue001")
 
 
@@ -38,7 +38,7 @@ class Service:
         commands: Its command lines, as lists of words.
         variables: Variables that its commands can use, and that a worker does not get from Cyme.
         parameters: Parameters of an instance that the manager's own settings give.
-        workdir: Its directory; None if the file does not say.
+        workdir: Its directory; None if the file names none.
         mounts: For a container, the directories of this machine by their paths in it; else None.
         stop: The line that keeps the manager from running it.
     """

@@ -17,7 +17,7 @@ _BRACED: Final = r"\$\{(?:[^{}]|\{[^{}]*\})*+\}"
 _QUOTED: Final = rf""""(?:\\.|{_OUTPUT}|[^"\\])*+\""""
 _TOKEN: Final = re.compile(
     rf"""(?P<gap>[ \t]+|\\\n|\#[^\n]*)
-    |(?P<here><<-?[ ]*['"]?(?P<mark>\w+)['"]?.*?\n\s*(?P=mark)\b)
+    |(?P<here><<-?[ ]*['"]?(?P<delimiter>\w+)['"]?.*?\n\s*(?P=delimiter)\b)
     |(?P<redirect>\d*(?:&>>?|[<>]&|>>|[<>]))
     |(?P<end>&&|\|\||[;&|\n()])
     |(?P<word>(?:\\.|'[^']*'|{_QUOTED}|{_OUTPUT}|{_BRACED}|[^ \t\n;&|<>()'"\\])++)""",

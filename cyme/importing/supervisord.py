@@ -67,7 +67,7 @@ def _sections(path: Path, sources: Sources) -> dict[str, Section]:
     parser = configparser.RawConfigParser(inline_comment_prefixes=(";", "#"), strict=False)
     try:
         parser.read_string(sources.text(path))
-    except configparser.Error as exc:  # its message has the line, which may hold a secret
+    except configparser.Error as exc:  # its message has the line, which may contain a secret
         line = getattr(exc, "lineno", None) or getattr(exc, "errors", [("?",)])[0][0]
         raise Unreadable(f"{path}, line {line}: supervisord cannot read this line") from None
     return {title: {**parser[title], "file": str(path)} for title in parser.sections()}

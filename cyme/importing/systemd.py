@@ -56,7 +56,9 @@ def services(path: Path, sources: Sources) -> Iterator[Service]:
     instances = [instance]
     if at and not instance:
         links = (
-            each for place in directories for each in place.glob(f"*.wants/{prefix}@?*.service")
+            each
+            for directory in directories
+            for each in directory.glob(f"*.wants/{prefix}@?*.service")
         )
         instances = sorted({link.stem.partition("@")[2] for link in links})
     if not instances:

@@ -169,7 +169,7 @@ def _parse(name: str, options: Sequence[str]) -> Loaded:
             with inner:
                 handle_preload_options(lambda *_, **__: None)(inner, **inner.params)
     except UsageError as exc:
-        # The command turns an error in the application's code into one of its own.
+        # The command converts an error in the application's code into one of its own.
         option = getattr(exc, "param", None)
         if exc.__context__ is not None and (option is None or option.name == "app"):
             raise _hidden_error(name, exc.__context__) from None

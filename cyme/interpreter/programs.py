@@ -177,7 +177,7 @@ def _inheritable(inherited: Mapping[str, str]) -> dict[str, str]:
             if not name.startswith(_BRANCH_PREFIX) and name not in _BRANCH_ONLY
         },
         # The package setproctitle, where the user has it, would overwrite the environment that
-        # the kernel shows, and with it the mark.
+        # the kernel shows, and with it the marker.
         "SPT_NOENV": "1",
     }
 

@@ -59,14 +59,14 @@ class Declaration:
 
     def of(self, queue: Queue) -> Queue:
         """Apply this declaration to a queue that is known only by its name."""
-        told = replace(
+        declared = replace(
             queue,
             exchange=self.exchange.replace(ANY_QUEUE, queue.name),
             exchange_type=self.exchange_type,
             routing_key=self.routing_key.replace(ANY_QUEUE, queue.name),
             options=self.options,
         )
-        return queue if told.is_plain else told
+        return queue if declared.is_plain else declared
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -128,55 +128,55 @@ class Application:
         return queue if found is None else found.of(queue)
 
 
-def application_of(told: Mapping[str, Any]) -> Application:
+def application_of(data: Mapping[str, Any]) -> Application:
     """Convert the reader's report. A malformed report raises a built-in exception."""
     options = BrokerOptions(
-        transport=told["transport"],
-        ssl=told["ssl"],
-        login_method=told["login_method"] or None,
-        serializer=told["serializer"] or "",
-        accepts=tuple(told["accepts"]),
-        control_exchange=told["control_exchange"] or "",
-        event_exchange=told["event_exchange"] or "",
+        transport=data["transport"],
+        ssl=data["ssl"],
+        login_method=data["login_method"] or None,
+        serializer=data["serializer"] or "",
+        accepts=tuple(data["accepts"]),
+        control_exchange=data["control_exchange"] or "",
+        event_exchange=data["event_exchange"] or "",
     )
-    missing = told["missing_queue"]
+    missing = data["missing_queue"]
     return Application(
-        celery=told["celery"],
-        broker_url=told["broker_url"] or None,
+        celery=data["celery"],
+        broker_url=data["broker_url"] or None,
         broker_options=options,
-        left_out=tuple(told["left_out"]),
-        queues=tuple(map(_declaration, told["queues"])),
-        consumed=tuple(told["consumed"]),
+        left_out=tuple(data["left_out"]),
+        queues=tuple(map(_declaration, data["queues"])),
+        consumed=tuple(data["consumed"]),
         missing_queue=None if missing is None else _declaration(missing),
-        pool=told["pool"] or None,
-        concurrency=told["concurrency"] or None,
-        prefetch_multiplier=told["prefetch_multiplier"] or None,
-        process_start_timeout_s=told["process_start_timeout_s"],
-        result_backend=told["result_backend"] or None,
-        timezone=told["timezone"],
-        acks_late=told["acks_late"],
-        is_direct=told["is_direct"],
-        said=tuple(told["said"]),
-        worker_options=tuple(told["worker_options"]),
-        lifecycle_hooks=tuple(told.get("lifecycle_hooks", ())),
-        tasks=tuple(told["tasks"]),
-        is_broker_overridden=told.get("is_broker_overridden", False),
-        option_variables=tuple(told.get("option_variables", ())),
-        included=tuple(told.get("included", ())),
-        autoscale=tuple(told.get("autoscale") or ()),
-        own_strategies=tuple(told.get("own_strategies", ())),
-        missing_additions=tuple(sorted(told.get("missing_additions", {}).items())),
-        accepts_pickle=told.get("accepts_pickle", False),
-        has_own_tasks=told["has_own_tasks"],
-        files=tuple((path, int(at)) for path, at in told["files"]),
+        pool=data["pool"] or None,
+        concurrency=data["concurrency"] or None,
+        prefetch_multiplier=data["prefetch_multiplier"] or None,
+        process_start_timeout_s=data["process_start_timeout_s"],
+        result_backend=data["result_backend"] or None,
+        timezone=data["timezone"],
+        acks_late=data["acks_late"],
+        is_direct=data["is_direct"],
+        said=tuple(data["said"]),
+        worker_options=tuple(data["worker_options"]),
+        lifecycle_hooks=tuple(data.get("lifecycle_hooks", ())),
+        tasks=tuple(data["tasks"]),
+        is_broker_overridden=data.get("is_broker_overridden", False),
+        option_variables=tuple(data.get("option_variables", ())),
+        included=tuple(data.get("included", ())),
+        autoscale=tuple(data.get("autoscale") or ()),
+        own_strategies=tuple(data.get("own_strategies", ())),
+        missing_additions=tuple(sorted(data.get("missing_additions", {}).items())),
+        accepts_pickle=data.get("accepts_pickle", False),
+        has_own_tasks=data["has_own_tasks"],
+        files=tuple((path, int(at)) for path, at in data["files"]),
     )
 
 
-def _declaration(told: Mapping[str, Any]) -> Declaration:
+def _declaration(data: Mapping[str, Any]) -> Declaration:
     texts = {
-        name: told[name] or "" for name in ("name", "exchange", "exchange_type", "routing_key")
+        name: data[name] or "" for name in ("name", "exchange", "exchange_type", "routing_key")
     }
-    options = json.dumps(told["options"], sort_keys=True) if told["options"] else None
+    options = json.dumps(data["options"], sort_keys=True) if data["options"] else None
     return Declaration(**texts, options=options)
 
 
@@ -185,5 +185,5 @@ def _declaration(told: Mapping[str, Any]) -> Declaration:
 ApplicationLookup = Callable[[WorkerSpec], Application | None]
 
 
-def no_application(_told: WorkerSpec) -> None:
-    """A ``ApplicationLookup`` that knows no application."""
+def no_application(_spec: WorkerSpec) -> None:
+    """An ``ApplicationLookup`` that knows no application."""

@@ -44,7 +44,7 @@ class Members(Protocol):
     def forward(
         self, branch: BranchId, call: str, arguments: Mapping[str, object], *, timeout_s: float
     ) -> object:
-        """Run a call on another branch. ``call`` names a method that is marked ``@remote``.
+        """Run a call on another branch. ``call`` names a method that is decorated with ``@remote``.
 
         Returns the call's result or raises its error. May also raise ``OwnerUnreachable``.
         """

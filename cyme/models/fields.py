@@ -60,7 +60,7 @@ class Effect(StrEnum):
     RESTART = "restart"
     POOL = "pool"  # a restart, unless the pool can grow and shrink
     START_STOP = "start-stop"
-    PLACE = "place"  # the instance may have to run on another branch
+    PLACEMENT = "place"  # the instance may have to run on another branch
 
 
 #: The greatest value, or the most characters, of a parameter that sets no limit of its own.

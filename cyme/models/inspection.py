@@ -72,7 +72,7 @@ class StraySearch:
 
     Attributes:
         known: The queues of the cluster on this broker; they are not strays.
-        queues: The known queues to look for in other places on the server.
+        queues: The known queues to look for in other namespaces on the server.
         guesses: Other names to try on this broker, where it cannot list its queues.
         virtual_hosts: The other virtual hosts of the server that are known.
     """
@@ -85,13 +85,13 @@ class StraySearch:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StrayQueue:
-    """A queue with messages in a place where the cluster's workers do not consume.
+    """A queue with messages in a namespace where the cluster's workers do not consume.
 
     Attributes:
         place: The virtual host, database or prefix in words; empty for the broker itself.
         task: The name of its next task, where the broker shows it.
         has_workers: Whether other workers seem to consume there.
-        is_priority: Whether the place is a list for a priority that the workers do not have.
+        is_priority: Whether ``place`` is a list for a priority that the workers do not have.
     """
 
     name: str

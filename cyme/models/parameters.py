@@ -187,8 +187,8 @@ def role_needed(changes: Mapping[str, object]) -> tuple[Role, str]:
         return Role.ADMIN, "show the arguments of tasks, which may contain secrets,"
     if not reasons:
         return Role.OPERATOR, ""
-    told = ", ".join(reasons)
-    return Role.ADMIN, f"set {told}, which chooses what code runs or what files are used,"
+    listed = ", ".join(reasons)
+    return Role.ADMIN, f"set {listed}, which chooses what code runs or what files are used,"
 
 
 def _unsafe_in_urls(parameter: str, text: str, safe: frozenset[str]) -> list[str]:

@@ -87,12 +87,14 @@ class Candidate:
     @property
     def left(self) -> float:
         """A score from 0 to 1 for the shared resources that remain with one more worker."""
-        told = self.resources
-        more = max(0, self.instances - told.instances) + 1
-        processors = told.processors / (told.processors + told.load + told.slots + more)
+        reported = self.resources
+        more = max(0, self.instances - reported.instances) + 1
+        processors = reported.processors / (
+            reported.processors + reported.load + reported.slots + more
+        )
         memory = 1.0
-        if told.memory_bytes is not None:
-            memory = told.memory_bytes / (told.memory_bytes + more * WORKER_BYTES)
+        if reported.memory_bytes is not None:
+            memory = reported.memory_bytes / (reported.memory_bytes + more * WORKER_BYTES)
         return processors * memory * (1.0 - min(1.0, self.fullness()))
 
     def with_more(self, more: int) -> Candidate:
@@ -201,7 +203,7 @@ _Kind = tuple[Labels, Needs]
 
 #: The order in which instances move: the negated number of instances that stay behind for the same
 #: queues, then the name.
-_Turn = tuple[int, InstanceName]
+_Ranked = tuple[int, InstanceName]
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,14 +230,14 @@ def rebalance(
     """
     branches = {each.branch: each for each in candidates if not each.drained}
     alike_left: Counter[object] = Counter()
-    turns: list[tuple[int, InstanceName, Instance]] = []
+    ranked: list[tuple[int, InstanceName, Instance]] = []
     for each in sorted(instances, key=lambda instance: instance.name, reverse=True):
         if not (each.pinned or each.deleted) and each.owner in branches:
             work = (each.owner, each.app, each.queues)
-            turns.append((-alike_left[work], each.name, each))
+            ranked.append((-alike_left[work], each.name, each))
             alike_left[work] += 1
-    movable: dict[BranchId, dict[_Kind, deque[_Turn]]] = {}
-    for left, name, each in sorted(turns, key=lambda turn: turn[:2]):
+    movable: dict[BranchId, dict[_Kind, deque[_Ranked]]] = {}
+    for left, name, each in sorted(ranked, key=lambda entry: entry[:2]):
         by_kind = movable.setdefault(each.owner, {})
         by_kind.setdefault(_kind_of(each), deque()).append((left, name))
     moves: list[PlannedMove] = []
@@ -250,7 +252,7 @@ def rebalance(
 
 def _next_move(
     branches: Mapping[BranchId, Candidate],
-    movable: Mapping[BranchId, Mapping[_Kind, Sequence[_Turn]]],
+    movable: Mapping[BranchId, Mapping[_Kind, Sequence[_Ranked]]],
 ) -> tuple[BranchId, BranchId, _Kind] | None:
     """Return the source, the target and the kind of the next move, or None if balanced."""
     givers = sorted(movable, key=lambda branch: (-branches[branch].fullness(), branch))
@@ -262,8 +264,8 @@ def _next_move(
         for taker in takers:
             if taker.fullness(1) >= branches[giver].fullness():
                 break
-            able = [(turns[0], kind) for kind, turns in movable[giver].items()
-                    if turns and _fits(taker, kind)]  # fmt: skip
+            able = [(ranked[0], kind) for kind, ranked in movable[giver].items()
+                    if ranked and _fits(taker, kind)]  # fmt: skip
             if able:
                 return giver, taker.branch, min(able, key=lambda each: each[0])[1]
     return None
@@ -328,6 +330,8 @@ def _why_it_stays(instance: Instance, others: Sequence[Candidate]) -> str:
 
 def _lacking(candidates: Sequence[Candidate], needs: Needs) -> str:
     """Describe what the branches lack of an instance's needs. Only the first few are named."""
-    told = [f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing]
-    more = f"; and {len(told) - LACKING_SHOWN_MAX} more" if len(told) > LACKING_SHOWN_MAX else ""
-    return f"no other branch can run it ({'; '.join(told[:LACKING_SHOWN_MAX])}{more})"
+    lacks = [
+        f"{each.branch}: {each.missing[needs]}" for each in candidates if needs in each.missing
+    ]
+    more = f"; and {len(lacks) - LACKING_SHOWN_MAX} more" if len(lacks) > LACKING_SHOWN_MAX else ""
+    return f"no other branch can run it ({'; '.join(lacks[:LACKING_SHOWN_MAX])}{more})"

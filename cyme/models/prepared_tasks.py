@@ -4,7 +4,7 @@ Laws:
 
 * The body is sent byte for byte as the application wrote it.
 * The values that differ between runs are in the headers: the id, the due time and the expiry.
-* If the application's code takes part in sending, the message has a plan that says so. The
+* If the application's code takes part in sending, the message has a plan that states this. The
   application then sends each run. Only branches that do not know plans use the stored message.
 """
 
@@ -118,8 +118,8 @@ class PreparedTask:
 
     def as_text(self) -> str:
         """Return the message as JSON; ``prepared_task_of`` reads it."""
-        told = {each.name: getattr(self, each.name) for each in fields(self)}
-        return json.dumps({**told, "body": b64encode(self.body).decode()})
+        data = {each.name: getattr(self, each.name) for each in fields(self)}
+        return json.dumps({**data, "body": b64encode(self.body).decode()})
 
 
 def countdown_of(text: str | None) -> float:
@@ -263,12 +263,12 @@ class BeatSchedule:
     entries: tuple[BeatEntry, ...] | None  # None if the caller already knew this version
 
 
-def beat_schedule_of(told: Mapping[str, Any]) -> BeatSchedule:
+def beat_schedule_of(data: Mapping[str, Any]) -> BeatSchedule:
     """Convert the report of an application's interpreter about its beat schedule."""
-    entries = told["entries"]
+    entries = data["entries"]
     return BeatSchedule(
-        source=told["source"],
-        version=told["version"],
+        source=data["source"],
+        version=data["version"],
         entries=None if entries is None else tuple(BeatEntry(**each) for each in entries),
     )
 

@@ -122,7 +122,7 @@ class Instance:
     app: AppName
     #: The branch that the instance was placed on.
     home: BranchId = declared(
-        MISSING, Parameter(Kind.NAME, "Branch", name="branch", effect=Effect.PLACE)
+        MISSING, Parameter(Kind.NAME, "Branch", name="branch", effect=Effect.PLACEMENT)
     )
     owner: BranchId  # the branch that runs it now
     epoch: int = 1  # grows with every change of owner, from 1
@@ -142,7 +142,7 @@ class Instance:
         ),
     )
     #: Whether it may run on its home only.
-    pinned: bool = declared(False, Parameter(Kind.FLAG, "Pinned", effect=Effect.PLACE))
+    pinned: bool = declared(False, Parameter(Kind.FLAG, "Pinned", effect=Effect.PLACEMENT))
     created_at: float = 0.0
     updated_at: float = 0.0
     deleted: bool = False
@@ -249,7 +249,7 @@ class Revision:
     """The settings and the code of an app's workers on one side of a release."""
 
     spec: WorkerSpec
-    #: The latest release that restarted the workers for new code in the same place; 0 for none.
+    #: The latest release that restarted the workers for new code in the same location; 0 for none.
     code: int = 0
     #: Pairs of directories. Where a symbolic link leads to the first, workers use the second.
     links: tuple[tuple[str, str], ...] = ()

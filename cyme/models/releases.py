@@ -1,7 +1,7 @@
 """Releases: which settings and which code each worker of an app runs with.
 
 A release has two revisions, ``before`` and ``after``, and admits instances to ``after`` step by
-step. ``cyme.features.releases`` chooses the steps. This module says what the record means,
+step. ``cyme.features.releases`` chooses the steps. This module defines what the record means,
 how a release starts, and what it writes into its app.
 
 Laws:
@@ -27,7 +27,7 @@ Why this is safe without consensus:
 
 Two limits remain. During a partition each side follows the latest release that it knows. And a
 branch that learns of an app's very first change before it learns of the release restarts its
-workers in turns, without a first worker.
+workers one at a time, without a first worker.
 """
 
 from __future__ import annotations
@@ -260,13 +260,13 @@ def changed(running: Revision, app: App) -> tuple[Revision, Revision]:
 
 
 def deployed(
-    running: Revision, spec: WorkerSpec, number: int, places: CodeLocations
+    running: Revision, spec: WorkerSpec, number: int, locations: CodeLocations
 ) -> tuple[Revision, Revision]:
     """Return the revisions of a deploy. Without new settings it restarts workers for new code."""
     # Workers keep avoiding a rejected directory, unless the link no longer points to it.
-    is_linked_back = places.has_unmoved and not restarts_workers(running.spec, spec)
-    links = places.links or (() if is_linked_back else running.links)
-    is_new_code = places.links or running.links or not restarts_workers(running.spec, spec)
+    is_linked_back = locations.has_unmoved and not restarts_workers(running.spec, spec)
+    links = locations.links or (() if is_linked_back else running.links)
+    is_new_code = locations.links or running.links or not restarts_workers(running.spec, spec)
     code = number if is_new_code else running.code
     return replace(running, links=links), Revision(spec=spec, code=code)
 

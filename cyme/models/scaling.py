@@ -124,7 +124,7 @@ def changed(
 def concurrency_max(bounds: Bounds, effective: WorkerSpec, *, is_set: bool) -> int:
     """Return the limit to which the scaler may raise a pool.
 
-    ``is_set`` says whether Cyme or the application sets the concurrency of the worker.
+    ``is_set`` is whether Cyme or the application sets the concurrency of the worker.
     """
     own, pool = effective.max_concurrency or 1, pool_named(effective.pool)
     if not pool.can_autoscale:

@@ -186,7 +186,8 @@ def url_in(kwargs: str) -> str:
 def frames_of(traceback: str) -> str:
     """Return the latest frames of a traceback, without the exception that it ends with.
 
-    Tasks that fail at the same place have the same frames, regardless of the exception's message.
+    Tasks that fail at the same location have the same frames, regardless of the exception's
+    message.
     """
     lines = traceback.rstrip().split("\n")
     while lines and not lines[-1].startswith(" "):
@@ -199,7 +200,7 @@ def location_in(traceback: str) -> str:
     """Return the innermost call in the application's code, as ``tasks.py:42 in charge``.
 
     Calls in libraries are skipped unless there are no others. The directory is left out, because it
-    differs between machines and releases. A traceback without calls has no place.
+    differs between machines and releases. A traceback without calls has no location.
     """
     calls = _CALL.findall(traceback)
     own = [call for call in calls if not _LIBRARY.search(call[0])]

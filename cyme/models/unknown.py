@@ -1,7 +1,7 @@
 """The fields that a later version of Cyme has appended to a record.
 
 A branch keeps them in the record's field ``unknown``, stores them, and sends them on in their
-places. After its own upgrade it reads them from there. A nil is not kept, so a later field that
+positions. After its own upgrade it reads them from there. A nil is not kept, so a later field that
 may be None must have that default.
 """
 

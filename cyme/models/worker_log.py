@@ -1,8 +1,8 @@
 """Positions and chunks for reading a worker's log from any branch.
 
-A log is a sequence of files: the current one and the rotated ones. A position marks where a reader
-is, so that the next chunk follows the last one even after a rotation. The position identifies a
-file by its inode and its first bytes, because rotation changes its name.
+A log is a sequence of files: the current one and the rotated ones. A position records where a
+reader is, so that the next chunk follows the last one even after a rotation. The position
+identifies a file by its inode and its first bytes, because rotation changes its name.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Options of ``celery worker`` that a user may give in ``arguments``.
 
-Only the listed options of Celery are accepted, because its parsers turn some values into code. The
-list was read from Celery 5.7's ``celery.bin.worker`` and ``celery.bin.celery``. An application may
-add options (``app.user_options``). Cyme cannot know what those do, so only administrators may set
-them.
+Only the listed options of Celery are accepted, because its parsers convert some values into code.
+The list was read from Celery 5.7's ``celery.bin.worker`` and ``celery.bin.celery``. An application
+may add options (``app.user_options``). Cyme cannot know what those do, so only administrators may
+set them.
 """
 
 from __future__ import annotations
@@ -204,8 +204,8 @@ def check_added(arguments: Arguments, added: Collection[str]) -> None:
         if name not in added
     ]
     if faults:
-        told = "; ".join(fault.detail for fault in faults)
-        raise InvalidRequest(f"{PARAMETER}: {told}", faults)
+        details = "; ".join(fault.detail for fault in faults)
+        raise InvalidRequest(f"{PARAMETER}: {details}", faults)
 
 
 def _options(words: deque[str]) -> Iterator[tuple[Option, str | None]]:
@@ -319,8 +319,8 @@ def suggestion(name: str, known: Iterable[str]) -> str:
 def raise_faults(faults: Sequence[Fault]) -> None:
     """Raise ``InvalidRequest`` with all faults, if there are any."""
     if faults:
-        told = "; ".join(f"{fault.parameter}: {fault.detail}" for fault in faults)
-        raise InvalidRequest(told, faults)
+        details = "; ".join(f"{fault.parameter}: {fault.detail}" for fault in faults)
+        raise InvalidRequest(details, faults)
 
 
 def _fault(detail: str) -> InvalidRequest:

@@ -19,7 +19,7 @@ class Launch:
     #: ``command_line`` quotes them.
     options: tuple[tuple[str, str | None], ...]
     config: tuple[tuple[str, str], ...] = ()
-    #: Variables added to the branch's own environment; they may hold secrets.
+    #: Variables added to the branch's own environment; they may contain secrets.
     env: Mapping[str, str] = field(default_factory=dict, repr=False)
     #: Directory the worker runs in, or None for the instance's own directory.
     workdir: str | None = None

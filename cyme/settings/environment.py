@@ -1,4 +1,4 @@
-"""The process's own environment: the only place that touches ``os.environ``."""
+"""The process's own environment: the only module that touches ``os.environ``."""
 
 from __future__ import annotations
 

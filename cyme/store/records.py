@@ -63,7 +63,7 @@ CLOCK_AHEAD_S_MAX = 24 * 3600.0
 DROPPED_LOG_PERIOD_S = 60.0
 _DROPPED = "records of other branches are dropped"
 #: The timeout of background writes, including the wait for their turn, in seconds.
-_TURN_TIMEOUT_S = 30.0
+_BACKGROUND_TIMEOUT_S = 30.0
 
 #: Called with the records as they were applied, and whether they were written by this branch.
 #: It must not switch greenlets.
@@ -94,7 +94,7 @@ class RecordStore(RecordIndex):
         self.find_application: ApplicationLookup = (
             no_application  # the settings of the records' applications
         )
-        #: Returns the same key for all keys of brokers that lead to one place.
+        #: Returns the same key for all keys of brokers that lead to one namespace.
         self.namespace_of: Callable[[str], str] = str
 
     def load(self) -> None:
@@ -142,7 +142,7 @@ class RecordStore(RecordIndex):
             self._write([each for each in after if each != self.same(each)], deadline)
             after = self._merged(after)
             self._take_over(after)
-            self._tell(after, here=True)
+            self._notify(after, here=True)
         return after
 
     def merge(self, records: Sequence[Record], timeout_s: float) -> list[Record]:
@@ -167,7 +167,7 @@ class RecordStore(RecordIndex):
                 taken = [each for each in taken if self._is_written(each, deadline)]
             taken = self._merged(taken)
             self._take_over(taken)
-            self._tell(taken, here=False)
+            self._notify(taken, here=False)
         keys = {key_of(each) for each in taken}
         return [each for each in newer if key_of(each) not in keys]
 
@@ -178,7 +178,7 @@ class RecordStore(RecordIndex):
         """
         taken = self._acceptable(self._newer(records))
         self._take_over(taken)
-        self._tell(taken, here=False)
+        self._notify(taken, here=False)
         self._learned.update({key_of(each): each for each in taken})
 
     def keep_learned(self) -> None:
@@ -187,7 +187,7 @@ class RecordStore(RecordIndex):
         If that fails, the next call writes them.
         """
         learned = dict(self._learned)
-        deadline = self._clock.monotonic() + _TURN_TIMEOUT_S
+        deadline = self._clock.monotonic() + _BACKGROUND_TIMEOUT_S
         with self._writing(learned.values(), deadline):
             known = (self.same(record) for record in learned.values())
             self._write([record for record in known if record is not None], deadline)
@@ -204,7 +204,7 @@ class RecordStore(RecordIndex):
         old = [record for record in self.records() if _is_outdated(record, now)]
         if not old:
             return 0
-        with self._writing(old, self._clock.monotonic() + _TURN_TIMEOUT_S):
+        with self._writing(old, self._clock.monotonic() + _BACKGROUND_TIMEOUT_S):
             # Meanwhile one may have been created again.
             old = [record for record in old if record == self.same(record)]
             self._store.forget(old)
@@ -238,7 +238,7 @@ class RecordStore(RecordIndex):
             self._take_over(anew)
             # Other records may have been written meanwhile, with stamps that are still ahead.
             self._last_stamp = max((each.stamp for each in self.records()), default=stamp)
-            self._tell(anew, here=True)
+            self._notify(anew, here=True)
 
     @contextmanager
     def _writing(self, records: Iterable[Record], deadline: float) -> Iterator[None]:
@@ -324,7 +324,7 @@ class RecordStore(RecordIndex):
             raise DeadlineExceeded("There was no time left to write; nothing changed. Try again.")
         self._store.write(records, timeout_s=left_s)
 
-    def _tell(self, records: Sequence[Record], *, here: bool) -> None:
+    def _notify(self, records: Sequence[Record], *, here: bool) -> None:
         if records:
             for listener in self._listeners:
                 listener(records, here)

@@ -21,5 +21,5 @@ def mark_of(records: RecordStore, instance: Instance) -> Mark:
     """Return the mark of an instance; a blank one if it has none."""
     policy = mark_record(records, instance)
     mark = None if policy is None else value_of(policy, Mark)
-    is_its = mark is not None and mark.generation == instance.generation
-    return mark if mark is not None and is_its else Mark.blank(instance)
+    is_current = mark is not None and mark.generation == instance.generation
+    return mark if mark is not None and is_current else Mark.blank(instance)

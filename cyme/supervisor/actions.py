@@ -64,7 +64,7 @@ ACTIONS_MAX = 200
 
 
 class _Withheld(Exception):
-    """No action on the instance is allowed now; the message says why."""
+    """No action on the instance is allowed now; the message explains why."""
 
 
 class ActionRunner:
@@ -163,7 +163,7 @@ class ActionRunner:
     def _kill_leftovers(self, managed: ManagedInstance) -> None:
         if killed := self._workers.kill_leftovers(managed.name):
             why = f"ended {killed} processes that its worker left behind"
-            self._instances.tell("instance.swept", why, managed)
+            self._instances.record_event("instance.swept", why, managed)
 
     def _start(self, managed: ManagedInstance) -> None:
         """Start the worker, and report any failure to the rules."""
@@ -196,7 +196,9 @@ class ActionRunner:
             memory = decide.started(managed.memory, process, managed.unscaled, now)
             self._accept(managed, Decision(memory))
             if why_cold:
-                self._instances.tell("instance.cold-start", f"{COLD_START}: {why_cold}", managed)
+                self._instances.record_event(
+                    "instance.cold-start", f"{COLD_START}: {why_cold}", managed
+                )
             elif managed.launch is not None and managed.launch.preload:
                 managed.forked = process
                 self._instances.touch_pending()
@@ -352,8 +354,8 @@ class ActionRunner:
             try:
                 control.check_queue(queue, timeout_s=CONTROL_TIMEOUT_S)
             except BrokerRefused as exc:
-                told = self._instances.records.queue(managed.app, name)
-                if managed.application is not None and (told is None or told.is_plain):
+                record = self._instances.records.queue(managed.app, name)
+                if managed.application is not None and (record is None or record.is_plain):
                     self._accept(managed, decide.queue_differs(managed.memory, name, exc.detail))
                 else:
                     self._refuse(managed, name, exc)

@@ -39,12 +39,12 @@ def follow_record(
 ) -> None:
     """Update an instance from its records, its release and its last good application."""
     app = released_app(records, record)
-    told, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
+    current, wanted = spec_in_use(record, app), wanted_spec(records, record, app)
     source = source_of(wanted, defaults.python)
-    in_use, application = source_of(told, defaults.python), records.find_application(told)
+    in_use, application = source_of(current, defaults.python), records.find_application(current)
     fallback = None if in_use == source else in_use
     spec = effective_spec(
-        replace(record, spec=told), None, default_broker, records.find_application
+        replace(record, spec=current), None, default_broker, records.find_application
     )
     paused = app.paused_queues if app is not None else ()
     consumed = consumed_queues(record, records.queues_consumed(record), application)
@@ -70,7 +70,7 @@ def follow_record(
         why_not = exc.detail
     if record.deleted:
         why_not = "it was deleted"
-    pool, strategy = pool_of(spec), restart_strategy(told, application)
+    pool, strategy = pool_of(spec), restart_strategy(current, application)
     limits = spec.min_concurrency or 1, spec.max_concurrency or 1
     broker = spec.broker or default_broker
     managed.queues = {
@@ -139,6 +139,6 @@ def concerned(changed: Iterable[Record], records: RecordStore) -> set[str]:
                 [mark.instance] if mark else (i.name for i in records.instances_of(record.app))
             )
         elif isinstance(record, Queue):
-            its = records.instances_of(record.app)
-            names.update(each.name for each in its if record.name in each.queues)
+            instances = records.instances_of(record.app)
+            names.update(each.name for each in instances if record.name in each.queues)
     return names

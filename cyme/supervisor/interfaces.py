@@ -28,14 +28,14 @@ class Workers(Protocol):
     ) -> AbstractContextManager[str]:
         """Wait until a fork server has loaded the application; within the block, ``start`` forks.
 
-        The block's value says why the worker has to start cold, and is empty if it does not.
+        The block's value explains why the worker has to start cold, and is empty if it does not.
         """
 
     def start(self, launch: Launch, why_cold: str = "") -> Process:
         """Start a worker and return its identity; it may still fail to start.
 
         Raises:
-            WorkerStartFailed: The process could not be made; the message says why.
+            WorkerStartFailed: The process could not be made; the message explains why.
         """
 
     def obstacle(self, launch: Launch) -> str:

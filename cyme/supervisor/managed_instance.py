@@ -148,8 +148,8 @@ class ManagedInstance:
     last_sample: MemorySample | None = None  # it may be that of an earlier worker
 
     # The status that was last reported, and when.
-    told: tuple[ManagedAs, InstanceStatus] | None = None
-    told_at: float = 0.0
+    reported: tuple[ManagedAs, InstanceStatus] | None = None
+    reported_at: float = 0.0
 
     @property
     def name(self) -> str:
@@ -205,7 +205,7 @@ class ManagedInstance:
         """Whether its worker answers, consumes from queues and has no command in progress."""
         memory = self.memory
         is_well = memory.state is InstanceState.RUNNING and not memory.missed
-        return is_well and memory.told_at != inf and bool(memory.queues)
+        return is_well and memory.commanded_at != inf and bool(memory.queues)
 
     def unwanted(self, why: str, *, removed: bool) -> None:
         self.desired = replace(self.desired, runs=False, removed=removed, why_not=why)

@@ -110,13 +110,13 @@ class ManagedInstances:
             self.refresh(name)  # its worker is started without those queues
         if after.process is not None:
             managed.survived &= after.process == before.process
-            told, took_s = after.told.keys(), after.start_took_s
-            if (told, took_s) != (before.told.keys(), before.start_took_s):
-                self.workers.remember(name, queues=told, start_took_s=took_s)
+            queues, took_s = after.declared.keys(), after.start_took_s
+            if (queues, took_s) != (before.declared.keys(), before.start_took_s):
+                self.workers.remember(name, queues=queues, start_took_s=took_s)
         was = {"was": before.state.value} if before.state is not after.state else {}
         for event in decision.events:
             facts = {"state": after.state.value, **was}
-            self.tell(event.kind, event.reason, managed, **facts)
+            self.record_event(event.kind, event.reason, managed, **facts)
             was = {}
         if before.state is after.state:
             return
@@ -134,13 +134,13 @@ class ManagedInstances:
         instances = self.by_name.values()
         self.touch(*(i.name for i in instances if i.memory.state is InstanceState.PENDING))
 
-    def tell(self, kind: str, reason: str, managed: ManagedInstance, **facts: str) -> None:
+    def record_event(self, kind: str, reason: str, managed: ManagedInstance, **facts: str) -> None:
         self.journal.record(kind, reason, app=managed.app, instance=managed.name, **facts)
 
     def announce(self) -> None:
         """Wake all current waiters; later ones wait for the next change."""
-        told, self._changed = self._changed, Signalled()
-        told.set()
+        changed, self._changed = self._changed, Signalled()
+        changed.set()
 
     def wait(self, done: Callable[[], bool], timeout_s: float) -> bool:
         """Wait until ``done`` returns true; return whether it did in time."""
@@ -213,17 +213,17 @@ class ManagedInstances:
 
     def _adopt(self, managed: ManagedInstance, process: Process) -> None:
         name, before = managed.name, managed.memory
-        told, _ = self.workers.remembered(name)
-        if told is None:
+        queues, _ = self.workers.remembered(name)
+        if queues is None:
             # Assume that Cyme gave it the app's declared queues; its application may add others.
             declared = self.records.queues_of(managed.app)
-            told = frozenset({direct_queue(name), *(queue.name for queue in declared)})
-        adopted = decide.adopted(process, managed.desired, self.clock.monotonic(), told)
+            queues = frozenset({direct_queue(name), *(queue.name for queue in declared)})
+        adopted = decide.adopted(process, managed.desired, self.clock.monotonic(), queues)
         managed.memory = replace(adopted, leaving=before.leaving, start_took_s=before.start_took_s)
         managed.survived = True
         why = f"its worker was already running as process {process.pid}"
         facts = {"state": managed.memory.state.value, "was": before.state.value}
-        self.tell("instance.adopted", why, managed, **facts)
+        self.record_event("instance.adopted", why, managed, **facts)
 
     # --- desired state --------------------------------------------------------------------------
 
@@ -246,7 +246,7 @@ class ManagedInstances:
             why = _why_gone(record)
             managed.unwanted(why, removed=True)
             if is_there and before not in (ManagedAs.STANDBY, ManagedAs.GONE):
-                self.tell("instance.moved-away", why, managed)
+                self.record_event("instance.moved-away", why, managed)
         elif managed_as is not ManagedAs.HELD:
             self._follow(managed, record)
         if self.is_emptied:
@@ -261,7 +261,7 @@ class ManagedInstances:
 
     def _begin(self, record: Instance, managed_as: ManagedAs) -> ManagedInstance:
         now, name = self.clock.monotonic(), record.name
-        (told, took_s), stop = self.workers.remembered(name), Stop(signal="TERM", since=now)
+        (queues, took_s), stop = self.workers.remembered(name), Stop(signal="TERM", since=now)
         memory = Memory(
             since=now,
             leaving=tuple(Leaving(process, stop) for process in self.workers.leaving(name)),
@@ -270,7 +270,7 @@ class ManagedInstances:
         if managed_as is ManagedAs.STANDBY:
             reason = f"it is starting here, to move from branch {record.owner!r}"
             memory = replace(memory, reason=reason)
-        elif told is not None:
+        elif queues is not None:
             memory = replace(memory, reason="its worker ended while this branch was not running")
         managed = self.by_name[name] = ManagedInstance(
             record=record,

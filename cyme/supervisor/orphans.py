@@ -70,7 +70,7 @@ class _OrphanSearch:
     due: float = -inf  # when to ask again, in monotonic seconds
     pause_s: float = PAUSE_S  # how long to wait if nobody answers
     seen: Set[str] = frozenset()  # nodes that answered last time, and were not stopped
-    told: Mapping[str, float] = field(default_factory=dict)  # when each was asked to stop
+    asked: Mapping[str, float] = field(default_factory=dict)  # when each was asked to stop
 
 
 class OrphanWorkers(PeriodicTask):
@@ -159,12 +159,12 @@ class OrphanWorkers(PeriodicTask):
             search.nodes, search.pause_s, search.due = frozenset(those), PAUSE_S, now
         if now < search.due:
             return
-        told = {node: at for node, at in search.told.items() if now < at + AGAIN_S}
-        answering = frozenset(self._answering(broker, sorted(those))) - told.keys()
+        asked = {node: at for node, at in search.asked.items() if now < at + AGAIN_S}
+        answering = frozenset(self._answering(broker, sorted(those))) - asked.keys()
         ending = answering & search.seen
         if ending:
             self._end(broker, [those[node] for node in ending if self._is_ours(broker, node)])
-        search.seen, search.told = answering - ending, told | dict.fromkeys(ending, now)
+        search.seen, search.asked = answering - ending, asked | dict.fromkeys(ending, now)
         if search.seen:
             search.due = now + CONFIRM_S
         else:
@@ -185,11 +185,11 @@ class OrphanWorkers(PeriodicTask):
         if node not in self._pids:
             return True
         try:
-            told = self._brokers.control(broker).stats(node, timeout_s=POLL_TIMEOUT_S)
+            stats = self._brokers.control(broker).stats(node, timeout_s=POLL_TIMEOUT_S)
         except CymeError as exc:
             logger.info("cannot find out whether %s is an orphan: %s", node, exc.detail)
             return False
-        if told.get("pid") not in self._pids[node]:
+        if stats.get("pid") not in self._pids[node]:
             logger.warning("%s is left running: it is not the worker that its branch started", node)
             return False
         return True

@@ -61,16 +61,16 @@ class Predecessors(PeriodicTask):
         def ask_one(branch: BranchId) -> None:
             names = tuple(name for name, suspects in asked.items() if branch in suspects)
             try:
-                told = self._members.forward(branch, _CALL, {"instances": names}, timeout_s=ASK_S)
+                answer = self._members.forward(branch, _CALL, {"instances": names}, timeout_s=ASK_S)
             except CymeError as exc:
                 logger.debug("branch %s does not report its workers: %s", branch, exc.detail)
                 self._failures[branch] += 1
                 if self._failures[branch] < FAILURES_MAX:
                     return
-                told = {}
-            assert isinstance(told, Mapping)
+                answer = {}
+            assert isinstance(answer, Mapping)
             del self._failures[branch]
-            running[branch] = told
+            running[branch] = answer
 
         for_all(branches & present, ask_one, at_once_max=ASKED_AT_A_TIME, timeout_s=2 * ASK_S)
         for name, suspects in asked.items():

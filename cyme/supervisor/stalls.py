@@ -130,7 +130,7 @@ class StallMonitor(PeriodicTask):
                 self._renew(control, worker, waiting)
             elif remedies == RENEWALS_MAX and begun and self._can_start(worker.name):
                 why = "adding its consumers again did not help; restarting it"
-                self._tell(worker, waiting, why)
+                self._record_event(worker, waiting, why)
                 self._restart(worker.name)
             else:
                 return before
@@ -140,7 +140,7 @@ class StallMonitor(PeriodicTask):
         return begun, remedies + 1
 
     def _renew(self, control: Control, worker: ManagedInstance, waiting: Iterable[str]) -> None:
-        self._tell(worker, waiting, "adding its consumers again")
+        self._record_event(worker, waiting, "adding its consumers again")
         for name in sorted(waiting):
             queue = self._records.queue(worker.app, name) or Queue(
                 app=AppName(worker.app), name=QueueName(name), stamp=EPOCH_STAMP
@@ -150,7 +150,7 @@ class StallMonitor(PeriodicTask):
             finally:  # a worker that answers late still cancels
                 control.add_consumer(worker.node, queue, timeout_s=ASK_S)
 
-    def _tell(self, worker: ManagedInstance, waiting: Iterable[str], what: str) -> None:
+    def _record_event(self, worker: ManagedInstance, waiting: Iterable[str], what: str) -> None:
         queues = ", ".join(sorted(waiting))
         self._journal.record(
             "instance.stalled",

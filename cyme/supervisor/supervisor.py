@@ -107,7 +107,7 @@ class Supervisor:
         self._broker_views: Mapping[Broker, BrokerView] = {}
         self._on_status = on_status
         self._loop = PeriodicTask(
-            self._turn, period_s=self._pause_s, what="reconciling", is_due=True
+            self._run_round, period_s=self._pause_s, what="reconciling", is_due=True
         )
         self._look_at = 0.0  # when to check all instances next
         self.reconciles = Histogram(RECONCILE_BOUNDS_S)  # how long they took, in seconds
@@ -139,7 +139,7 @@ class Supervisor:
 
     # --- the loop -------------------------------------------------------------------------------
 
-    def _turn(self) -> None:
+    def _run_round(self) -> None:
         is_due = self._clock.monotonic() >= self._look_at
         try:
             self.reconcile(everything=is_due)
@@ -189,8 +189,8 @@ class Supervisor:
         by_source = {each.source: each for each in self._managed.values() if each.source}
         records = self._instances.records
         for managed in by_source.values():
-            told = self._instances.spec_in_use(managed.record, records.app(managed.app))
-            if records.find_application(told) is not managed.application:
+            spec = self._instances.spec_in_use(managed.record, records.app(managed.app))
+            if records.find_application(spec) is not managed.application:
                 self._instances.learnt(managed)
 
     def _reconcile(self, name: str, *, is_touched: bool) -> None:
@@ -204,7 +204,7 @@ class Supervisor:
                 managed.rest(now)
             elif managed.observe(instances.workers, now) or is_touched or not managed.is_settled:
                 self._decide(managed, now)
-                self._tell_status(managed, now)
+                self._report_status(managed, now)
         elif managed is not None and managed.loading is not None:
             self._watch_load(managed, self._clock.monotonic())
         if name in instances.standby:
@@ -216,7 +216,7 @@ class Supervisor:
         if not managed.loads_long and now - managed.memory.since >= LOADING_S:
             managed.loads_long = True
             self._instances.accept(managed, decide.loading(managed.memory))
-        self._tell_status(managed, now)
+        self._report_status(managed, now)
 
     def _decide(self, managed: ManagedInstance, now: float) -> None:
         instances, before = self._instances, managed.memory
@@ -360,18 +360,21 @@ class Supervisor:
 
     # --- status ---------------------------------------------------------------------------------
 
-    def _tell_status(self, managed: ManagedInstance, now: float) -> None:
+    def _report_status(self, managed: ManagedInstance, now: float) -> None:
         if managed.managed_as is ManagedAs.GONE:
-            managed.told = None
+            managed.reported = None
             return
-        status, told = self._status_of(managed), managed.told
-        if told == (managed.managed_as, status):
+        status, reported = self._status_of(managed), managed.reported
+        if reported == (managed.managed_as, status):
             return
-        is_same = told and (told[0], told[1].state) == (managed.managed_as, status.state)
-        if is_same and now - managed.told_at < SAME_STATE_PERIOD_S:
+        is_same = reported and (reported[0], reported[1].state) == (
+            managed.managed_as,
+            status.state,
+        )
+        if is_same and now - managed.reported_at < SAME_STATE_PERIOD_S:
             self._instances.touched.add(managed.name)  # report it in a later round
             return
-        managed.told, managed.told_at = (managed.managed_as, status), now
+        managed.reported, managed.reported_at = (managed.managed_as, status), now
         self._on_status(managed.name, status)
 
     @property

@@ -11,7 +11,7 @@ Laws of this package:
   request, and a redirect is a new request;
 * every wait ends at one deadline, however slowly the target sends;
 * a user and a password in a URL reach the target only: no message and no result names them;
-* a query, which may hold a token, is in no message and in no log.
+* a query, which may contain a token, is in no message and in no log.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def webhook(
         response = follow(request, Reach.of_environment(), time.monotonic() + timeout_s)
         if int(str(response["status_code"])) < SERVER_ERROR or self.request.retries >= retries:
             return response
-        failure = WebhookFailed(f"{request.url.told} answered {response['status_code']}")
+        failure = WebhookFailed(f"{request.url.logged} answered {response['status_code']}")
     except WebhookFailed as exc:
         failure = exc
     except (binascii.Error, UnicodeError) as exc:
@@ -120,7 +120,7 @@ def webhook(
         countdown=retry_delay_s(self.request.retries),
         max_retries=retries,
         argsrepr="()",
-        kwargsrepr=repr({"method": method, "url": request.url.told}),
+        kwargsrepr=repr({"method": method, "url": request.url.logged}),
     )
 
 

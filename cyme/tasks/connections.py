@@ -29,7 +29,7 @@ def connected(url: Url, reach: Reach, deadline: float) -> socket.socket:
     permitted = [(family, to) for family, to in found if reach.permits(str(to[0]), url.host)]
     if not permitted:
         raise WebhookForbidden(
-            f"{url.told} resolves to {', '.join(sorted({str(to[0]) for _, to in found}))}, which "
+            f"{url.logged} resolves to {', '.join(sorted({str(to[0]) for _, to in found}))}, which "
             "webhooks may not reach. To allow it, start cyme-branch with --webhook-allow."
         )
     for index, (family, to) in enumerate(permitted):

@@ -81,26 +81,26 @@ def follow(request: OutgoingRequest, reach: Reach, deadline: float) -> dict[str,
         request = replace(request, url=request.url.joined(location))
         if response["status_code"] in REDIRECTS_WITHOUT_BODY:
             request = replace(request, body=b"", content_type=None)
-    raise WebhookFailed(f"More than {REDIRECTS_MAX} redirects, the last to {request.url.told}.")
+    raise WebhookFailed(f"More than {REDIRECTS_MAX} redirects, the last to {request.url.logged}.")
 
 
 def _ask(
     request: OutgoingRequest, reach: Reach, deadline: float
 ) -> tuple[dict[str, object], str | None]:
     """Make one request; return the response, and where it redirects to."""
-    told = request.url.told
+    logged = request.url.logged
     try:
         with closing(connected(request.url, reach, deadline)) as sock:
             wire = Wire(sock, deadline)
             response = _send(request, wire)
             content = _content_of(response, request.method)
     except TimeoutError as exc:
-        raise WebhookFailed(f"{told} did not answer in time.") from exc
+        raise WebhookFailed(f"{logged} did not answer in time.") from exc
     except (OSError, http.client.HTTPException) as exc:
         reason = str(exc) or type(exc).__name__
-        raise WebhookFailed(f"{told} cannot be requested: {reason}") from exc
+        raise WebhookFailed(f"{logged} cannot be requested: {reason}") from exc
     except ValueError as exc:
-        raise WebhookInvalid(f"{told} cannot be requested: {exc}") from exc
+        raise WebhookInvalid(f"{logged} cannot be requested: {exc}") from exc
     location = None
     if request.method in REDIRECTED_METHODS and response.status in REDIRECTS:
         location = response.headers.get("Location") or None

@@ -2,7 +2,7 @@
 
 The user's application may keep the results of its own tasks wherever it likes. Celery reads
 ``CELERY_RESULT_BACKEND`` before the application's own configuration, so a branch that set it
-would move those results too; it names the place for its own task in ``CYME_RESULT_BACKEND``.
+would move those results too; it names the backend for its own task in ``CYME_RESULT_BACKEND``.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ VARIABLE = "CYME_RESULT_BACKEND"
 REDIS = ("redis", "sentinel")
 
 
-# A backend holds connections, which neither threads nor processes can share.
+# A backend has connections, which neither threads nor processes can share.
 _own = threading.local()
 
 
@@ -45,10 +45,10 @@ class WebhookTask(Task):  # type: ignore[misc] # Celery is untyped
 
 
 def _backend(app: Celery, url: str) -> Any:
-    backend, place = by_url(url, app.loader)
+    backend, backend_url = by_url(url, app.loader)
     if url.startswith("rpc"):
         # A reply on its way to a branch survives a restart of RabbitMQ.
-        return backend(app=app, url=place, serializer="json", persistent=True)
+        return backend(app=app, url=backend_url, serializer="json", persistent=True)
     broker = app.connection_for_read()
     is_redis = url.startswith(REDIS)  # most other result backends are no brokers
     if is_redis and _address(Connection(url)) == _address(broker):
@@ -59,7 +59,7 @@ def _backend(app: Celery, url: str) -> Any:
             result_expires=expires,
             **settings_at_broker(broker.transport_options, broker.ssl),
         )
-    return backend(app=app, url=place, serializer="json")
+    return backend(app=app, url=backend_url, serializer="json")
 
 
 def _address(connection: Connection) -> Any:

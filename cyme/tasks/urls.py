@@ -67,7 +67,7 @@ class Url:
         return f"{self.scheme}://{self.authority}{self.target}"
 
     @property
-    def told(self) -> str:
+    def logged(self) -> str:
         """The URL for errors and logs, which also omits the query: it may contain a token."""
         return self.shown.partition("?")[0]
 

@@ -22,32 +22,32 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _run_releases(range(given.seed, given.seed + given.seeds), is_quiet=given.quiet)
     branches = branches_of(given.seed) if given.branches is None else given.branches
     events = events_of(given.seed, branches, kinds=given.faults, until=given.until)
-    transcript = Transcript(None if given.quiet else _say, messages=given.trace)
+    transcript = Transcript(None if given.quiet else _print, messages=given.trace)
     result = simulate(given.seed, branches, events=events, transcript=transcript)
     if result.violation is not None and given.shrink:
         result = shrink(result)
-        _say("\nThe same rule is broken by these alone:")
+        _print("\nThe same rule is broken by these alone:")
         for event in result.events:
-            _say(f"    {event}")
+            _print(f"    {event}")
         simulate(
             given.seed,
             branches,
             events=result.events,
-            transcript=Transcript(_say, messages=given.trace),
+            transcript=Transcript(_print, messages=given.trace),
         )
-    _say(_summary(result))
+    _print(_summary(result))
     return 1 if result.violation is not None else 0
 
 
 def _run_releases(seeds: range, *, is_quiet: bool) -> int:
-    say = _say if len(seeds) == 1 and not is_quiet else None
+    write = _print if len(seeds) == 1 and not is_quiet else None
     broken = 0
     for count, seed in enumerate(seeds, start=1):
-        if (violation := violation_of(seed, say)) is not None:
+        if (violation := violation_of(seed, write)) is not None:
             broken += 1
-            _say(f"seed {seed}: VIOLATION: {violation}")
+            _print(f"seed {seed}: VIOLATION: {violation}")
         if count % _PROGRESS_SEEDS == 0 or count == len(seeds):
-            _say(f"seeds {seeds[0]} to {seed}: {broken} broke a rule")
+            _print(f"seeds {seeds[0]} to {seed}: {broken} broke a rule")
             sys.stdout.flush()
     return 1 if broken else 0
 
@@ -55,7 +55,7 @@ def _run_releases(seeds: range, *, is_quiet: bool) -> int:
 def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="python -m cyme.testing",
-        description="Runs a simulated cluster through faults and tells what happened.",
+        description="Runs a simulated cluster through faults and shows what happened.",
     )
     parser.add_argument("--seed", type=int, required=True, help="what the run is a function of")
     parser.add_argument("--branches", type=int, help="how many branches; by the seed if not given")
@@ -72,7 +72,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument(
         "--trace", action="store_true", help="print every message except heartbeats, too"
     )
-    parser.add_argument("--quiet", action="store_true", help="tell the result only")
+    parser.add_argument("--quiet", action="store_true", help="show the result only")
     parser.add_argument(
         "--shrink", action="store_true", help="find the fewest events that break the same rule"
     )
@@ -95,7 +95,7 @@ def _kinds(text: str) -> tuple[str, ...]:
 
 def _summary(result: RunResult) -> str:
     figures = result.figures
-    told = (
+    summary = (
         f"\nseed {result.seed}, {result.branches} branches, {result.seconds:.0f} s, "
         f"{result.happened} steps, {sum(figures.messages.values())} messages "
         f"(at most {figures.messages_per_s_max} of one branch in a second), "
@@ -103,11 +103,11 @@ def _summary(result: RunResult) -> str:
         f"{figures.calls} calls, digest {result.digest}\n"
     )
     if result.violation is not None:
-        return told + f"VIOLATION: {result.violation}"
-    return told + f"Every rule held; settled {result.settled_s:.0f} s after the faults."
+        return summary + f"VIOLATION: {result.violation}"
+    return summary + f"Every rule held; settled {result.settled_s:.0f} s after the faults."
 
 
-def _say(line: str) -> None:
+def _print(line: str) -> None:
     sys.stdout.write(line + "\n")
 
 

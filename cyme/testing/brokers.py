@@ -67,7 +67,7 @@ class FakeControl:
         }
 
     def add_consumer(self, node: str, queue: Queue, *, timeout_s: float) -> None:
-        """Tell a worker to consume from a queue. A deadly queue kills the worker."""
+        """Make a worker consume from a queue. A deadly queue kills the worker."""
         self._reach("add_consumer", node, queue.name)
         if queue.name in self._controls.refused:
             raise BrokerRefused(self._controls.refused[queue.name])

@@ -216,7 +216,7 @@ class FakeMembers:
         )
 
     def status(self, instance: Instance) -> tuple[InstanceStatus, float]:
-        unknown = InstanceStatus(state=InstanceState.UNKNOWN, reason="nobody has told of it")
+        unknown = InstanceStatus(state=InstanceState.UNKNOWN, reason="nobody has reported it")
         return self.statuses.get(instance.name, (unknown, 0.0))
 
     def pids(self, instance: Instance) -> tuple[int, ...]:

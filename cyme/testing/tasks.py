@@ -210,8 +210,8 @@ class FakeTaskGateway:
         """Return the schedule that the test set, without entries if its version is known."""
         self._raise_failure()
         self.sources.append(source)
-        told = self.beat
-        return replace(told, entries=None) if told.version == known and not is_new else told
+        beat = self.beat
+        return replace(beat, entries=None) if beat.version == known and not is_new else beat
 
     def note_beat_runs(
         self, source: ApplicationSource, ran: Mapping[str, float], *, timeout_s: float

@@ -34,7 +34,7 @@ class FakeWorker:
     launch: Launch
     process: Process
     queues: set[str]
-    limits: tuple[int, int] | None  # None if its pool cannot tell
+    limits: tuple[int, int] | None  # None if its pool cannot report them
     answers_at: float  # it answers from this moment on (monotonic seconds)
     answers: bool = True
     state: ProcessState = ProcessState.ALIVE

@@ -1,7 +1,7 @@
 """Masks secrets in free text, such as a worker's log or the error of an application.
 
 A program may print its configuration anywhere. Cyme recognizes a secret there in two ways: by its
-place in a URL, and by its value where Cyme gave that value to the program.
+position in a URL, and by its value where Cyme gave that value to the program.
 """
 
 from __future__ import annotations

@@ -34,7 +34,7 @@ _RAW_PERCENT = re.compile(r"%(?![0-9A-Fa-f]{2})|%(?:3[0-9]|[46][1-9A-Fa-f]|[57][
 _SECRET_IN_QUERY = re.compile(r"(?i)([?&#][^?&=#]*(?:pass|secret|token|key|sig)[^?&=#]*)=([^&#]*)")
 
 #: The same in a connection string, which replaces the host in some URLs (Azure's storage).
-_SECRET_IN_PLACE = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig)[^;=]*)=([^;]*)")
+_SECRET_IN_ADDRESS = re.compile(r"(?i)((?:^|;)[^;=]*(?:pass|secret|token|key|sig)[^;=]*)=([^;]*)")
 
 #: A password in a URL anywhere in a text: quoted, in JSON, after an option. A password that Celery
 #: has already masked is left as it is.
@@ -80,7 +80,7 @@ def check(text: str, example: str = _EXAMPLE) -> None:
         example: A valid URL, for the error message.
 
     Raises:
-        ValueError: A URL is invalid or ambiguous; the message says how to write it.
+        ValueError: A URL is invalid or ambiguous; the message explains how to write it.
     """
     for url in urls_in(text):
         if not _is_clear(url):
@@ -107,7 +107,7 @@ def secrets_in(text: str) -> set[str]:
         login, rest = _divided(url)
         found.add((login or "").partition(":")[2])
         found.update(secret[2] for secret in _SECRET_IN_QUERY.finditer(rest))
-        found.update(secret[2] for secret in _SECRET_IN_PLACE.finditer(rest.partition("?")[0]))
+        found.update(secret[2] for secret in _SECRET_IN_ADDRESS.finditer(rest.partition("?")[0]))
     found |= {unquote(secret) for secret in found}
     return found - {"", MASK}
 
@@ -150,12 +150,12 @@ def restored(text: str, known: str | None, password: str | None = None) -> str |
         known: The current URLs, unmasked.
         password: Their password, if the client sends it separately.
     """
-    is_told = password not in {None, MASK}
+    is_explicit = password not in {None, MASK}
     if known is not None and MASK in text and text == masked(known):
-        if not is_told or password == password_in(known):
+        if not is_explicit or password == password_in(known):
             return known
         text = known
-    if is_told:
+    if is_explicit:
         text = with_password(text, quote(password or "", safe=""))
     return None if MASK in text else text
 
@@ -177,9 +177,9 @@ def _masked(url: str) -> str:
     login, rest = _divided(url)
     rest = _SECRET_IN_QUERY.sub(rf"\1={MASK}", rest)
     if login is None:
-        place, mark, query = rest.partition("?")
-        place = _SECRET_IN_PLACE.sub(rf"\1={MASK}", place)
-        return f"{scheme}://{place}{mark}{query}"
+        address, question_mark, query = rest.partition("?")
+        address = _SECRET_IN_ADDRESS.sub(rf"\1={MASK}", address)
+        return f"{scheme}://{address}{question_mark}{query}"
     user, colon, _ = login.partition(":")
     return f"{scheme}://{user}{colon}{MASK if colon else ''}@{rest}"
 
@@ -190,11 +190,11 @@ def _is_clear(url: str) -> bool:
     if scheme is None or "#" in url:
         return False
     rest = url[scheme.end() :]
-    place = _AFTER_HOST.split(rest, maxsplit=1)[0]
-    login, _, hosts = place.rpartition("@")
-    if "@" in rest[len(place) :] and ":" in rest.rpartition("@")[0]:
+    address = _AFTER_HOST.split(rest, maxsplit=1)[0]
+    login, _, hosts = address.rpartition("@")
+    if "@" in rest[len(address) :] and ":" in rest.rpartition("@")[0]:
         return False
-    if any(mark in login for mark in "[];") or _RAW_PERCENT.search(login):
+    if any(char in login for char in "[];") or _RAW_PERCENT.search(login):
         return False
     try:
         unquote_to_bytes(login).decode()

@@ -3,7 +3,7 @@
 #: Names the serializer of the reply in a message; workers without Cyme ignore it.
 ANSWER_IN = "answer_in"
 
-#: The argument by which a ``revoke`` command says that a branch sent it. Other workers ignore it.
+#: The argument by which a ``revoke`` command shows that a branch sent it. Other workers ignore it.
 FROM_BRANCH = "from_cyme"
 
 #: The remote control command that asks which cancelled tasks had begun already.

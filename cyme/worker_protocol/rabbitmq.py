@@ -16,7 +16,7 @@ _DIFFERENCE = re.compile(
 )
 #: A queue has fewer arguments that RabbitMQ compares.
 _ARGUMENTS_MAX = 20
-#: How it says in a 404 that a queue exists and cannot be reached.
+#: How it reports in a 404 that a queue exists and cannot be reached.
 _IS_UNREACHABLE = re.compile(
     "down or inaccessible|has crashed|stopped by supervisor|due to timeout"
 )

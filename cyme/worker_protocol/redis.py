@@ -9,7 +9,7 @@ from typing import Any
 SHARED_OPTIONS = frozenset(
     {"global_keyprefix", "master_name", "min_other_sentinels", "sentinel_kwargs"}
 )
-#: ``ssl.CERT_REQUIRED``, which a broker has by default and a result backend must be told.
+#: ``ssl.CERT_REQUIRED``, which a broker has by default and a result backend must be given.
 VERIFY = 2
 
 

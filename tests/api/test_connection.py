@@ -92,7 +92,7 @@ def test_timers_fire_beside_a_client_that_sends_many_chunks(pair, monkeypatch):
         return read_line(size_max, deadline)
 
     monkeypatch.setattr(connection, "read_line", read_slowly)
-    monkeypatch.setattr(connections, "_CHUNKS_A_TURN", 1)
+    monkeypatch.setattr(connections, "_CHUNKS_PER_BATCH", 1)
     with timers_fire():
         assert len(body_of(connection).read()) == TIMES
 

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from cyme.application.places import place_of_worker, redirected_spec, resolved_launch
+from cyme.application.places import location_of_worker, redirected_spec, resolved_launch
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
@@ -59,5 +59,5 @@ def test_the_place_of_a_worker_is_read_from_its_process(srv):
         with subprocess.Popen(
             ["/bin/cat"], stdin=subprocess.PIPE, env=env, cwd=srv / "current"
         ) as cat:
-            assert place_of_worker(cat.pid) == place
-    assert place_of_worker(cat.pid) is None
+            assert location_of_worker(cat.pid) == place
+    assert location_of_worker(cat.pid) is None

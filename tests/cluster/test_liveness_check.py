@@ -195,7 +195,7 @@ def test_nobody_waits_for_his_turn_for_ever(scene, monkeypatch):
 def test_nothing_is_kept_of_brokers_that_are_asked_no_more(scene):
     scene.examiner.examine(instance())
     scene.examiner.examine(instance(broker=OTHER_BROKER))
-    assert not scene.examiner._turns
+    assert not scene.examiner._polls
 
 
 @pytest.mark.parametrize(

@@ -41,7 +41,7 @@ class TellsBeforeItIsWritten(Node):
         actions = super().on_examined(now, instance, verdict, why)
         for action in actions:
             if isinstance(action, Write):
-                self._outbox.tell(action.instance)
+                self._outbox.enqueue(action.instance)
         return [*actions, *self._done(now)]
 
 

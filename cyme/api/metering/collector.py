@@ -138,12 +138,12 @@ def _of_branch(figures: BranchFigures, measures: BranchMeasures) -> Iterator[Fam
         ("cyme_instance_cpu_cores", "cpu"),
         ("cyme_instance_memory_bytes", "memory_bytes"),
     ):
-        told: dict[tuple[object, ...], float] = defaultdict(float)
+        totals: dict[tuple[object, ...], float] = defaultdict(float)
         for number, (app, each) in enumerate(figures.workers):
             key = (app, each.name) if number < INSTANCES_MAX else (OTHER, OTHER)
             if (value := getattr(each, figure)) is not None:
-                told[key] += value
-        yield _family(metric, told.items())
+                totals[key] += value
+        yield _family(metric, totals.items())
     yield _values("cyme_alerts", AlertKind, figures.alerts)
     yield _single("cyme_restarts_total", measures.restarts)
     yield _histogram("cyme_supervisor_pass_seconds", [((), measures.reconciles)])
@@ -172,24 +172,26 @@ def _of_database(measures: BranchMeasures) -> Iterator[Family]:
     yield _single("cyme_database_busy_seconds_total", database.busy_s)
 
 
-def _of_queues(queues: Sequence[QueueVitals], place_of: Callable[[str], str]) -> Iterator[Family]:
+def _of_queues(
+    queues: Sequence[QueueVitals], namespace_of: Callable[[str], str]
+) -> Iterator[Family]:
     known = [row for row in queues if row.depth is not None]
-    keys = {url: place_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
+    keys = {url: namespace_of(broker_key(Broker(url))) for url in {row.broker for row in known}}
     # A queue that several apps declare is one queue, even if they log in differently.
-    by_place = {(row.name, keys[row.broker]): row for row in known}
+    by_labels = {(row.name, keys[row.broker]): row for row in known}
     lengths: Counter[tuple[object, ...]] = Counter()
     consumers: Counter[tuple[object, ...]] = Counter()
     reserved: Counter[tuple[object, ...]] = Counter()
     looks: dict[tuple[object, ...], float] = {}
     ages: dict[tuple[object, ...], float] = {}
-    for number, (known_place, row) in enumerate(by_place.items()):
-        place = known_place if number < QUEUES_MAX else (OTHER, OTHER)
-        lengths[place] += row.depth or 0
-        reserved[place] += row.reserved or 0
-        looks[place] = max(row.age_s or 0.0, looks.get(place, 0.0))
-        consumers[place] += row.consumers or 0
+    for number, (own_labels, row) in enumerate(by_labels.items()):
+        labels = own_labels if number < QUEUES_MAX else (OTHER, OTHER)
+        lengths[labels] += row.depth or 0
+        reserved[labels] += row.reserved or 0
+        looks[labels] = max(row.age_s or 0.0, looks.get(labels, 0.0))
+        consumers[labels] += row.consumers or 0
         if row.oldest_s is not None:
-            ages[place] = max(row.oldest_s, ages.get(place, 0.0))
+            ages[labels] = max(row.oldest_s, ages.get(labels, 0.0))
     yield _family("celery_queue_length", lengths.items())
     yield _family("cyme_queue_reserved", reserved.items())
     yield _family("cyme_queue_waiting", [(at, lengths[at] + reserved[at]) for at in lengths])
@@ -205,13 +207,17 @@ def _of_scaling(service: Controller) -> Iterator[Family]:
         ("cyme_scaling_workers_wanted", "wanted"),
         ("cyme_scaling_workers_needed", "needed"),
     ):
-        sums = [(app, sum(getattr(each, figure) for each in its)) for app, its in apps.items()]
+        sums = [
+            (app, sum(getattr(each, figure) for each in members)) for app, members in apps.items()
+        ]
         yield _family(metric, sums)
     waits = {
-        app: [each.wait_s for each in its if each.wait_s is not None] for app, its in apps.items()
+        app: [each.wait_s for each in members if each.wait_s is not None]
+        for app, members in apps.items()
     }
     yield _family(
-        "cyme_scaling_wait_seconds", [(app, max(its)) for app, its in waits.items() if its]
+        "cyme_scaling_wait_seconds",
+        [(app, max(waits_s)) for app, waits_s in waits.items() if waits_s],
     )
 
 
@@ -220,7 +226,7 @@ def _of_limits(service: Controller) -> Iterator[Family]:
     limits = service.limits
     apps = [app for app in limits.limited_apps() if service.leads_events_of(service.find.app(app))]
     usages = limits.usages(apps, timeout_s=LIMITS_S)
-    rows = [((app, each.task), each) for app, its in usages.items() for each in its]
+    rows = [((app, each.task), each) for app, of_app in usages.items() for each in of_app]
     yield _family("cyme_limit_in_use", [(at, each.in_use) for at, each in rows])
     yield _family("cyme_limit_waiting", [(at, each.waiting_count) for at, each in rows])
     yield _family("cyme_limit_ready", [(at, each.ready) for at, each in rows])

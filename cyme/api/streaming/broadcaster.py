@@ -106,7 +106,7 @@ class Broadcaster:
         self._limits = limits or StreamLimits()
         self._channels: dict[tuple[EventFilter, bool], StreamChannel] = {}
         self._listeners: set[StreamListener] = set()
-        self._places: Counter[str] = Counter()
+        self._slots: Counter[str] = Counter()
         self._sending = PeriodicTask(
             self._send,
             period_s=lambda: max(0.0, self._heartbeat_at - time.monotonic()),
@@ -138,18 +138,18 @@ class Broadcaster:
         why = None
         if self._is_stopped:
             why = "The branch is stopping."
-        elif self._places[origin] >= of_one_max:
+        elif self._slots[origin] >= of_one_max:
             why = f"{origin} has reached the limit of {of_one_max} streams."
-        elif self._places.total() >= total_max:
+        elif self._slots.total() >= total_max:
             why = f"The branch has reached its limit of {total_max} streams."
         if why is not None:
             raise Overloaded(why + " Close some, or try later.", retry_after_s=RETRY_AFTER_S)
-        self._places[origin] += 1
+        self._slots[origin] += 1
 
         def free() -> None:
-            self._places[origin] -= 1
-            if not self._places[origin]:
-                del self._places[origin]
+            self._slots[origin] -= 1
+            if not self._slots[origin]:
+                del self._slots[origin]
 
         return free
 

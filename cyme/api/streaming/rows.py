@@ -7,7 +7,7 @@ Laws:
 * A row is rebuilt only if its record or status has changed, so checking a thousand unchanged
   instances is cheap.
 * A client receives every change from the moment that it subscribes.
-* A client that declines the vitals gets a tick in their place. A stream is not compressed, so the
+* A client that declines the vitals gets a tick instead. A stream is not compressed, so the
   page fetches the vitals at each tick.
 """
 

@@ -127,7 +127,7 @@ def none(session: Session) -> None:
 @OUTPUT
 def show(session: Session) -> None:
     chosen = session.chosen
-    told = {
+    data = {
         "context": chosen.context,
         "urls": list(chosen.urls),
         "why": chosen.why,
@@ -142,7 +142,7 @@ def show(session: Session) -> None:
         "trusts": chosen.ca,
         "app": session.app,
     }
-    print_result(session, told, (f"{name:7}  {text}" for name, text in lines.items() if text))
+    print_result(session, data, (f"{name:7}  {text}" for name, text in lines.items() if text))
 
 
 @command(

@@ -69,7 +69,7 @@ _OF_PROCESSES = (
     kinds.number("proportional_bytes", "MEMORY (PSS)", figures.size),
 )
 #: Fields that are shown in another form.
-_TOLD_BELOW = frozenset(
+_SHOWN_BELOW = frozenset(
     {"alerts", "instances", "children", "next_runs", "last_runs", "cron", "every", "solar"}
 )
 #: Parameters that are rarely set, and are shown only then.
@@ -135,7 +135,7 @@ def _described(session: Session, kind: kinds.ResourceKind, row: Row) -> Iterator
     if advice:
         first["to_do"] = advice.format(one_line(str(row[kind.key])), one_line(str(row.get("app"))))
     unset = (name for name in _RARE if row.get(name) is None)
-    yield from _members(session, {**first, **row}, leave_out={kind.key, *_TOLD_BELOW, *unset})
+    yield from _members(session, {**first, **row}, leave_out={kind.key, *_SHOWN_BELOW, *unset})
     if kind is kinds.INSTANCES:
         yield from _figures(session, row)
         yield from _running(session, row)

@@ -100,15 +100,15 @@ def apply(
     if not plan:
         session.info("Nothing changes: the cluster matches the file.")
         return Exit.OK
-    is_in_turn = rolling or session.given.at_a_time is not None
-    if is_in_turn:
+    is_rolling = rolling or session.given.at_a_time is not None
+    if is_rolling:
         check_rollout(plan)
     _show(session, plan)
     if dry_run:
         return Exit.OK
     asked = len(plan.changes) if environment.may_ask() else plan.count(Action.DELETE)
     session.confirm("Do that", asked)
-    rollout = Rollout(session, plan, is_in_turn)
+    rollout = Rollout(session, plan, is_rolling)
     code, done = rollout.perform(), rollout.done
     if code is not Exit.OK:
         session.warn(f"{len(done)} of {len(plan.changes)} changes are made.")
@@ -170,10 +170,10 @@ def export(
             f"It refers to the variables {', '.join(exported.variables)}. --env-file FILE writes "
             "them. 'cyme diff' and 'cyme apply' read them from that file, or from the environment."
         )
-    untold = [name for name, value in exported.variables.items() if value is None]
-    if untold:
+    masked = [name for name, value in exported.variables.items() if value is None]
+    if masked:
         session.warn(
-            f"The branch masks {', '.join(untold)}, so set these yourself. It never shows the "
+            f"The branch masks {', '.join(masked)}, so set these yourself. It never shows the "
             "password of a result_backend; other secrets need the token of an operator."
         )
 

@@ -71,7 +71,7 @@ def _states(_ctx: click.Context, _parameter: click.Parameter, incomplete: str) -
     cyme get releases -a shop                   what changed, who did it, and how it went
     cyme get tasks --state FAILURE --since 2d --until 1d
     cyme get earlier-workers                    those that still finish tasks after a restart
-    cyme get failures --since 1d                failed tasks by exception and place
+    cyme get failures --since 1d                failed tasks by exception and location
     cyme get unmanaged-workers                  workers on the brokers that Cyme did not start
     cyme get adoptions -o wide                  the progress of 'cyme adopt'
     cyme get instances -w                       and every change from now on

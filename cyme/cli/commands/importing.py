@@ -55,13 +55,13 @@ def import_(
             raise BadUsage(f"{target} exists, and the command would write it. --force allows that.")
     if file and env_file and absolute(file) == absolute(env_file):
         raise BadUsage("--file and --env-file must be two files.")
-    places = {"workdir": workdir, "python": python}
+    paths_given = {"workdir": workdir, "python": python}
     try:
         imported = import_files(
             [Path(each) for each in paths],
             environment.whole(),
             app=session.given.app,
-            given={name: absolute(path) for name, path in places.items() if path},
+            given={name: absolute(path) for name, path in paths_given.items() if path},
         )
     except Unreadable as exc:
         raise BadUsage(f"{exc.detail}.") from exc
@@ -88,8 +88,8 @@ def _report_notes(session: Session, imported: Imported) -> None:
         for note in notes:
             origins.setdefault(note, []).append(origin)
     sections: dict[tuple[str, ...], list[str]] = {}
-    for note, its in origins.items():
-        sections.setdefault(tuple(its), []).append(note)
+    for note, sources in origins.items():
+        sections.setdefault(tuple(sources), []).append(note)
     for names, notes in sections.items():
         prefix = names[0].rpartition(": ")[0] + ": "
         shown = [names[0], *(each.removeprefix(prefix) for each in names[1:_ORIGINS_MAX])]

@@ -40,7 +40,7 @@ _TICK_S = 0.5
 _PAUSE_S = 1.0
 _PAUSE_S_MAX = 15.0
 #: Warn after this many failures, so that a brief disconnection goes unreported.
-_FAILURES_TOLD = 2
+_FAILURES_BEFORE_WARNING = 2
 
 #: A timestamp at the start of Celery's lines, or as the first value of a JSON or logfmt line.
 _MOMENT = re.compile(
@@ -102,7 +102,7 @@ def logs(
     is_one = len(names) == 1
     if tail is None:
         tail = TAIL_MAX if since is not None else _TAIL_OF_ONE if is_one else _TAIL_OF_MANY
-    printer = LogPrinter(session, marked=not is_one and not no_prefix)
+    printer = LogPrinter(session, with_names=not is_one and not no_prefix)
     if following:
         followed = Followed(session, printer, tail)
         followed.add(found, since)
@@ -117,11 +117,11 @@ def logs(
 
 
 class LogPrinter:
-    """Prints lines. With ``marked``, each starts with its instance's name in its own colour."""
+    """Prints lines. With ``with_names``, each starts with its instance's name in its own colour."""
 
-    def __init__(self, session: Session, *, marked: bool) -> None:
+    def __init__(self, session: Session, *, with_names: bool) -> None:
         self._session = session
-        self._marked = marked
+        self._with_names = with_names
         self._names: list[str] = []
 
     def expect(self, sources: Sequence[Source]) -> None:
@@ -129,11 +129,11 @@ class LogPrinter:
         self._names += [source.name for source in sources if source.name not in self._names]
 
     def line(self, source: Source, text: str) -> None:
-        mark = ""
-        if self._marked:
+        prefix = ""
+        if self._with_names:
             name = f"{one_line(source.name):{max(map(len, self._names))}} |"
-            mark = hue(self._names.index(source.name), name, colour=self._session.colour) + " "
-        self._session.out(mark + log_line(text.rstrip("\r")))
+            prefix = hue(self._names.index(source.name), name, colour=self._session.colour) + " "
+        self._session.out(prefix + log_line(text.rstrip("\r")))
 
 
 def _show(
@@ -261,7 +261,7 @@ class Followed:
                         heard_at = time.monotonic()
             except AWAY as exc:
                 failures += 1
-                if failures == _FAILURES_TOLD:
+                if failures == _FAILURES_BEFORE_WARNING:
                     trouble = f"{source.name}: {exc.detail} Trying again."
                     self._put(self.session.warn, trouble)
             except ClientError as exc:

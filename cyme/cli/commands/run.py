@@ -122,17 +122,17 @@ def stop(session: Session, rows: Sequence[Row], are_named: bool) -> int:
 def restart(session: Session, rows: Sequence[Row], are_named: bool) -> int:
     if not are_named:
         rows = _without_stopped(session, rows)
-    each_turn = min(session.given.at_a_time or 1, len(rows))
-    in_turn = 0 < each_turn < len(rows)
-    how = f", {each_turn} at a time" if in_turn else ""
+    batch_size = min(session.given.at_a_time or 1, len(rows))
+    is_rolling = 0 < batch_size < len(rows)
+    how = f", {batch_size} at a time" if is_rolling else ""
     session.confirm(f"Restart {_count(rows)}{how}", 0 if are_named else len(rows))
     before = {str(row["name"]): row.get("pids", ()) for row in rows}
     goal = waiting.runs_anew(before, alone=True)
-    if not in_turn:
+    if not is_rolling:
         return _run(session, rows, actions.restart, goal, _ANEW)
     if are_named or session.given.yes:
         session.info(f"{_count(rows)} restart{how}.")
-    code = restarts.in_turn(session, list(before), partial(actions.restart, session))
+    code = restarts.in_batches(session, list(before), partial(actions.restart, session))
     if session.given.wait and not code:
         waiting.wait_for(session, list(before), goal, _ANEW)
     return code

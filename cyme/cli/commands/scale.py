@@ -111,7 +111,7 @@ def scale(
         raise BadUsage("--for needs a number of instances, or --min, --max or --wait-under.")
     session.get(app_name)  # raises if there is no such app
     if off:
-        _turn_off(session, app_name)
+        _disable(session, app_name)
     elif changes:
         _set_policy(session, app_name, changes | present({"until": for_s}))
     else:
@@ -143,7 +143,7 @@ def _set_policy(session: Session, app: str, changes: Mapping[str, float]) -> Non
         print_data(session, policy)
 
 
-def _turn_off(session: Session, app: str) -> None:
+def _disable(session: Session, app: str) -> None:
     if _policy_of(session, app) is None:
         session.info(f"The app {app} has no scaling policy.")
         return

@@ -59,7 +59,7 @@ def set_parameters(session: Session, words: Sequence[str], rolling: bool) -> int
         members = parameters_in(parameters, row)
         print_written(session, kind, actions.change(session, kind, app, name, members))
         if kind is kinds.APPS:
-            _tell_of_release(session, name)
+            _report_release(session, name)
             inheritance.warn_of_overrides(session, row, members)
         inheritance.warn_of_replaced(session, kind, [row], members)
 
@@ -81,6 +81,6 @@ def _set_rolling(session: Session, app: str, parameters: Sequence[str]) -> int:
     return Exit.OK
 
 
-def _tell_of_release(session: Session, app: str) -> None:
+def _report_release(session: Session, app: str) -> None:
     if not session.given.nowait and (release := releases.open_release(session, app)):
         session.info(f"Release {release['number']} is under way; 'cyme wait app {app}' follows it.")

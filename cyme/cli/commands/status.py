@@ -67,9 +67,9 @@ def _cluster(session: Session) -> dict[str, Any]:
     alerts: Sequence[Row] = []
     unheard: Sequence[str] = [str(cluster.get("branch"))]
     with suppress(ClientError):
-        told = vitals(session)
-        alerts = [each for each in told.get("alerts", []) if each.get("holds", True)]
-        unheard = told.get("missing", [])
+        report = vitals(session)
+        alerts = [each for each in report.get("alerts", []) if each.get("holds", True)]
+        unheard = report.get("missing", [])
     for_limits = None
     with suppress(ClientError):
         for_limits = limited(limits_at_hand(session))

@@ -217,14 +217,14 @@ def retry(
     **filters: Any,
 ) -> int:
     if stop:
-        return _tell(session, session.client.stop_task_retries())
+        return _print_retries(session, session.client.stop_task_retries())
     chosen = _chosen(session, uuids, filters, dry_run=dry_run)
 
     def again(uuid: str) -> None:
         retries = session.client.retry(uuid)
         is_one = all(each["ended_at"] for each in retries) and _sum(retries, "sent") == 1
         if retries and not is_one:  # a group, or a slow broker
-            _tell(session, retries if session.given.nowait else _ended(session, retries))
+            _print_retries(session, retries if session.given.nowait else _ended(session, retries))
             return
         session.info(f"The task {uuid} runs again.")
         if _sum(retries, "in_chord"):
@@ -234,7 +234,7 @@ def retry(
         return each_of(session, uuids, again)
     counted = _ended(session, session.client.retry_tasks(dry_run=True, **chosen))
     if dry_run:
-        return _tell(session, counted)
+        return _print_retries(session, counted)
     count = _sum(counted, "kept")
     chords = f" ({_sum(counted, 'in_chord')} without their chord's callback)"
     session.confirm(
@@ -243,7 +243,7 @@ def retry(
         count,
     )
     begun = session.client.retry_tasks(rate=rate, **chosen) if count else counted
-    return _tell(session, begun if session.given.nowait else _ended(session, begun))
+    return _print_retries(session, begun if session.given.nowait else _ended(session, begun))
 
 
 def _sum(retries: Sequence[Info], name: str) -> int:
@@ -278,7 +278,7 @@ def _ended(session: Session, retries: Sequence[Info]) -> Sequence[Info]:
     return retries
 
 
-def _tell(session: Session, retries: Sequence[Info]) -> int:
+def _print_retries(session: Session, retries: Sequence[Info]) -> int:
     if session.given.output is not None:
         print_data(session, [plain(each) for each in retries])
     for each in retries:
@@ -304,7 +304,7 @@ def _tell(session: Session, retries: Sequence[Info]) -> int:
 
 No worker runs them any more, whether they wait in a queue, in a worker or for their ETA. Tasks that
 are sent later are not affected. A running task continues, unless you add --terminate. The command
-exits with 8 if it cannot reach or end a task, and says why.""",
+exits with 8 if it cannot reach or end a task, and explains why.""",
     """
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa
     cyme cancel 0199c5a5-6b52-8d4e-9a62-3f7b0c61d2aa --terminate
@@ -342,7 +342,7 @@ def cancel(
         # The count is the command's result, unless another format has it.
         report = session.out if session.given.output is None else session.info
         report(_cancelled(results[0], dry_run=dry_run, terminate=terminate))
-    for warning in dict.fromkeys(each for its in results for each in its.get("warnings", ())):
+    for warning in dict.fromkeys(each for result in results for each in result.get("warnings", ())):
         session.warn(warning)
     if session.given.output is not None:
         print_data(session, [plain(each) for each in results] if uuids else plain(results[0]))

@@ -189,7 +189,7 @@ class _Page:
         if view.shows_help:
             lines += map(self._line, HELP)
         troubles = [
-            *_first([_told(alert) for alert in shown.alerts], "cyme get alerts"),
+            *_first([_alert_text(alert) for alert in shown.alerts], "cyme get alerts"),
             *([] if self._is_wide else _first(_lame(shown), "cyme status")),
         ]
         return lines + [self._line(f"! {one_line(text)}", Paint.BAD) for text in troubles]
@@ -207,30 +207,30 @@ class _Page:
             return ["", self._line(f"no {columns[0].title.lower()}", Paint.FAINT)]
         seen = rows[skip : skip + rows_max] if rows_max is not None else rows
         used = [column for column in columns if self._is_wide or not column.wide]
-        place = ""
+        position = ""
         if len(seen) < len(rows):
             by = f" by {sort}" if sort else ""
-            place = f"{skip + 1}-{skip + len(seen)} of {len(rows)}{by}"
+            position = f"{skip + 1}-{skip + len(seen)} of {len(rows)}{by}"
         table = Table(used, width=self._width, colour=self._colour).lines(seen)
-        return [self._line(place, Paint.FAINT), *table]
+        return [self._line(position, Paint.FAINT), *table]
 
     def _line(self, text: str, paint: Paint | None = None) -> str:
         fitting = text if self._width is None else cut(text, self._width)
         return painted(fitting, paint, colour=self._colour)
 
 
-def _told(alert: Row) -> str:
+def _alert_text(alert: Row) -> str:
     kind, subject, reason = (str(alert.get(name)) for name in ("kind", "subject", "reason"))
     return f"{kind}: {reason}" if subject in reason else f"{kind} {subject}: {reason}"
 
 
 def _lame(shown: Snapshot) -> list[str]:
     """Return the reasons of troubled instances without an alert. A narrow table omits them."""
-    told = {alert.get("subject") for alert in shown.alerts}
+    alerted = {alert.get("subject") for alert in shown.alerts}
     return [
         f"{row.get('name')} is {row.get('state')}: {row.get('reason')}"
         for row in sorted(shown.instances, key=lambda row: str(row.get("name")))
-        if row.get("state") in _LAME and row.get("name") not in told
+        if row.get("state") in _LAME and row.get("name") not in alerted
     ]
 
 

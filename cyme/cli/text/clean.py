@@ -55,7 +55,7 @@ def columns_of(text: str) -> int:
 
 
 def cut(text: str, columns: int) -> str:
-    """Truncate a clean text to ``columns``, and mark the cut with an ellipsis."""
+    """Truncate a clean text to ``columns``, and show the cut with an ellipsis."""
     if columns_of(text) <= columns:
         return text
     if columns < 1:

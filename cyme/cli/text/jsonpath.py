@@ -43,7 +43,7 @@ Part = str | Find | tuple[Find, "list[Part]"]
 
 
 class BadTemplate(ValueError):
-    """The template is invalid. The message says where."""
+    """The template is invalid. The message shows where."""
 
 
 def compiled(template: str) -> Callable[[Any], str]:
@@ -57,9 +57,9 @@ def compiled(template: str) -> Callable[[Any], str]:
     pieces = _BRACES.split(template if "{" in template else "{" + template + "}")
     ranges: list[tuple[Find, list[Part]]] = []
     parts: list[Part] = []
-    for place, piece in enumerate(pieces):
+    for index, piece in enumerate(pieces):
         text = piece.strip()
-        if place % 2 == 0:
+        if index % 2 == 0:
             if "{" in piece or "}" in piece:
                 raise BadTemplate(f"a brace is not closed near {piece[:20]!r}")
             parts.append(piece)

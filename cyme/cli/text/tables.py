@@ -71,7 +71,7 @@ class Table:
             for index, width in enumerate(self._widths)
         ]
         if not self._is_begun and self._width is not None and _taken(self._widths) > self._width:
-            kept = self._telling(cells, self._width)
+            kept = self._most_useful(cells, self._width)
             self._columns = [self._columns[i] for i in kept]
             self._widths = [self._widths[i] for i in kept]
             cells = [[row[i] for i in kept] for row in cells]
@@ -87,14 +87,12 @@ class Table:
             yield self._line(row, widths, colour=self._colour)
             yield from (self._line([""] * (len(row) - 1) + [more], widths) for more in others)
 
-    def _telling(self, cells: Sequence[Sequence[str]], width: int) -> list[int]:
+    def _most_useful(self, cells: Sequence[Sequence[str]], width: int) -> list[int]:
         """Return the indexes of the most useful columns that fit at a readable width."""
         columns = self._columns
-        may_say_more = self._grows or not cells
+        may_grow = self._grows or not cells
         kept = [0] + [
-            i
-            for i in range(1, len(columns))
-            if may_say_more or any(row[i] != NOTHING for row in cells)
+            i for i in range(1, len(columns)) if may_grow or any(row[i] != NOTHING for row in cells)
         ]
         spare = [i for i in kept[1:] if not columns[i].paint]
         if spare and spare[-1] == kept[-1] and columns[kept[-1]].flexible:

@@ -99,8 +99,8 @@ class Change:
 
     def lines(self) -> Iterator[Line]:
         """Yield the lines of the description, without secrets."""
-        mark = {Action.CREATE: "+", Action.DELETE: "-"}.get(self.action, "~")
-        yield Line(mark, self.title)
+        sign = {Action.CREATE: "+", Action.DELETE: "-"}.get(self.action, "~")
+        yield Line(sign, self.title)
         for each in self.fields:
             if self.action == Action.CREATE:
                 yield Line("+", f"    {each.name} = {each.shown_new}")

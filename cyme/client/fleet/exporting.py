@@ -75,7 +75,7 @@ def written(fleet: Fleet) -> Exported:
 
 
 class _Writer:
-    """Puts references to variables in the place of secrets."""
+    """Replaces secrets with references to variables."""
 
     def __init__(self) -> None:
         self.variables: dict[str, str | None] = {}

@@ -125,8 +125,8 @@ class _Reader:
             if section in table
         }
         if "schedules" in sections:
-            said = sections["schedules"].items()
-            sections["schedules"] = {each: without_defaults(found) for each, found in said}
+            schedules = sections["schedules"].items()
+            sections["schedules"] = {each: without_defaults(found) for each, found in schedules}
         return FleetApp(parameters, follows_beat=FOLLOWS_BEAT in table, scaling=scaling, **sections)
 
     def _scaling(self, app: str, table: Any) -> Parameters | None:

@@ -21,9 +21,9 @@ def compared(client: Client, current: Fleet, wanted: Fleet) -> Fleet:
         {
             name: replace(
                 app,
-                parameters=_marked(app.parameters, differing.get(("app", name), ())),
+                parameters=_with_outdated(app.parameters, differing.get(("app", name), ())),
                 instances={
-                    each: _marked(parameters, differing.get(("instance", each), ()))
+                    each: _with_outdated(parameters, differing.get(("instance", each), ()))
                     for each, parameters in app.instances.items()
                 },
             )
@@ -59,11 +59,11 @@ def _ask(client: Client, records: list[dict[str, Any]]) -> list[dict[str, Any]]:
         return []  # the caller is a viewer, or the branch is of an earlier release
 
 
-def _marked(parameters: Parameters, names: Collection[str], prefix: str = "") -> Parameters:
-    marked = dict(parameters)
+def _with_outdated(parameters: Parameters, names: Collection[str], prefix: str = "") -> Parameters:
+    result = dict(parameters)
     for key, value in parameters.items():
         if isinstance(value, Mapping):
-            marked[key] = _marked(value, names, f"{key}.")
+            result[key] = _with_outdated(value, names, f"{key}.")
         elif f"{prefix}{key}" in names and MASK in str(value):
-            marked[key] = Outdated(value)
-    return marked
+            result[key] = Outdated(value)
+    return result

@@ -48,8 +48,8 @@ def _observed(client: Client, wanted: Fleet | None) -> Fleet:
     schedules: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # an older branch has none
         # Schedules that follow the application do not belong in a fleet file.
-        told = [each for each in client.all_schedules(runs=False) if not each.source]
-        schedules = _by_app(told, schedule_parameters)
+        explicit = [each for each in client.all_schedules(runs=False) if not each.source]
+        schedules = _by_app(explicit, schedule_parameters)
     limits: Mapping[str, Mapping[str, Parameters]] = {}
     with suppress(NotFound, NotSupported):  # as above
         limits = _by_app(client.all_limits(usage=False), limit_parameters)
@@ -85,11 +85,11 @@ def app_parameters(info: Info) -> Parameters:
     The representation always has a broker. An older branch does not list the explicit parameters,
     but it shows no others.
     """
-    told = info.get("told", WORKER_PARAMETERS)
+    explicit = info.get("told", WORKER_PARAMETERS)
     return {
         name: value
         for name in WORKER_PARAMETERS
-        if name in told and (value := _of(info, name)) is not None
+        if name in explicit and (value := _of(info, name)) is not None
     }
 
 

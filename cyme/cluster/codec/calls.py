@@ -422,7 +422,7 @@ def decode_error(data: bytes) -> CymeError:
     """
     match _unpacked(data):
         case [names, detail, fields, *_]:
-            (names, detail), told = converted([names, detail], _error), _untagged(fields)
+            (names, detail), attributes = converted([names, detail], _error), _untagged(fields)
         case _:
             raise ProtocolError("must be an error")
     cls = next((_CLASSES[name] for name in names if name in _CLASSES), CymeError)
@@ -430,8 +430,8 @@ def decode_error(data: bytes) -> CymeError:
     error = cls.__new__(cls)
     CymeError.__init__(error, detail)
     for name, type_ in _fields_of(cls).items():
-        setattr(error, name, converted(told.get(name), type_))
-    return error.suggesting(*converted(told.get("remedies", ()), _remedies))
+        setattr(error, name, converted(attributes.get(name), type_))
+    return error.suggesting(*converted(attributes.get("remedies", ()), _remedies))
 
 
 def _fields_of(cls: type[CymeError]) -> dict[str, Any]:

@@ -421,7 +421,7 @@ def plain(value: object) -> object:
     """
     writer = _WRITERS.get(type(value))
     if writer is None:
-        raise TypeError(f"{type(value).__name__} has no place in a message")
+        raise TypeError(f"{type(value).__name__} cannot be part of a message")
     return writer(value)
 
 

@@ -99,8 +99,8 @@ class RowFormat(Generic[T_co]):
         types: list[Any] = [
             (name, special.get(name) or _type_of(hint)) for name, hint in hints.items()
         ]
-        for place in range(len(types) - appended, len(types)):
-            types[place] += (cls.__dataclass_fields__[self.names[place]].default,)  # type: ignore[attr-defined]
+        for index in range(len(types) - appended, len(types)):
+            types[index] += (cls.__dataclass_fields__[self.names[index]].default,)  # type: ignore[attr-defined]
         types += [(name, msgspec.Raw, None) for name in self._spare]
         self.type = TYPES[cls] = shape(cls.__name__, types, self.made)
 
@@ -117,8 +117,8 @@ class RowFormat(Generic[T_co]):
         if not value.unknown:
             return self._known(value)
         kept = dict(value.unknown)
-        places = range(len(self.names), max(kept) + 1)
-        return (*self._known(value), *(_unpacked(kept.get(at, _NIL)) for at in places))
+        indexes = range(len(self.names), max(kept) + 1)
+        return (*self._known(value), *(_unpacked(kept.get(at, _NIL)) for at in indexes))
 
 
 def _unpacked(data: bytes) -> object:

@@ -214,7 +214,7 @@ class StatusUpdates:
             return  # other branches need not know that its worker ends
         self._statuses[name] = status
         if record is not None:
-            self._tell(record)
+            self._announce(record)
 
     def on_applied(self, before: Instance | None, after: Instance) -> None:
         early = self._early.pop(after.name, None)
@@ -224,7 +224,7 @@ class StatusUpdates:
             self.forget(after.name)
             self._cluster.table.drop(("news", after.name))
         elif before is None or (before.owner, before.epoch) != (after.owner, after.epoch):
-            self._tell(after)
+            self._announce(after)
 
     def take(self, update: StatusUpdate) -> None:
         record = self._cluster.instance(update.instance)
@@ -248,7 +248,7 @@ class StatusUpdates:
         assert isinstance(latest, StatusUpdate)
         self._early[update.instance] = latest
 
-    def _tell(self, record: Instance) -> None:
+    def _announce(self, record: Instance) -> None:
         status = self._statuses.get(record.name)
         if status is None or record.owner != self._cluster.me:
             return
@@ -267,4 +267,4 @@ class StatusUpdates:
             change=status.change,
         )
         self._cluster.table.put(update)
-        self._outbox.tell(update)
+        self._outbox.enqueue(update)

@@ -1,4 +1,4 @@
-"""Decides when silence is a failure, using Lifeguard's rules to tell slow from dead branches.
+"""Decides when silence is a failure. Lifeguard's rules distinguish slow from dead branches.
 
 (Dadgar, Phillips and Currey, "Lifeguard: Local health awareness for more accurate failure
 detection", 2018.) A branch expects a heartbeat every second from each branch that it listens to.

@@ -43,7 +43,7 @@ class GossipOutbox:
     def __init__(self, me: LocalBranch, size_of: Callable[[Item], int]) -> None:
         self._me = me
         self._size_of = size_of
-        self._told = 0
+        self._numbered = 0
         self._own: OrderedDict[Key, Item] = OrderedDict()
         self._passed_on: deque[tuple[GossipItem, int]] = deque()
         self._passed_on_bytes = 0
@@ -52,7 +52,7 @@ class GossipOutbox:
         self.head = 0
         self.receivers = 1
 
-    def tell(self, item: Item) -> None:
+    def enqueue(self, item: Item) -> None:
         """Queue an item of this branch; it replaces a waiting item with the same key."""
         key = key_of(item)
         if key in self._own or len(self._own) < WAITING_MAX:
@@ -102,7 +102,7 @@ class GossipOutbox:
                 self._next_passed_on()
             else:
                 self._own.popitem(last=False)
-                self._told += 1
+                self._numbered += 1
             taken.append(gossip_item)
             size += more
         return taken
@@ -113,4 +113,4 @@ class GossipOutbox:
 
     def _next_own(self) -> tuple[GossipItem, int]:
         item = next(iter(self._own.values()))
-        return GossipItem(self._me.id, self._me.boot, self._told + 1, item), self._size_of(item)
+        return GossipItem(self._me.id, self._me.boot, self._numbered + 1, item), self._size_of(item)

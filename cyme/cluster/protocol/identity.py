@@ -8,9 +8,9 @@ Laws:
   this branch, and is superseded.
 * If two living branches have one id, the first of these rules that applies picks the one that gives
   way: the branch that has not joined yet; the branch that is new to the others; the earlier life.
-* Both branches judge by the same facts, because each tells the other whether it has peers. If they
-  cannot reach each other, only their lives decide, and other branches report whether the rival is
-  alive.
+* Both branches judge by the same facts, because each reports to the other whether it has peers. If
+  they cannot reach each other, only their lives decide, and other branches report whether the rival
+  is alive.
 * Only a branch that has joined asserts itself, so a newcomer cannot drive it out by chance.
 """
 
@@ -73,7 +73,7 @@ class Identity:
 
     def announce(self) -> None:
         self._cluster.table.put(self._me.statement)
-        self._outbox.tell(self._me.statement)
+        self._outbox.enqueue(self._me.statement)
 
     def announce_change(self) -> None:
         self._me.incarnation += 1
@@ -168,8 +168,8 @@ class Identity:
             case Welcome():
                 self._on_asserted(now, link, message)
 
-    def _is_me(self, said: Statement) -> bool:
-        return said.branch != self._me.id or said.profile.nonce == self._me.profile.nonce
+    def _is_me(self, statement: Statement) -> bool:
+        return statement.branch != self._me.id or statement.profile.nonce == self._me.profile.nonce
 
     def _company(self, now: float) -> list[Statement]:
         """Return the statement of one member that has been present for a while, if there is one."""
@@ -200,8 +200,8 @@ class Identity:
         mine = self._me.statement
         self._actions.append(
             Halt(
-                f"Another branch {mine.branch!r} is alive at {_place(rival)}, and this one is at "
-                f"{_place(mine)}. A branch id is unique in its cluster. If this branch's "
+                f"Another branch {mine.branch!r} is alive at {_address(rival)}, and this one is at "
+                f"{_address(mine)}. A branch id is unique in its cluster. If this branch's "
                 "directory is a copy of the other's, start it with its own directory and --id. "
                 "Otherwise stop one of the two."
             )
@@ -224,6 +224,6 @@ class Identity:
         )
 
 
-def _place(statement: Statement) -> str:
+def _address(statement: Statement) -> str:
     url = statement.profile.url
     return statement.profile.calls_at + (f" ({url})" if url else "")

@@ -70,9 +70,9 @@ class ItemTable:
     def put(self, item: Item) -> None:
         key, tag = key_of(item), tag_of(item)
         self.drop(key)
-        for bucket, its_tag in _entries(key, item, tag):
-            self._buckets[bucket][key] = (item, its_tag)
-            self._digests[bucket] ^= its_tag
+        for bucket, entry_tag in _entries(key, item, tag):
+            self._buckets[bucket][key] = (item, entry_tag)
+            self._digests[bucket] ^= entry_tag
 
     def drop(self, key: Key) -> None:
         for bucket, tag in self._entries_of(key):

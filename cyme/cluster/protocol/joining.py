@@ -63,11 +63,11 @@ class Joining:
         for endpoint in present:
             self.known.pop(endpoint, None)
         self._greet_at = now + (GREET_AGAIN_S if self.joined else GREET_S)
-        in_turn = list(islice(self.known, GREETED_MAX))
-        for endpoint in in_turn:
+        batch = list(islice(self.known, GREETED_MAX))
+        for endpoint in batch:
             self.known[endpoint] = self.known.pop(endpoint)  # move it to the end
         members = () if self.joined else present[:GREETED_MAX]
-        return list(dict.fromkeys([*self._joins, *in_turn, *members]))
+        return list(dict.fromkeys([*self._joins, *batch, *members]))
 
     def greet_again(self, now: float) -> None:
         """Greet all addresses again, and extend the start so that they have time to answer."""

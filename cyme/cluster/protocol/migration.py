@@ -128,7 +128,7 @@ class Migrations:
             waited = one.stage is _Stage.QUEUED
             actions += self._go_on(now, one, room)
             if waited and one.stage is not _Stage.QUEUED:
-                room = Room(room.places - 1, room.instances - 1)
+                room = Room(room.slots - 1, room.instances - 1)
         return actions
 
     def take(self, now: float, instance: Instance) -> list[ProtocolAction]:
@@ -265,7 +265,7 @@ class Migrations:
             return self._give_up(now, one, why_not)
         if room.instances <= 0 and not one.kept:
             return self._give_up(now, one, "this branch is full", self._policy.retry_s)
-        return self._prepare(now, one) if room.places > 0 else []
+        return self._prepare(now, one) if room.slots > 0 else []
 
     def _prepare(self, now: float, one: _Migration) -> list[ProtocolAction]:
         app = self._view.app(one.record.app)

@@ -235,7 +235,7 @@ class Node:
                 continue
             self.cluster.put(now, after)
             if here and not self.cluster.members.is_empty:  # a branch that joins syncs
-                self._outbox.tell(record)
+                self._outbox.enqueue(record)
             if isinstance(after, Instance):
                 self._on_instance(now, before if isinstance(before, Instance) else None, after)
         return self._done(now)

@@ -93,6 +93,6 @@ class Ownership:
         busy = self._takeovers.under_way + self._migrations.under_way
         owned = self._view.owned(self._view.me)
         return Room(
-            places=self._policy.standby_max - busy,
+            slots=self._policy.standby_max - busy,
             instances=self._view.profile.instances_max - owned - busy,
         )

@@ -90,7 +90,7 @@ def takes(view: ClusterState) -> bool:
 class Room:
     """How many more instances may be under way, and how many more this branch may own."""
 
-    places: int
+    slots: int
     instances: int
 
 
@@ -105,11 +105,11 @@ class TakeoverOrder:
         statements = view.statements()
         self._most_failed = _most_failed(view, statements)
         self._able = [
-            (said.branch, frozenset(said.profile.labels))
-            for said in statements
-            if said.state in TAKING
-            and not said.profile.drained
-            and view.owned(said.branch) < said.profile.instances_max
+            (each.branch, frozenset(each.profile.labels))
+            for each in statements
+            if each.state in TAKING
+            and not each.profile.drained
+            and view.owned(each.branch) < each.profile.instances_max
         ]
         self._candidates = {}
 
@@ -145,7 +145,7 @@ def _most_failed(view: ClusterState, statements: Sequence[Statement]) -> bool:
     An unknown branch that owns instances counts as failed. Otherwise, after a power cut, the first
     branch to start would consider itself the whole cluster. Deleted branches do not count.
     """
-    states = [said.state for said in statements if said.state is not BranchState.LEFT]
+    states = [each.state for each in statements if each.state is not BranchState.LEFT]
     missed = set(view.owners()).difference(view.deleted())
     unknown = sum(view.state(owner) is None for owner in missed)
     return 2 * (states.count(BranchState.FAILED) + unknown) > len(states) + unknown

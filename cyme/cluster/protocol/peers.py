@@ -202,7 +202,7 @@ class Peers:
             self._cluster.table.put(change.after)
             self._on_change(now, change.before, change.after)
         if change.is_news and not gossiped:
-            self._outbox.tell(statement)
+            self._outbox.enqueue(statement)
         return change
 
     def _on_change(self, now: float, before: Statement | None, after: Statement) -> None:

@@ -95,14 +95,14 @@ class Sync:
         ``ages`` gives the seconds since each branch was last heard of. Only the first
         ``STATEMENTS_MAX`` are sent.
         """
-        told = tuple(islice(ages, STATEMENTS_MAX))
+        listed = tuple(islice(ages, STATEMENTS_MAX))
         table = self._table
         return Send(
             endpoint,
             Digest(
                 sender=self._me.sender,
                 digest=table.digest,
-                ages_s=told,
+                ages_s=listed,
                 newer_digest=table.newer_digest,
                 release_digest=table.release_digest,
                 extra_digest=table.extra_digest,
@@ -148,7 +148,7 @@ class Sync:
                     sender=self._me.sender, buckets=tuple(buckets), summaries=tuple(summaries)
                 ),
             )
-            for buckets, summaries in islice(self._told(differing), MESSAGES_MAX)
+            for buckets, summaries in islice(self._summarized(differing), MESSAGES_MAX)
         ]
 
     def on_summaries(self, link: Link, message: Summaries) -> list[ProtocolAction]:
@@ -156,8 +156,8 @@ class Sync:
         table = self._table
         theirs = dict(message.summaries)
         differing = [key for key, tag in theirs.items() if not table.has_tag(key, tag)]
-        told = sorted({bucket for bucket in message.buckets if 0 <= bucket < ALL_BUCKETS})
-        lacked = (key for bucket in told for key in table.keys_in(bucket) if key not in theirs)
+        valid = sorted({bucket for bucket in message.buckets if 0 <= bucket < ALL_BUCKETS})
+        lacked = (key for bucket in valid for key in table.keys_in(bucket) if key not in theirs)
         return self._items(link, chain(differing, lacked), wanted=differing)
 
     def on_items(self, link: Link, message: Items) -> tuple[list[Item], list[ProtocolAction]]:
@@ -173,14 +173,14 @@ class Sync:
         ]
         return new, self._items(link, dict.fromkeys(message.wanted), wanted=())
 
-    def _told(self, buckets: Iterable[int]) -> Iterator[tuple[list[int], list[Summary]]]:
+    def _summarized(self, buckets: Iterable[int]) -> Iterator[tuple[list[int], list[Summary]]]:
         """Pack the summaries of whole buckets into messages.
 
         A bucket that is too large for one message is split, and no part lists it as complete. The
         peer learns from the parts which items it lacks. Items that this branch lacks arrive when
         the peer begins an exchange.
         """
-        told: list[int] = []
+        batch: list[int] = []
         summaries: list[Summary] = []
         size = 0
         for bucket in buckets:
@@ -191,13 +191,13 @@ class Sync:
                 yield from (([], part) for part in parts)
                 continue
             if len(summaries) + len(found) > SUMMARIES_MAX or size + more > SUMMARIES_BYTES_MAX:
-                yield told, summaries
-                told, summaries, size = [], [], 0
-            told.append(bucket)
+                yield batch, summaries
+                batch, summaries, size = [], [], 0
+            batch.append(bucket)
             summaries += found
             size += more
-        if told:
-            yield told, summaries
+        if batch:
+            yield batch, summaries
 
     def _items(
         self, link: Link, keys: Iterable[Key], *, wanted: Iterable[Key]

@@ -111,7 +111,7 @@ class Takeovers:
         )
         if turns:
             room = self._room()
-            for _, name, rank in turns[: max(0, min(room.places, room.instances))]:
+            for _, name, rank in turns[: max(0, min(room.slots, room.instances))]:
                 actions += self._begin(now, name, rank)
         return actions
 
@@ -140,8 +140,8 @@ class Takeovers:
                 reason = "this machine cannot run it"
             case _:
                 return self._take_over(now, takeover)
-        told = f"{self._fate(owner)}, but {reason}: {why}"
-        return self._put_off(now, takeover, pause_s, verdict, told)
+        detail = f"{self._fate(owner)}, but {reason}: {why}"
+        return self._put_off(now, takeover, pause_s, verdict, detail)
 
     def on_applied(self, after: Instance) -> list[ProtocolAction]:
         takeover = self._takeovers.get(after.name)

@@ -72,9 +72,9 @@ class Signature:
         self.nonce = secrets.token_bytes(_NONCE_BYTES)
 
     def beacon(self, endpoint: str) -> bytes:
-        place = endpoint.encode("ascii")
-        said = self._head + self.nonce + bytes([len(place)]) + place
-        return said + self._code(said)
+        address = endpoint.encode("ascii")
+        payload = self._head + self.nonce + bytes([len(address)]) + address
+        return payload + self._code(payload)
 
     def is_of_cluster(self, datagram: bytes) -> bool:
         """Return whether a datagram claims to be a beacon of another branch of this cluster."""
@@ -83,17 +83,17 @@ class Signature:
 
     def endpoint(self, datagram: bytes) -> str | None:
         """Return the endpoint in a beacon; None if the beacon is invalid or wrongly signed."""
-        said, code = datagram[:-_CODE_BYTES], datagram[-_CODE_BYTES:]
-        if len(said) < _HEAD_BYTES or not hmac.compare_digest(code, self._code(said)):
+        payload, code = datagram[:-_CODE_BYTES], datagram[-_CODE_BYTES:]
+        if len(payload) < _HEAD_BYTES or not hmac.compare_digest(code, self._code(payload)):
             return None
-        place = said[_HEAD_BYTES:]
-        if len(place) != said[_HEAD_BYTES - 1] or not place.isascii():
+        address = payload[_HEAD_BYTES:]
+        if len(address) != payload[_HEAD_BYTES - 1] or not address.isascii():
             return None
-        endpoint = place.decode("ascii")
+        endpoint = address.decode("ascii")
         return endpoint if parsed(endpoint) is not None else None
 
-    def _code(self, said: bytes) -> bytes:
-        return hmac.digest(self._key, said, "sha256")
+    def _code(self, payload: bytes) -> bytes:
+        return hmac.digest(self._key, payload, "sha256")
 
 
 class Beacon:
@@ -148,7 +148,7 @@ class Beacon:
             if self._warning.take(time.monotonic()):
                 logger.exception("a beacon could not be sent; the branch keeps trying")
             return
-        self._tell_whether_it_works(works)
+        self._log_whether_it_works(works)
 
     def _tend(self) -> None:
         now = time.monotonic()
@@ -159,7 +159,7 @@ class Beacon:
         since = now - FORGET_PERIODS * self._period_s()
         self._heard = {endpoint: at for endpoint, at in self._heard.items() if at > since}
 
-    def _tell_whether_it_works(self, works: bool) -> None:
+    def _log_whether_it_works(self, works: bool) -> None:
         if works is self._works:
             return
         if not works:

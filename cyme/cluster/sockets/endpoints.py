@@ -144,10 +144,10 @@ class Addresses:
         self._warning = RateLimit(1, 1 / _WARN_PERIOD_S)
 
     def of(self, endpoint: str) -> str | None:
-        place = parsed(endpoint)
-        if place is None:
+        address = parsed(endpoint)
+        if address is None:
             return None
-        if is_address(place[0]):
+        if is_address(address[0]):
             return endpoint
         now = time.monotonic()
         name = self._names.get(endpoint)
@@ -178,9 +178,9 @@ class Addresses:
         self._look_ups.spawn(self._find, endpoint, name)
 
     def _find(self, endpoint: str, name: _Name) -> None:
-        place = parsed(endpoint)
-        assert place is not None, "it was parsed when it was asked for"
-        host, port = place
+        address = parsed(endpoint)
+        assert address is not None, "it was parsed when it was asked for"
+        host, port = address
         try:
             # Encode the name here, because gevent prints the exceptions of its threads.
             answers = getaddrinfo(host.encode("idna"), port, type=socket.SOCK_STREAM)

@@ -19,7 +19,7 @@ GROUP_IPV6 = "ff02::6379:6d65"
 PORT = 9921
 
 DATAGRAM_BYTES_MAX = 512
-PLACES_MAX = 64
+INTERFACES_MAX = 64
 
 #: Datagrams never leave the link.
 _HOPS = 1
@@ -42,7 +42,7 @@ class Interface:
     index: int = 0
 
 
-def places(bound: str) -> set[Interface]:
+def interfaces(bound: str) -> set[Interface]:
     """Return the interfaces to use for a bound address, which is numeric or a wildcard."""
     if is_loopback(bound):
         # IPv6 has no multicast on the loopback interface.
@@ -56,7 +56,7 @@ def places(bound: str) -> set[Interface]:
             ):
                 with suppress(OSError):  # interfaces of containers come and go
                     found.add(Interface(entry.family, address, socket.if_nametoindex(name)))
-    return set(sorted(found, key=lambda place: place.address)[:PLACES_MAX])
+    return set(sorted(found, key=lambda interface: interface.address)[:INTERFACES_MAX])
 
 
 class Multicast:
@@ -73,21 +73,21 @@ class Multicast:
 
     def refresh(self) -> Sequence[socket.socket]:
         """Open sockets on new interfaces and return them; close those of vanished interfaces."""
-        present = places(self._bound)
-        for place in self._sockets.keys() - present:
-            self._sockets.pop(place).close()
+        present = interfaces(self._bound)
+        for interface in self._sockets.keys() - present:
+            self._sockets.pop(interface).close()
         new = present - self._sockets.keys()
-        for place in new:
+        for interface in new:
             with suppress(OSError):  # retried by the next refresh
-                self._sockets[place] = _opened(place, self._port)
-        return [self._sockets[place] for place in new & self._sockets.keys()]
+                self._sockets[interface] = _opened(interface, self._port)
+        return [self._sockets[interface] for interface in new & self._sockets.keys()]
 
     def send(self, datagram: bytes) -> int:
         """Send a datagram on all interfaces; return on how many that succeeded."""
         sent = 0
-        for place, udp in self._sockets.items():
+        for interface, udp in self._sockets.items():
             with suppress(OSError):
-                udp.sendto(datagram, _group(place, self._port))
+                udp.sendto(datagram, _group(interface, self._port))
                 sent += 1
         return sent
 
@@ -97,31 +97,33 @@ class Multicast:
         self._sockets.clear()
 
 
-def _group(place: Interface, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
-    if place.family == socket.AF_INET:
+def _group(interface: Interface, port: int) -> tuple[str, int] | tuple[str, int, int, int]:
+    if interface.family == socket.AF_INET:
         return GROUP, port
-    return GROUP_IPV6, port, 0, place.index
+    return GROUP_IPV6, port, 0, interface.index
 
 
-def _opened(place: Interface, port: int) -> socket.socket:
+def _opened(interface: Interface, port: int) -> socket.socket:
     """Return a socket on the port of the group, which many processes share."""
-    udp: socket.socket = green.socket(place.family, socket.SOCK_DGRAM)
+    udp: socket.socket = green.socket(interface.family, socket.SOCK_DGRAM)
     try:
         udp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        if place.family == socket.AF_INET:
-            interface = socket.inet_aton(place.address)
+        if interface.family == socket.AF_INET:
+            packed = socket.inet_aton(interface.address)
             udp.setsockopt(socket.IPPROTO_IP, _IP_MULTICAST_ALL, 0)
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_TTL, _HOPS)
-            udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, interface)
-            group = socket.inet_aton(GROUP) + interface
+            udp.setsockopt(socket.IPPROTO_IP, socket.IP_MULTICAST_IF, packed)
+            group = socket.inet_aton(GROUP) + packed
             udp.setsockopt(socket.IPPROTO_IP, socket.IP_ADD_MEMBERSHIP, group)
             udp.bind((GROUP, port))
         else:
             udp.setsockopt(socket.IPPROTO_IPV6, _IPV6_MULTICAST_ALL, 0)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, _HOPS)
-            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, place.index)
-            group = socket.inet_pton(place.family, GROUP_IPV6) + struct.pack("@I", place.index)
+            udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_IF, interface.index)
+            group = socket.inet_pton(interface.family, GROUP_IPV6) + struct.pack(
+                "@I", interface.index
+            )
             udp.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_JOIN_GROUP, group)
             udp.bind(("::", port))
     except OSError:

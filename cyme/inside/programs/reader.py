@@ -42,7 +42,7 @@ OPTION_PREFIX = "CELERY_WORKER_"
 OS_FILES = ("<frozen os>", os.__file__)
 
 
-class Unsayable(ValueError):
+class NoLiteral(ValueError):
     """A value cannot be written as a Python literal."""
 
 
@@ -58,19 +58,19 @@ def plain(value: Any) -> Any:
         return {plain(key): plain(each) for key, each in value.items()}
     if isinstance(value, (list, tuple, set, frozenset)):
         return [plain(each) for each in value]
-    raise Unsayable(type(value).__name__)
+    raise NoLiteral(type(value).__name__)
 
 
-def sayable(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
+def literal_entries(mapping: Any) -> tuple[dict[Any, Any], list[str]]:
     """Return the entries of a map that have literals, and the names of the others."""
-    told: dict[Any, Any] = {}
+    literals: dict[Any, Any] = {}
     left_out = []
     for key, value in dict(mapping or {}).items():
         try:
-            told[plain(key)] = plain(value)
-        except Unsayable:
+            literals[plain(key)] = plain(value)
+        except NoLiteral:
             left_out.append(str(key))
-    return told, left_out
+    return literals, left_out
 
 
 def broker_url(app: Any) -> str | None:
@@ -124,7 +124,7 @@ def declaration(queue: Any) -> dict[str, Any]:
         "exchange_type": exchange.type,
         "routing_key": queue.routing_key,
         "options": {
-            name: sayable(value)[0] if isinstance(value, dict) else value
+            name: literal_entries(value)[0] if isinstance(value, dict) else value
             for name, value in options.items()
             if value or (value is False and name.endswith("durable"))
         },
@@ -230,10 +230,10 @@ def check_result_backend(app: Any) -> None:
 def describe_application(loaded: Loaded) -> dict[str, Any]:
     app, conf, options = loaded.app, loaded.app.conf, loaded.options
     check_result_backend(app)
-    transport, left_out = sayable(conf.broker_transport_options)
+    transport, left_out = literal_entries(conf.broker_transport_options)
     try:
         tls = plain(conf.broker_use_ssl or False)
-    except Unsayable:
+    except NoLiteral:
         tls, left_out = True, [*left_out, "broker_use_ssl"]
     return {
         "broker_url": broker_url(app),
@@ -258,7 +258,9 @@ def describe_application(loaded: Loaded) -> dict[str, Any]:
         "said": [name for name in ASKED if is_set(conf, name)],
         "worker_options": options_added(app),
         "tasks": sorted(name for name in app.tasks if not name.startswith("celery.")),
-        "own_strategies": sorted(name for name, its in app.tasks.items() if has_own_strategy(its)),
+        "own_strategies": sorted(
+            name for name, task in app.tasks.items() if has_own_strategy(task)
+        ),
         **queues_of(app, options),
         **variables_of(options),
     }
@@ -321,14 +323,14 @@ def answer(name: str, *arguments: str) -> dict[str, Any]:
         return {"lacks": exc.name or str(exc)}
     try:
         loaded = load(name, arguments)
-        said = describe_application(loaded)
-        said["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
+        answer = describe_application(loaded)
+        answer["lifecycle_hooks"] = lifecycle_hooks(loaded.app, loaded.ports)
     except (Exception, SystemExit) as exc:  # noqa: BLE001 - whatever it raises is the answer
         root = cause(exc)
         traceback.print_exception(type(root), root, root.__traceback__)
         return failure(root)
     return {
-        **said,
+        **answer,
         "celery": celery.__version__,
         "has_own_tasks": has_own_tasks(),
         "missing_additions": missing_additions(),

@@ -40,7 +40,7 @@ from cyme.worker_protocol.additions import DISABLED, DISABLED_VARIABLE, MISSING_
 
 logger = logging.getLogger(__name__)
 
-#: The variable that marks the workers of a branch. Other workers get no additions.
+#: The variable that identifies the workers of a branch. Other workers get no additions.
 MARKER = "CYME_WORKER"
 
 

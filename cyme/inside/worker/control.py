@@ -2,8 +2,8 @@
 
 An application may use pickle alone, and a branch never unpickles, since that runs code. So the
 remote control messages of Cyme name the serializer of the reply. All others, such as those of
-``celery inspect``, are answered as the application says. Events are sent in JSON, which every event
-receiver of Celery accepts.
+``celery inspect``, are answered as the application configures. Events are sent in JSON, which every
+event receiver of Celery accepts.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ class Answering:
     def _declare_as_usual(self, arguments: dict[str, Any]) -> None:
         """Declare a queue that only has a name as the application declares missing queues.
 
-        Celery itself would declare a direct exchange of that name, whatever the application says.
+        Celery itself would declare a direct exchange of that name, whatever the application sets.
         """
         queues = self.state.app.amqp.queues
         if arguments.keys() == {"queue"} and queues.create_missing:

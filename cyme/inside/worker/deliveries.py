@@ -42,7 +42,7 @@ def queue_of(consumer: Any, message: Any) -> str:
 def _by_consumer_tag(consumer: Any, message: Any) -> str:
     tag = (message.delivery_info or {}).get("consumer_tag")
     tags = getattr(consumer.task_consumer, "_active_tags", None) or {}
-    return next((name for name, its in tags.items() if its == tag), "")
+    return next((name for name, each in tags.items() if each == tag), "")
 
 
 def _by_route(consumer: Any, message: Any) -> str:

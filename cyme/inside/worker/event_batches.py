@@ -144,11 +144,11 @@ def batches_of(events: list[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
     batch: list[dict[str, Any]] = []
     chars = 0
     for event in events:
-        its_chars = sum(len(text) for name in _TEXTS if isinstance(text := event.get(name), str))
-        if batch and (len(batch) >= EVENTS_MAX or chars + its_chars > CHARS_MAX):
+        event_chars = sum(len(text) for name in _TEXTS if isinstance(text := event.get(name), str))
+        if batch and (len(batch) >= EVENTS_MAX or chars + event_chars > CHARS_MAX):
             yield batch
             batch, chars = [], 0
         batch.append(event)
-        chars += its_chars
+        chars += event_chars
     if batch:
         yield batch

@@ -113,7 +113,7 @@ def _end_poll(channel: Any) -> None:
 def _waiting() -> Iterator[Any]:
     """Yield the tasks that the pool has not received: they wait for a slot or their ETA."""
     for request in tuple(state.reserved_requests):
-        if request not in state.active_requests and request._apply_result is None:  # noqa: SLF001 - nothing else tells
+        if request not in state.active_requests and request._apply_result is None:  # noqa: SLF001 - nothing else shows it
             yield request
     for request in tuple(getattr(state, "scheduled_requests", ())):
         if request not in state.reserved_requests:

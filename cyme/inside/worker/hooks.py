@@ -1,4 +1,4 @@
-"""The one place that changes Celery. Additions subscribe to its points, or extend its parts.
+"""The one module that changes Celery. Additions subscribe to its points, or extend its parts.
 
 Most changes use what Celery offers: signals, boot steps, remote control commands, and subclasses of
 the consumer, the pool and the autoscaler. ``wrap`` replaces a function, where nothing else reaches.

@@ -110,7 +110,7 @@ def _refuse(consumer: Any, message: Any, exception: str | None) -> None:
         )
         if exception is not None:
             events.send("task-failed", exception=exception, **task)
-    except Exception:  # the message is the user's and may hold anything; the worker must go on
+    except Exception:  # the message is the user's and may contain anything; the worker must go on
         logger.exception("A message that cannot be run could not be reported")
 
 

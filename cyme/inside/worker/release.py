@@ -46,7 +46,7 @@ def _commit(directory: Path) -> str:
     for each in (directory, *directory.parents):
         git = each / ".git"
         try:
-            if git.is_file():  # a work tree of its own, which names its place
+            if git.is_file():  # a work tree of its own, which names its location
                 git = each / git.read_text().partition("gitdir: ")[2].strip()
             head = (git / "HEAD").read_text().strip()
         except (OSError, ValueError):

@@ -21,7 +21,7 @@ from cyme.inside.worker.hooks import Hooks
 
 logger = logging.getLogger(__name__)
 
-#: The header that marks a task as a run of a schedule, with its due time.
+#: The header that identifies a task as a run of a schedule, with its due time.
 DUE_HEADER = "cyme_due"
 #: The header with the time of sending. A redelivery keeps it, and ``cyme retry`` renews it.
 SENT_AT_HEADER = "cyme_sent_at"

@@ -66,18 +66,18 @@ def fault_of(error: BaseException) -> FaultKind:
 
 
 def storage_error(fault: FaultKind, database: str, error: BaseException) -> StorageUnavailable:
-    said = first_line(error)
+    message = first_line(error)
     if fault is FaultKind.FULL:
         return StorageFull(
-            f"There is no room left for the database {database} ({said}); nothing was written. "
+            f"There is no room left for the database {database} ({message}); nothing was written. "
             "Free some space; nothing needs to be restarted."
         )
     return StorageUnavailable(
-        f"The database {database} could not be written: {fault} ({said}). Nothing was written."
+        f"The database {database} could not be written: {fault} ({message}). Nothing was written."
     )
 
 
 def first_line(error: BaseException) -> str:
     cause = cause_of(error)
-    said = str(cause.args[-1]) if cause.args else ""
-    return said.strip().partition("\n")[0] or type(cause).__name__
+    message = str(cause.args[-1]) if cause.args else ""
+    return message.strip().partition("\n")[0] or type(cause).__name__

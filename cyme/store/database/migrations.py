@@ -104,7 +104,7 @@ MIGRATIONS: Sequence[Migration] = (
         """,
     ),
     # Labels, and the columns by which instances merge across branches. A stamp without an origin is
-    # unset, and is filled in with the time and place of the instance's last change.
+    # unset, and is filled in with the time and branch of the instance's last change.
     (
         AddColumn("cyme_app", "labels", "{text}"),
         AddColumn("cyme_instance", "labels", "{text}"),

@@ -243,12 +243,12 @@ class DatabaseSession:
             if name not in {found.name for found in self.db.get_columns(table)}:
                 column = f"{name} {definition.format(**self._backend.types)}"
                 self.execute(f"ALTER TABLE {table} ADD COLUMN {column}")
-        marks = {
+        about = {
             "schema": str(version),
             "branch_id": self._branch_id,
             "written_by": cyme.__version__,
         }
-        self.insert(AboutTable, [{"name": name, "value": value} for name, value in marks.items()])
+        self.insert(AboutTable, [{"name": name, "value": value} for name, value in about.items()])
         self.db.commit()
 
 

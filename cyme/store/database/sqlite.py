@@ -81,9 +81,9 @@ class Sqlite(Backend):
 
     def check(self, db: peewee.Database) -> None:
         """Run SQLite's quick check of every page."""
-        said = [row[0] for row in run(db, "PRAGMA quick_check(1)").fetchall()]
-        if said != ["ok"]:
-            raise DatabaseUnusable(self._damaged(str(said[0]).replace("\n", " ")))
+        problems = [row[0] for row in run(db, "PRAGMA quick_check(1)").fetchall()]
+        if problems != ["ok"]:
+            raise DatabaseUnusable(self._damaged(str(problems[0]).replace("\n", " ")))
 
     def back_up(self, db: peewee.Database, schema: int) -> None:
         try:
@@ -172,10 +172,10 @@ class Sqlite(Backend):
             "writable for the user that runs the branch, or name another database with --db."
         )
 
-    def _damaged(self, said: str) -> str:
+    def _damaged(self, problem: str) -> str:
         return (
-            f"The database {self.name} is damaged ({said}). Move it away, then restore a backup or "
-            f"start without it. {_backups_told(self._backup_dir)}"
+            f"The database {self.name} is damaged ({problem}). Move it away, then restore a "
+            f"backup or start without it. {_backups_text(self._backup_dir)}"
         )
 
 
@@ -215,7 +215,7 @@ def make_backup(directory: Path, schema: int, copy_to: Callable[[Path], None]) -
     return backup
 
 
-def _backups_told(directory: Path) -> str:
+def _backups_text(directory: Path) -> str:
     found = backups_in(directory)
     if not found:
         return f"There is no backup in {directory}."

@@ -52,12 +52,12 @@ _OWN_OPTIONS = frozenset(
     {"-n", "-Q", "--autoscale", "--concurrency", "--logfile", "--pidfile", "--statedb"}
 )
 _OWN_VARIABLES = frozenset({"CYME_QUEUES"})
-#: The mark of a worker is at most this much longer than the directory of all workers.
-_MARK_EXTRA_BYTES = 256
+#: The marker of a worker is at most this much longer than the directory of all workers.
+_MARKER_EXTRA_BYTES = 256
 
 
 class NotForked(Exception):
-    """The worker needs a cold start; the message says why."""
+    """The worker needs a cold start; the message explains why."""
 
 
 class _Unusable(NotForked):
@@ -82,15 +82,15 @@ class Fork:
         self._launch, self._channel = launch, channel
         self._pid, self._server_pid = pid, server_pid
 
-    def become_worker(self, place: Path, log_fd: int) -> Child:
+    def become_worker(self, directory: Path, log_fd: int) -> Child:
         """Let the process run the worker, or raise ``OSError``."""
-        launch, command = self._launch, command_line(self._launch, place)
+        launch, command = self._launch, command_line(self._launch, directory)
         variables = {name: launch.env[name] for name in _OWN_VARIABLES & launch.env.keys()}
         identity = {
             "options": _split(command)[1],
-            "variables": {**variables, MARKER: str(place)},
+            "variables": {**variables, MARKER: str(directory)},
             "title": " ".join(command),
-            "directory": None if launch.workdir else str(place),
+            "directory": None if launch.workdir else str(directory),
         }
         with suppress(OSError):
             os.write(log_fd, f"The worker is forked from process {self._server_pid}.\n".encode())
@@ -277,7 +277,7 @@ class ForkServers:
         return server
 
     def _run(self, shared: _Shared, server: _Server, timeout_s: float) -> None:
-        reserve = " " * (len(os.fsencode(self._root)) + _MARK_EXTRA_BYTES)
+        reserve = " " * (len(os.fsencode(self._root)) + _MARKER_EXTRA_BYTES)
         inherit_orphans(is_on=True)
         try:
             server.run(self._interpreter, {**dict(shared.env), RESERVE: reserve}, timeout_s)

@@ -61,54 +61,54 @@ class LogLimits:
     kept: int = 5  # the number of rotated files to keep
 
 
-def tend(place: Path, limits: LogLimits) -> None:
+def tend(directory: Path, limits: LogLimits) -> None:
     """Append a worker's direct output to its log, and rotate the log if it is too large.
 
     Raises:
         OSError: That cannot be written.
     """
     with contextlib.suppress(FileNotFoundError):
-        if time.time() - (place / _LEFT_FILE).stat().st_mtime > LEFT_S:
-            shutil.rmtree(place, ignore_errors=True)
+        if time.time() - (directory / _LEFT_FILE).stat().st_mtime > LEFT_S:
+            shutil.rmtree(directory, ignore_errors=True)
         return
     with contextlib.suppress(FileNotFoundError):  # it never ran, or was deleted at this moment
-        _add_output(place, is_written=True)
-        record_size(place)
-        if limits.bytes_max and (place / LOG_FILE).stat().st_size > limits.bytes_max:
-            _rotate(place, limits.kept)
-            logger.debug("rotated %s", place / LOG_FILE)
+        _add_output(directory, is_written=True)
+        record_size(directory)
+        if limits.bytes_max and (directory / LOG_FILE).stat().st_size > limits.bytes_max:
+            _rotate(directory, limits.kept)
+            logger.debug("rotated %s", directory / LOG_FILE)
 
 
-def leave_log(place: Path) -> None:
+def leave_log(directory: Path) -> None:
     """Remove all files of a worker but its log, kept for ``LEFT_S`` or until the next one."""
     try:
-        _add_output(place)
-        if not (place / LOG_FILE).exists():
-            shutil.rmtree(place, ignore_errors=True)
+        _add_output(directory)
+        if not (directory / LOG_FILE).exists():
+            shutil.rmtree(directory, ignore_errors=True)
             return
-        for path in place.iterdir():
+        for path in directory.iterdir():
             if not path.name.startswith(LOG_FILE):
                 path.unlink()
-        (place / _LEFT_FILE).touch(mode=0o600)
+        (directory / _LEFT_FILE).touch(mode=0o600)
     except OSError as exc:
-        logger.warning("the files of %s cannot be removed: %s", place.name, exc)
+        logger.warning("the files of %s cannot be removed: %s", directory.name, exc)
 
 
-def _rotate(place: Path, kept: int) -> None:
+def _rotate(directory: Path, kept: int) -> None:
     """Rename the files of a log, the oldest first, so that no rename overwrites a file."""
-    for number in sorted(rotated(place), reverse=True):
+    for number in sorted(rotated(directory), reverse=True):
         if number >= kept:
-            (place / f"{LOG_FILE}.{number}").unlink(missing_ok=True)
+            (directory / f"{LOG_FILE}.{number}").unlink(missing_ok=True)
         else:
-            (place / f"{LOG_FILE}.{number}").rename(place / f"{LOG_FILE}.{number + 1}")
-    (place / LOG_FILE).rename(place / f"{LOG_FILE}.1")
-    _append_to_log(place)
+            (directory / f"{LOG_FILE}.{number}").rename(directory / f"{LOG_FILE}.{number + 1}")
+    (directory / LOG_FILE).rename(directory / f"{LOG_FILE}.1")
+    _append_to_log(directory)
 
 
-def rotated(place: Path) -> list[int]:
+def rotated(directory: Path) -> list[int]:
     """Return the numbers of a worker's rotated log files, in no order."""
     numbers = []
-    with contextlib.suppress(OSError), os.scandir(place) as entries:
+    with contextlib.suppress(OSError), os.scandir(directory) as entries:
         for entry in entries:
             number = entry.name.removeprefix(f"{LOG_FILE}.")
             if number != entry.name and number.isascii() and number.isdigit():
@@ -116,33 +116,33 @@ def rotated(place: Path) -> list[int]:
     return numbers
 
 
-def _append_to_log(place: Path, lines: bytes = b"") -> None:
+def _append_to_log(directory: Path, lines: bytes = b"") -> None:
     """Append to a worker's log. A missing log is created, readable only by its owner."""
-    with os.fdopen(os.open(place / LOG_FILE, _APPEND, 0o600), "wb", buffering=0) as log:
+    with os.fdopen(os.open(directory / LOG_FILE, _APPEND, 0o600), "wb", buffering=0) as log:
         if lines:  # one write, so that it does not mix with the worker's lines
             log.write(lines if lines.endswith(b"\n") else lines + b"\n")
 
 
-def add_line(place: Path, text: str) -> None:
+def add_line(directory: Path, text: str) -> None:
     """Add a line of Cyme's own to a worker's log, as Celery writes its lines."""
     now = datetime.now()  # noqa: DTZ005 - the local time, as in the lines beside it
     moment = f"{now:%Y-%m-%d %H:%M:%S},{now.microsecond // 1000:03}"
     line = f"[{moment}: ERROR/cyme] {' '.join(text.split())}"
-    _append_to_log(place, line.encode(errors="replace"))
+    _append_to_log(directory, line.encode(errors="replace"))
 
 
 # --- direct output -------------------------------------------------------------------------------
 
 
-def open_output(place: Path) -> int:
+def open_output(directory: Path) -> int:
     """Return a descriptor of an empty ``worker.out``, after saving its content in the log."""
-    _add_output(place)
-    _append_to_log(place)
-    log = (place / LOG_FILE).stat()
-    (place / _BEGIN_FILE).write_text(f"{log.st_ino} {log.st_size}", encoding="ascii")
+    _add_output(directory)
+    _append_to_log(directory)
+    log = (directory / LOG_FILE).stat()
+    (directory / _BEGIN_FILE).write_text(f"{log.st_ino} {log.st_size}", encoding="ascii")
     for name in (_READ_FILE, _LEFT_FILE):
-        (place / name).unlink(missing_ok=True)
-    descriptor = os.open(place / OUTPUT_FILE, _APPEND | os.O_TRUNC, 0o600)
+        (directory / name).unlink(missing_ok=True)
+    descriptor = os.open(directory / OUTPUT_FILE, _APPEND | os.O_TRUNC, 0o600)
     try:
         left = _ROOM_BYTES
         try:
@@ -156,25 +156,25 @@ def open_output(place: Path) -> int:
     return descriptor
 
 
-def _add_output(place: Path, *, is_written: bool = False) -> None:
+def _add_output(directory: Path, *, is_written: bool = False) -> None:
     """Copy new output to the log; only whole lines while the worker is printing."""
-    path = place / OUTPUT_FILE
+    path = directory / OUTPUT_FILE
     try:
         size = path.stat().st_size
     except FileNotFoundError:
         return
-    done = _read_so_far(place, size)
+    done = _read_so_far(directory, size)
     if done < size:
         new = _read(path, done, size)
         whole = new.rfind(b"\n") + 1
         if is_written and whole and time.time() - path.stat().st_mtime < LINE_S:
             size -= len(new) - whole
             new = new[:whole]
-        _append_to_log(place, new)
-        (place / _READ_FILE).write_text(str(size), encoding="ascii")
+        _append_to_log(directory, new)
+        (directory / _READ_FILE).write_text(str(size), encoding="ascii")
     if size > OUTPUT_BYTES_MAX and path.stat().st_size == size:
         os.truncate(path, 0)
-        (place / _READ_FILE).write_text("0", encoding="ascii")
+        (directory / _READ_FILE).write_text("0", encoding="ascii")
 
 
 def _read(path: Path, begin: int, end: int) -> bytes:
@@ -183,10 +183,10 @@ def _read(path: Path, begin: int, end: int) -> bytes:
         return file.read(min(end - begin, _ADDED_BYTES_MAX))
 
 
-def _read_so_far(place: Path, size: int) -> int:
+def _read_so_far(directory: Path, size: int) -> int:
     """Return how many bytes of the output were copied; 0 if it was emptied since."""
     try:
-        done = int((place / _READ_FILE).read_text(encoding="ascii")[:_READ_CHARS_MAX])
+        done = int((directory / _READ_FILE).read_text(encoding="ascii")[:_READ_CHARS_MAX])
     except (OSError, ValueError):
         return 0
     return done if 0 <= done <= size else 0
@@ -195,14 +195,14 @@ def _read_so_far(place: Path, size: int) -> int:
 # --- the last lines ------------------------------------------------------------------------------
 
 
-def tail(place: Path, lines_max: int) -> Sequence[str]:
+def tail(directory: Path, lines_max: int) -> Sequence[str]:
     """Return the last lines of a worker's log since its start, including its direct output."""
     if lines_max <= 0:
         return ()
-    inode, size = _log_begin(place)
+    inode, size = _log_begin(directory)
     lines: list[str] = []
     for name in (f"{LOG_FILE}.1", LOG_FILE):
-        with contextlib.suppress(OSError), (place / name).open("rb") as log:
+        with contextlib.suppress(OSError), (directory / name).open("rb") as log:
             found = os.fstat(log.fileno())
             begin = 0
             if found.st_ino == inode:
@@ -211,17 +211,17 @@ def tail(place: Path, lines_max: int) -> Sequence[str]:
             log.seek(max(begin, found.st_size - _TAIL_BYTES))
             lines += log.read(_TAIL_BYTES).decode(errors="replace").splitlines()
     with contextlib.suppress(OSError):  # output that is not in the log yet
-        path = place / OUTPUT_FILE
+        path = directory / OUTPUT_FILE
         size = path.stat().st_size
-        new = _read(path, _read_so_far(place, size), size)
+        new = _read(path, _read_so_far(directory, size), size)
         lines += new.decode(errors="replace").splitlines()
     return tuple(lines[-lines_max:])
 
 
-def _log_begin(place: Path) -> tuple[int, int]:
+def _log_begin(directory: Path) -> tuple[int, int]:
     """Return the inode and the offset at which the current worker's log begins."""
     try:
-        inode, size = (place / _BEGIN_FILE).read_text(encoding="ascii").split()
+        inode, size = (directory / _BEGIN_FILE).read_text(encoding="ascii").split()
         return int(inode), int(size)
     except (OSError, ValueError):
         return 0, 0

@@ -1,15 +1,15 @@
 """Finds the first line of a worker's log that was written since a given time.
 
 An application chooses the format and time zone of its log: JSON, no times at all, or the zone that
-Django sets. So every few seconds a running branch appends a mark to ``worker.log.times``: the time
-of the log's last write, its inode and its size. The wanted line lies between two marks. If the
-lines begin with times, those show which line it is; their zone follows from the time at which the
-last of them was written.
+Django sets. So every few seconds a running branch appends a checkpoint to ``worker.log.times``: the
+time of the log's last write, its inode and its size. The wanted line lies between two checkpoints.
+If the lines begin with times, those show which line it is; their zone follows from the time at
+which the last of them was written.
 
 Laws:
 
-* The bytes after the size of a mark were written after its time.
-* The file of marks is bounded: older marks are further apart.
+* The bytes after the size of a checkpoint were written after its time.
+* The file of checkpoints is bounded: older checkpoints are further apart.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from cyme.store.files import replace_file
 LOG_FILE = "worker.log"
 TIMES_FILE = f"{LOG_FILE}.times"
 
-#: Above this size, every other one of the older marks is dropped.
+#: Above this size, every other one of the older checkpoints is dropped.
 TIMES_BYTES_MAX = 64 * 1024
 
 _APPEND = os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_CLOEXEC
@@ -93,11 +93,11 @@ def start_since(
 ) -> Start:
     """Return where the first line begins that was written since a moment.
 
-    ``files`` has at least one file, the oldest first. ``sizes`` has their marks.
+    ``files`` has at least one file, the oldest first. ``sizes`` has their checkpoints.
     """
     for index, file in enumerate(files):
         if file.written >= since:
-            # Ignore marks that were added after the file was opened.
+            # Ignore checkpoints that were added after the file was opened.
             noted = [each for each in sizes.get(file.inode, ()) if each[1] <= file.size]
             low = max((size for at, size in noted if at < since), default=0)
             later = (each for each in noted if each[0] >= since)
@@ -116,12 +116,12 @@ def _first_since(file: LogFile, since: float, low: int, written: float, high: in
         # A concurrent write may complete an unfinished line.
         return min(next((at for at, _ in _lines(file, low)), file.size), file.size)
     ahead_s = round((stamps[-1][1] - written) / _ZONE_STEP_S) * _ZONE_STEP_S
-    places = range(low, high)
+    offsets = range(low, high)
 
-    def stamp_behind(place: int) -> float:
-        return next(_stamps(file, place, high), (high, inf))[1]
+    def stamp_behind(offset: int) -> float:
+        return next(_stamps(file, offset, high), (high, inf))[1]
 
-    found = low + bisect_left(places, since + ahead_s, key=stamp_behind)
+    found = low + bisect_left(offsets, since + ahead_s, key=stamp_behind)
     return next(_stamps(file, found, high), (high, inf))[0]
 
 
@@ -159,13 +159,13 @@ def _stamp_of(line: bytes) -> float | None:
         return None
 
 
-# --- marks ---------------------------------------------------------------------------------------
+# --- checkpoints ----------------------------------------------------------------------------------
 
 
-def record_size(place: Path) -> None:
-    """Append a mark for a worker's log, if the log has grown since the last mark."""
-    log = (place / LOG_FILE).stat()
-    path = place / TIMES_FILE
+def record_size(directory: Path) -> None:
+    """Append a checkpoint for a worker's log, if the log has grown since the last checkpoint."""
+    log = (directory / LOG_FILE).stat()
+    path = directory / TIMES_FILE
     with contextlib.suppress(FileNotFoundError):
         noted = path.stat()
         if noted.st_mtime_ns == log.st_mtime_ns:
@@ -181,16 +181,16 @@ def record_size(place: Path) -> None:
         os.close(descriptor)
 
 
-def noted_sizes(place: Path) -> Mapping[int, Sequence[Size]]:
-    """Return the marks of a worker's log files by inode, the oldest first.
+def noted_sizes(directory: Path) -> Mapping[int, Sequence[Size]]:
+    """Return the checkpoints of a worker's log files by inode, the oldest first.
 
-    Only one file is written at a time, and it only grows. So a mark from before a change of file,
-    or with a larger size, belongs to a file that was removed or emptied.
+    Only one file is written at a time, and it only grows. So a checkpoint from before a change of
+    file, or with a larger size, belongs to a file that was removed or emptied.
     """
     found: dict[int, list[Size]] = {}
     latest, grown_to = 0, 0
     with contextlib.suppress(OSError):
-        for line in (place / TIMES_FILE).read_bytes().splitlines():
+        for line in (directory / TIMES_FILE).read_bytes().splitlines():
             with contextlib.suppress(ValueError):  # the disk was full, or the machine went down
                 at, inode, size = (
                     kind(each) for kind, each in zip((float, int, int), line.split(), strict=True)
@@ -203,7 +203,7 @@ def noted_sizes(place: Path) -> Mapping[int, Sequence[Size]]:
 
 
 def _thin_out(path: Path) -> None:
-    """Drop every other mark in the older half."""
+    """Drop every other checkpoint in the older half."""
     lines = path.read_text("ascii", "replace").splitlines(keepends=True)
     older = len(lines) // 2
     replace_file(path, "".join((*lines[:older:2], *lines[older:])))

@@ -64,40 +64,40 @@ class WorkerLogFiles:
     def begin(
         self, instance: str, *, lines: int | None, since: float | None, whole: bool
     ) -> LogPiece:
-        place = self._place(instance)
-        return in_thread(lambda: _begin(place, lines, since, whole))
+        directory = self._directory_of(instance)
+        return in_thread(lambda: _begin(directory, lines, since, whole))
 
     def read(self, instance: str, position: LogPosition, *, whole: bool) -> LogPiece:
-        place = self._place(instance)
-        return in_thread(lambda: _read_on(place, position, whole))
+        directory = self._directory_of(instance)
+        return in_thread(lambda: _read_on(directory, position, whole))
 
     def has_more(self, instance: str, position: LogPosition | None) -> bool:
         try:
-            status = (self._place(instance) / LOG_FILE).stat()
+            status = (self._directory_of(instance) / LOG_FILE).stat()
         except OSError:
             return False
         if position is None:
             return True
         return (status.st_ino, status.st_size) != (position.inode, position.offset)
 
-    def _place(self, instance: str) -> Path:
+    def _directory_of(self, instance: str) -> Path:
         return self._directory / check_name("instance", instance)
 
 
-def _begin(place: Path, lines: int | None, since: float | None, whole: bool) -> LogPiece:
-    with _opened(place) as files:
+def _begin(directory: Path, lines: int | None, since: float | None, whole: bool) -> LogPiece:
+    with _opened(directory) as files:
         if not files:
             return NO_LOG
         start = (0, 0)
         if since is not None:
-            start = start_since(files, noted_sizes(place), since)
+            start = start_since(files, noted_sizes(directory), since)
         if lines is not None:
             start = max(start, _start_of_lines(files, min(lines, LINES_MAX), whole=whole))
         return _piece(files, start, whole=whole)
 
 
-def _read_on(place: Path, position: LogPosition, whole: bool) -> LogPiece:
-    with _opened(place) as files:
+def _read_on(directory: Path, position: LogPosition, whole: bool) -> LogPiece:
+    with _opened(directory) as files:
         if not files:
             return LogPiece(text=b"", position=position)
         for index, file in enumerate(files):
@@ -108,18 +108,18 @@ def _read_on(place: Path, position: LogPosition, whole: bool) -> LogPiece:
 
 
 @contextlib.contextmanager
-def _opened(place: Path) -> Iterator[Sequence[LogFile]]:
+def _opened(directory: Path) -> Iterator[Sequence[LogFile]]:
     """Open the files of a log, the oldest first; none twice, and none left out between two."""
     with contextlib.ExitStack() as stack:
         files: Sequence[LogFile] = ()
         for _ in range(_TRIES):
             with contextlib.suppress(OSError):
                 opened = [
-                    LogFile.of(stack.enter_context(each.open("rb"))) for each in _paths(place)
+                    LogFile.of(stack.enter_context(each.open("rb"))) for each in _paths(directory)
                 ]
                 # A file that was renamed meanwhile would be seen twice, or not at all.
                 if [file.inode for file in opened] == [
-                    each.stat().st_ino for each in _paths(place)
+                    each.stat().st_ino for each in _paths(directory)
                 ]:
                     files = opened
                     break
@@ -127,9 +127,9 @@ def _opened(place: Path) -> Iterator[Sequence[LogFile]]:
         yield files
 
 
-def _paths(place: Path) -> list[Path]:
-    old = [f"{LOG_FILE}.{number}" for number in sorted(rotated(place))[: FILES_MAX - 1][::-1]]
-    return [each for name in (*old, LOG_FILE) if (each := place / name).exists()]
+def _paths(directory: Path) -> list[Path]:
+    old = [f"{LOG_FILE}.{number}" for number in sorted(rotated(directory))[: FILES_MAX - 1][::-1]]
+    return [each for name in (*old, LOG_FILE) if (each := directory / name).exists()]
 
 
 # --- where to begin ------------------------------------------------------------------------------

@@ -60,10 +60,10 @@ class LocalMachine:
         return ""
 
     def place_of(self, spec: WorkerSpec) -> CodeLocation:
-        return places.place_of(spec.workdir, spec.python)
+        return places.location_of(spec.workdir, spec.python)
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
-        return places.place_of_worker(pid)
+        return places.location_of_worker(pid)
 
 
 def _left_in_container() -> Iterator[int]:

@@ -254,7 +254,7 @@ def _read(path: str) -> bytes:
     descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
         content = os.read(descriptor, READ_BYTES)
-        if content:  # a read may be partial; only an empty one marks the end
+        if content:  # a read may be partial; only an empty one means the end
             while more := os.read(descriptor, READ_BYTES):
                 content += more
         return content

@@ -13,19 +13,19 @@ ROOM_BYTES = 256 * 1024
 _SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - only its free space is read
 
 
-def lack_of_room(place: Path, options: Mapping[str, str | None]) -> str:
+def lack_of_room(directory: Path, options: Mapping[str, str | None]) -> str:
     """Return why a worker could not write its files; empty if it could.
 
     A file is really written, because quotas and reserved blocks do not show in the free space.
     """
-    probe = place / "room.probe"
+    probe = directory / "room.probe"
     try:
         try:
             probe.write_bytes(os.urandom(ROOM_BYTES))  # a file system may compress zeros away
         finally:
             probe.unlink(missing_ok=True)
     except OSError as exc:
-        return f"it could not write to {place} ({exc.strerror or exc})"
+        return f"it could not write to {directory} ({exc.strerror or exc})"
     has_processes = options.get("-P") in (None, "prefork", "processes") and "--autoscale" in options
     if has_processes and _is_full(_SHARED_MEMORY):
         return f"its pool could not create semaphores in {_SHARED_MEMORY} (No space left on device)"

@@ -31,37 +31,39 @@ _LEAVING = "leaving.json"
 _FRESH = "worker.fresh"
 
 
-def facts(place: Path) -> Mapping[str, Any]:
+def facts(directory: Path) -> Mapping[str, Any]:
     """Return the stored facts about the worker; empty if the file is unreadable."""
-    found = _read(place / _WORKER)
+    found = _read(directory / _WORKER)
     return found if isinstance(found, dict) else {}
 
 
-def remember(place: Path, process: Process | None = None, **more: object) -> None:
+def remember(directory: Path, process: Process | None = None, **more: object) -> None:
     """Add the worker's identity and other facts to its file."""
-    _write(place / _WORKER, {**facts(place), **(asdict(process) if process else {}), **more})
+    _write(
+        directory / _WORKER, {**facts(directory), **(asdict(process) if process else {}), **more}
+    )
 
 
-def recorded(place: Path) -> Process | None:
+def recorded(directory: Path) -> Process | None:
     """Return the stored identity of the worker; None if it is missing or unreadable."""
-    return _process(facts(place))
+    return _process(facts(directory))
 
 
-def remember_leaving(place: Path, leaving: Sequence[Process]) -> None:
-    _write(place / _LEAVING, [asdict(process) for process in leaving])
+def remember_leaving(directory: Path, leaving: Sequence[Process]) -> None:
+    _write(directory / _LEAVING, [asdict(process) for process in leaving])
 
 
-def recorded_leaving(place: Path) -> list[Process]:
+def recorded_leaving(directory: Path) -> list[Process]:
     """Return the recorded earlier workers, living or not, the oldest first."""
-    listed = _read(place / _LEAVING) or []
+    listed = _read(directory / _LEAVING) or []
     known = [_process(fields) for fields in listed if isinstance(fields, dict)]
     return [process for process in known if process is not None]
 
 
-def finishing(place: Path, pid: int) -> Finishing | None:
+def finishing(directory: Path, pid: int) -> Finishing | None:
     """Return a worker's report of its last tasks; None if it is missing or unreadable."""
     try:
-        found = _read(place / f"finishing-{pid}.json")
+        found = _read(directory / f"finishing-{pid}.json")
         tasks = [
             FinishingTask(str(each["uuid"]), str(each["name"]), _moment(each["began_at"]))
             for each in found["tasks"]
@@ -71,10 +73,10 @@ def finishing(place: Path, pid: int) -> Finishing | None:
         return None
 
 
-def fresh_bytes(place: Path, pid: int) -> int | None:
+def fresh_bytes(directory: Path, pid: int) -> int | None:
     """Return the memory of a worker before its first task; None if it has not recorded that."""
     try:
-        pages = {int(each): pages_in(text) for each, text in _read(place / _FRESH).items()}
+        pages = {int(each): pages_in(text) for each, text in _read(directory / _FRESH).items()}
     except (AttributeError, KeyError, TypeError, ValueError):
         return None
     if pages.get(pid) is None:
@@ -86,19 +88,19 @@ def _moment(value: Any) -> float | None:
     return None if value is None else float(value)
 
 
-def forget_finishing(place: Path, but: Collection[int]) -> None:
+def forget_finishing(directory: Path, but: Collection[int]) -> None:
     """Remove the task lists of all workers except those with the pids in ``but``."""
     kept = {f"finishing-{pid}" for pid in but}
-    for path in place.glob("finishing-*"):
+    for path in directory.glob("finishing-*"):
         if path.stem not in kept:
             with suppress(OSError):
                 path.unlink()
 
 
-def forget(place: Path) -> None:
+def forget(directory: Path) -> None:
     """Remove the worker's identity files, including any pid file that it left."""
     for name in (_WORKER, PID_FILE, _FRESH):
-        (place / name).unlink(missing_ok=True)
+        (directory / name).unlink(missing_ok=True)
 
 
 def _process(fields: Mapping[str, Any]) -> Process | None:
@@ -129,5 +131,5 @@ def _write(path: Path, content: object) -> None:
             json.dump(content, file)
         new.replace(path)
     except OSError as exc:
-        # The worker runs, and its mark also identifies it.
+        # The worker runs, and its marker also identifies it.
         logger.warning("cannot write %s: %s", path, exc)

@@ -78,7 +78,7 @@ ESCAPED_MAX = 1_000
 
 @dataclass(slots=True, eq=False)
 class Worker:
-    place: Path  # the directory of its instance
+    directory: Path  # the directory of its instance
     process: Process  # the process that was started or found; callers use it as the id
     child: Child | None = None  # that was started; None for a worker that was found
     main: Process | None = None  # its main process, once Celery has written the pid file
@@ -97,7 +97,7 @@ class Worker:
         if self.main is None or self.is_leaving:
             return False
         # pathlib would take five times as long.
-        return not os.access(f"{self.place}/{PID_FILE}", os.F_OK)
+        return not os.access(f"{self.directory}/{PID_FILE}", os.F_OK)
 
     @property
     def members(self) -> Sequence[Process]:
@@ -112,21 +112,21 @@ class Worker:
         """Return the main process, or the started process until Celery writes its pid file.
 
         The pid in that file must belong to the started process, to a descendant of it, or to a
-        process with the instance's mark.
+        process with the instance's marker.
         """
         if self.main is None:
             try:
-                pid = int((self.place / PID_FILE).read_text(encoding="ascii"))
+                pid = int((self.directory / PID_FILE).read_text(encoding="ascii"))
             except (OSError, ValueError):
                 return self.process
             if pid == self.process.pid:
                 self.main = self.process
             elif (
                 any(each.pid == pid for each in processes.descendants(self.process.pid))
-                or processes.variable(pid, MARKER) == str(self.place)
+                or processes.variable(pid, MARKER) == str(self.directory)
             ) and (found := processes.identify(pid, self.process.digest)):
                 self.main = found
-                remember(self.place, found)
+                remember(self.directory, found)
         return self.main or self.process
 
 
@@ -134,7 +134,7 @@ class CeleryMulti:
     """Starts, finds, observes and signals the workers of one branch.
 
     Args:
-        directory: Holds one directory for each instance.
+        directory: Contains one directory for each instance.
         interpreter: Has the environment of workers, and starts their fork servers.
         log_limits: How large the logs of workers grow.
     """
@@ -156,7 +156,7 @@ class CeleryMulti:
         self._workers: dict[int, Worker] = {}  # that were started or found, by their pids
         self._starting: set[str] = set()
         self._forks: dict[str, Fork] = {}  # waiting to become workers, by instance
-        self._seen: Mapping[Process, str] = {}  # the marked processes of the last scan
+        self._seen: Mapping[Process, str] = {}  # the processes with a marker, from the last scan
         self._looked_at = -LOOK_S
 
     def notify(self, on_exit: Callable[[str], object]) -> None:
@@ -186,76 +186,77 @@ class CeleryMulti:
 
     def start(self, launch: Launch, why_cold: str = "") -> Process:
         instance = launch.instance
-        place = self._place(instance)
+        directory = self._directory_of(instance)
         if instance in self._starting:
             raise WorkerStartFailed(f"The worker of {instance!r} is already starting.")
         self._starting.add(instance)
         try:
             # Without its directory no worker ever ran, and none need be looked for.
-            if place.is_dir() and (living := self.find(instance)) is not None:
+            if directory.is_dir() and (living := self.find(instance)) is not None:
                 raise WorkerStartFailed(
                     f"A worker of {instance!r} is already running as process {living.pid}. Stop "
                     "it before you start another."
                 )
-            self._make(place)
+            self._make(directory)
             # Celery refuses to start beside a pid file whose pid is in use, even by another
             # program.
-            forget(place)
-            forget_finishing(place, but=[each.pid for each in self.leaving(instance)])
-            worker = self._spawn(resolved_launch(launch), place)
+            forget(directory)
+            forget_finishing(directory, but=[each.pid for each in self.leaving(instance)])
+            worker = self._spawn(resolved_launch(launch), directory)
         except OSError as exc:
             raise WorkerStartFailed(
-                f"{exc.strerror or exc}: the worker of {instance!r} could not be started in {place}"
+                f"{exc.strerror or exc}: the worker of {instance!r} could not be started in "
+                f"{directory}"
             ) from exc
         finally:
             self._starting.discard(instance)
         worker.why_cold = why_cold
         self._keep(worker)
-        remember(place, worker.process, **({"why_cold": why_cold} if why_cold else {}))
+        remember(directory, worker.process, **({"why_cold": why_cold} if why_cold else {}))
         logger.info("started worker %s as process %d", launch.node, worker.process.pid)
         return worker.process
 
     def obstacle(self, launch: Launch) -> str:
-        place = self._place(launch.instance)
+        directory = self._directory_of(launch.instance)
         try:
             check_paths(launch.python, launch.workdir or str(self._root))
-            self._make(place)
+            self._make(directory)
         except WorkerStartFailed as exc:
             return exc.detail.removesuffix(".")
         except OSError as exc:
-            return f"it could not create {place} ({exc.strerror or exc})"
-        return in_thread(lambda: lack_of_room(place, dict(launch.options)))
+            return f"it could not create {directory} ({exc.strerror or exc})"
+        return in_thread(lambda: lack_of_room(directory, dict(launch.options)))
 
-    def _spawn(self, launch: Launch, place: Path) -> Worker:
-        workdir = launch.workdir or str(place)
+    def _spawn(self, launch: Launch, directory: Path) -> Worker:
+        workdir = launch.workdir or str(directory)
         check_paths(launch.python, workdir)
         with self._tending:
-            log_fd = open_output(place)
+            log_fd = open_output(directory)
         try:
             if (fork := self._forks.get(launch.instance)) is not None:
-                child = fork.become_worker(place, log_fd)
+                child = fork.become_worker(directory, log_fd)
             else:
-                env = self._interpreter.environment({**launch.env, MARKER: str(place)})
-                command = command_line(launch, place)
+                env = self._interpreter.environment({**launch.env, MARKER: str(directory)})
+                command = command_line(launch, directory)
                 child = spawn(command, env=env, cwd=workdir, output_fd=log_fd, error_fd=log_fd)
         finally:
             os.close(log_fd)
         process = self._processes.identify(child.pid, launch.digest)
         if process is None:
             raise WorkerStartFailed(
-                f"The worker of {launch.instance!r} ended immediately; {place / 'worker.out'} may "
-                "show why."
+                f"The worker of {launch.instance!r} ended immediately; "
+                f"{directory / 'worker.out'} may show why."
             )
         child.ended.rawlink(lambda _: self._on_exit(launch.instance))
-        return Worker(place, process, child)
+        return Worker(directory, process, child)
 
     def remember(self, instance: str, *, queues: Collection[str], start_took_s: float) -> None:
-        place = self._place(instance)
-        if facts(place):
-            remember(place, queues=sorted(queues), start_took_s=start_took_s)
+        directory = self._directory_of(instance)
+        if facts(directory):
+            remember(directory, queues=sorted(queues), start_took_s=start_took_s)
 
     def remembered(self, instance: str) -> tuple[frozenset[str] | None, float]:
-        known = facts(self._place(instance))
+        known = facts(self._directory_of(instance))
         queues, took_s = known.get("queues"), known.get("start_took_s")
         return (
             frozenset(map(str, queues)) if isinstance(queues, list) else None,
@@ -265,56 +266,58 @@ class CeleryMulti:
     # --- find -----------------------------------------------------------------------------------
 
     def find(self, instance: str) -> Process | None:
-        place = self._place(instance)
-        if (found := recorded(place)) is None:
-            found = self._by_mark(place) if place.is_dir() else None
-        elif not self._processes.is_alive(found) or found in recorded_leaving(place):
+        directory = self._directory_of(instance)
+        if (found := recorded(directory)) is None:
+            found = self._by_marker(directory) if directory.is_dir() else None
+        elif not self._processes.is_alive(found) or found in recorded_leaving(directory):
             return None
-        return None if found is None else self._known(place, found).process
+        return None if found is None else self._known(directory, found).process
 
-    def _by_mark(self, place: Path) -> Process | None:
+    def _by_marker(self, directory: Path) -> Process | None:
         """Return a worker whose files are lost; of several candidates it is the oldest."""
-        leaving = {each.pid for each in self.leaving(place.name)}
+        leaving = {each.pid for each in self.leaving(directory.name)}
         candidates = [
             process
-            for process, mark in self._marked().items()
-            # Children of a worker carry the mark too, but the worker leads their session.
-            if mark == str(place)
+            for process, marker in self._with_marker().items()
+            # Children of a worker carry the marker too, but the worker leads their session.
+            if marker == str(directory)
             and self._processes.leads_session(process.pid)
             and process.pid not in leaving
         ]
         found = min(candidates, key=lambda process: process.started, default=None)
         if found is not None:
-            remember(place, found)
+            remember(directory, found)
         return found
 
     def orphans(self, instances: Iterable[str]) -> Sequence[str]:
-        names = {mark.rpartition(os.sep)[2] for mark in self._marked().values()}
+        names = {marker.rpartition(os.sep)[2] for marker in self._with_marker().values()}
         return sorted(filter(_is_name, names.difference(instances)))
 
-    def _marked(self) -> Mapping[Process, str]:
-        """Return the living processes with the mark of an instance, and that mark.
+    def _with_marker(self) -> Mapping[Process, str]:
+        """Return the living processes with the marker of an instance, and that marker.
 
         One scan of all processes serves all instances.
         """
         if time.monotonic() - self._looked_at > LOOK_S:
             root = f"{self._root}{os.sep}"
-            self._seen = self._processes.carrying(MARKER, lambda mark: mark.startswith(root))
+            self._seen = self._processes.carrying(MARKER, lambda marker: marker.startswith(root))
             self._looked_at = time.monotonic()
         is_alive = self._processes.is_alive
-        return {process: mark for process, mark in self._seen.items() if is_alive(process)}
+        return {process: marker for process, marker in self._seen.items() if is_alive(process)}
 
     # --- the workers that are known -------------------------------------------------------------
 
     def _keep(self, worker: Worker) -> None:
         """Track a worker in place of its instance's previous one."""
-        for known in self._of(worker.place, is_leaving=False):
+        for known in self._of(worker.directory, is_leaving=False):
             del self._workers[known.process.pid]
         self._workers[worker.process.pid] = worker
 
-    def _of(self, place: Path, *, is_leaving: bool) -> list[Worker]:
+    def _of(self, directory: Path, *, is_leaving: bool) -> list[Worker]:
         known = self._workers.values()
-        return [each for each in known if each.place == place and each.is_leaving is is_leaving]
+        return [
+            each for each in known if each.directory == directory and each.is_leaving is is_leaving
+        ]
 
     def _worker(self, process: Process) -> Worker | None:
         """Return the entry of a worker, given its started process or its main process."""
@@ -323,27 +326,29 @@ class CeleryMulti:
             known = next((each for each in self._workers.values() if each.is_of(process)), None)
         return known if known is not None and known.is_of(process) else None
 
-    def _known(self, place: Path, process: Process) -> Worker:
+    def _known(self, directory: Path, process: Process) -> Worker:
         """Return the entry of a living worker, and create it if needed."""
         if (worker := self._worker(process)) is None:
-            known = facts(place)
-            worker = Worker(place, process, is_stopping=known.get("is_stopping") is True)
+            known = facts(directory)
+            worker = Worker(directory, process, is_stopping=known.get("is_stopping") is True)
             worker.why_cold = str(known.get("why_cold", ""))
             self._keep(worker)
         return worker
 
     def leave(self, instance: str, process: Process) -> None:
-        place = self._place(instance)
-        self._known(place, process).is_leaving = True
-        remember_leaving(place, self.leaving(instance))
+        directory = self._directory_of(instance)
+        self._known(directory, process).is_leaving = True
+        remember_leaving(directory, self.leaving(instance))
 
     def leaving(self, instance: str) -> Sequence[Process]:
-        place = self._place(instance)
-        for process in recorded_leaving(place):
+        directory = self._directory_of(instance)
+        for process in recorded_leaving(directory):
             if self._worker(process) is None and self._processes.is_alive(process):
                 # It is its own main process: the pid file belongs to its successor.
-                self._workers[process.pid] = Worker(place, process, main=process, is_leaving=True)
-        known = [each.main or each.process for each in self._of(place, is_leaving=True)]
+                self._workers[process.pid] = Worker(
+                    directory, process, main=process, is_leaving=True
+                )
+        known = [each.main or each.process for each in self._of(directory, is_leaving=True)]
         return [each for each in known if self._processes.is_alive(each)]
 
     # --- observe --------------------------------------------------------------------------------
@@ -375,7 +380,7 @@ class CeleryMulti:
             waits_for_events=self._processes.waits_for_events(main.pid),
             is_stopping=worker.is_stopping,
             has_let_go=has_let_go,
-            finishing=finishing(worker.place, main.pid) if is_finishing else None,
+            finishing=finishing(worker.directory, main.pid) if is_finishing else None,
             why_cold=worker.why_cold,
         )
 
@@ -392,12 +397,16 @@ class CeleryMulti:
 
     def fresh_memory(self, process: Process) -> int | None:
         worker = self._worker(process)
-        return fresh_bytes(worker.place, worker.known_main(self._processes).pid) if worker else None
+        return (
+            fresh_bytes(worker.directory, worker.known_main(self._processes).pid)
+            if worker
+            else None
+        )
 
     # --- end ------------------------------------------------------------------------------------
 
     def signal(self, instance: str, process: Process, signal: str) -> None:
-        worker, place = self._worker(process), self._place(instance)
+        worker, directory = self._worker(process), self._directory_of(instance)
         if worker is None:
             return
         if signal != "KILL":
@@ -405,10 +414,10 @@ class CeleryMulti:
         elif self.observe(process).state is not ProcessState.GONE:
             # The main process goes first, or it would replace the children as they die.
             self._send(worker, signal)
-            self._kill_family(place, worker if worker.is_leaving else None)
+            self._kill_family(directory, worker if worker.is_leaving else None)
         if signal == "TERM" and not worker.is_leaving:
             worker.is_stopping = True
-            remember(place, is_stopping=True)
+            remember(directory, is_stopping=True)
 
     def _send(self, worker: Worker, name: str) -> None:
         process = worker.known_main(self._processes)
@@ -418,27 +427,27 @@ class CeleryMulti:
             logger.warning("cannot send %s to process %d: %s", name, process.pid, exc)
 
     def kill_leftovers(self, instance: str) -> int:
-        place = self._place(instance)
-        if not place.is_dir():
+        directory = self._directory_of(instance)
+        if not directory.is_dir():
             return 0
-        record = recorded(place)
+        record = recorded(directory)
         if instance in self._starting or (record and self._processes.is_alive(record)):
             return 0
-        return self._kill_family(place)
+        return self._kill_family(directory)
 
-    def _kill_family(self, place: Path, leaving: Worker | None = None) -> int:
+    def _kill_family(self, directory: Path, leaving: Worker | None = None) -> int:
         """Kill the processes of an ended worker: ``leaving``, or else the latest worker.
 
-        All processes with the instance's mark belong to the latest worker, unless earlier workers
+        All processes with the instance's marker belong to the latest worker, unless earlier workers
         still run.
         """
-        workers = [leaving] if leaving else self._of(place, is_leaving=False)
+        workers = [leaving] if leaving else self._of(directory, is_leaving=False)
         remembered = [member for each in workers for member in each.members]
-        is_alone = not leaving and not self.leaving(place.name)
+        is_alone = not leaving and not self.leaving(directory.name)
 
         def search() -> Iterable[Process]:
             return {
-                *(self._processes.carrying(MARKER, str(place).__eq__) if is_alone else ()),
+                *(self._processes.carrying(MARKER, str(directory).__eq__) if is_alone else ()),
                 *filter(self._processes.is_alive, remembered),
             }
 
@@ -447,13 +456,13 @@ class CeleryMulti:
     # --- files ----------------------------------------------------------------------------------
 
     def log_tail(self, instance: str, lines_max: int) -> Sequence[str]:
-        return tail(self._place(instance), lines_max)
+        return tail(self._directory_of(instance), lines_max)
 
     def log(self, instance: str, text: str) -> None:
-        place = self._place(instance)
+        directory = self._directory_of(instance)
         with suppress(OSError):
-            self._make(place)
-            add_line(place, text)
+            self._make(directory)
+            add_line(directory, text)
 
     def tend_logs(self) -> None:
         """Copy the workers' direct output to their logs, and rotate the large logs."""
@@ -474,18 +483,20 @@ class CeleryMulti:
         self._untended = untended.keys()
 
     def discard(self, instance: str, *, keep_log: bool = False) -> None:
-        place = self._place(instance)
+        directory = self._directory_of(instance)
         with self._tending:  # a concurrent write would leave a file behind
             if keep_log:
-                in_thread(lambda: leave_log(place))
+                in_thread(lambda: leave_log(directory))
             else:
-                in_thread(lambda: shutil.rmtree(place, ignore_errors=True))
-        self._workers = {pid: each for pid, each in self._workers.items() if each.place != place}
+                in_thread(lambda: shutil.rmtree(directory, ignore_errors=True))
+        self._workers = {
+            pid: each for pid, each in self._workers.items() if each.directory != directory
+        }
         self._fork_servers.forget(instance)
 
-    def _make(self, place: Path) -> None:
-        for directory in (self._root, place):
-            directory.mkdir(mode=0o700, exist_ok=True)
+    def _make(self, directory: Path) -> None:
+        for each in (self._root, directory):
+            each.mkdir(mode=0o700, exist_ok=True)
 
     @cached_property
     def _fork_servers(self) -> ForkServers:
@@ -495,7 +506,7 @@ class CeleryMulti:
     def _root(self) -> Path:
         return self._directory.resolve()
 
-    def _place(self, instance: str) -> Path:
+    def _directory_of(self, instance: str) -> Path:
         """Return an instance's directory; a name that leads elsewhere is refused."""
         return self._root / check_name("instance", instance)
 

@@ -147,8 +147,8 @@ def _words_of_command(lines: Sequence[str]) -> str:
     begun = [number for number, line in enumerate(lines) if line.startswith("Error:")]
     if not begun:
         return ""
-    said = [line.strip() for line in lines[begun[-1] :]]
-    return _cut(" ".join(said).removeprefix("Error:"))
+    message = [line.strip() for line in lines[begun[-1] :]]
+    return _cut(" ".join(message).removeprefix("Error:"))
 
 
 def _last_error(lines: Sequence[str]) -> str:

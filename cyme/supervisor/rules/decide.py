@@ -64,7 +64,7 @@ LOADS = "its application is still loading; if it hangs, fix the code and restart
 
 
 def adopted(
-    process: Process, desired: DesiredState, now: float, told: Collection[str] = ()
+    process: Process, desired: DesiredState, now: float, declared: Collection[str] = ()
 ) -> Memory:
     """Return the memory of a worker that an earlier run of the branch left running."""
     return Memory(
@@ -75,7 +75,7 @@ def adopted(
         starts=1,
         restarts_seen=desired.restarts_asked,
         # Its actual declarations are unknown, so assume that they are the desired ones.
-        told={queue: desired.queues.get(queue, "") for queue in told},
+        declared={queue: desired.queues.get(queue, "") for queue in declared},
     )
 
 
@@ -99,8 +99,8 @@ def started(memory: Memory, process: Process, desired: DesiredState, now: float)
         process=process,
         starts=memory.starts + 1,
         limits=desired.limits,
-        told=memory.allowed(desired.queues),
-        told_at=now,
+        declared=memory.allowed(desired.queues),
+        commanded_at=now,
         added=None,
     )
 
@@ -151,7 +151,9 @@ def queue_fits(memory: Memory, queue: str) -> Memory:
 
 def commanded(memory: Memory, now: float, *, is_sure: bool = True) -> Memory:
     """Return the memory after queue or limit commands, which may have failed."""
-    return replace(memory, told_at=now + COMMAND_DELAY_S, queues=memory.queues if is_sure else None)
+    return replace(
+        memory, commanded_at=now + COMMAND_DELAY_S, queues=memory.queues if is_sure else None
+    )
 
 
 def withheld(before: Memory, memory: Memory) -> Memory:
@@ -162,7 +164,7 @@ def withheld(before: Memory, memory: Memory) -> Memory:
     """
     return replace(
         before,
-        told_at=memory.told_at,
+        commanded_at=memory.commanded_at,
         queues=memory.queues,
         order=memory.order,
         quarantined=memory.quarantined,
@@ -175,12 +177,12 @@ def withheld(before: Memory, memory: Memory) -> Memory:
 def decide(case: Situation, memory: Memory) -> Decision:
     """Decide what to do about one instance."""
     asked_at = case.observed.asked_at
-    if asked_at is not None and asked_at <= memory.told_at:
+    if asked_at is not None and asked_at <= memory.commanded_at:
         case = replace(case, observed=replace(case.observed, asked_at=None, report=None))
     if case.observed.fenced:
-        return _told(memory, _fenced(case, memory))
+        return _with_state_event(memory, _fenced(case, memory))
     earlier = leaving(case, memory) if memory.leaving else Decision(memory)
-    decision = _told(memory, _unfenced(case, earlier.memory))
+    decision = _with_state_event(memory, _unfenced(case, earlier.memory))
     return Decision(
         decision.memory,
         (*earlier.actions, *decision.actions),
@@ -214,7 +216,7 @@ def _fenced(case: Situation, memory: Memory) -> Decision:
     return Decision(forgiven)
 
 
-def _told(before: Memory, decision: Decision) -> Decision:
+def _with_state_event(before: Memory, decision: Decision) -> Decision:
     """Add an event for a change of state, if the decision has no events."""
     after = decision.memory
     if decision.events or after.state is before.state:

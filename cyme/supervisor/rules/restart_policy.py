@@ -67,8 +67,8 @@ def why_restart(desired: DesiredState, memory: Memory) -> str | None:
     if desired.digest and memory.process.digest not in {"", desired.digest}:
         return "its settings changed; restarting it"
     for queue, digest in desired.queues.items():
-        # A worker ignores a second declaration of a queue that it knows, and says ok.
-        if (memory.told.get(queue) or digest) != digest:  # it is empty while it is not known
+        # A worker ignores a second declaration of a queue that it knows, and replies ok.
+        if (memory.declared.get(queue) or digest) != digest:  # it is empty while it is not known
             return f"the declaration of queue {queue!r} changed; restarting it"
     return None
 

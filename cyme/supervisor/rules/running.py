@@ -127,9 +127,9 @@ def answered(case: Situation, memory: Memory, report: Report) -> Decision:
         queues=report.queues,
         order=report.order,
         # Drop the queues that the worker has left on request.
-        told={
+        declared={
             queue: digest or case.desired.queues.get(queue, "")  # unknown when it was adopted
-            for queue, digest in memory.told.items()
+            for queue, digest in memory.declared.items()
             if queue in report.queues or queue in case.desired.queues
         },
         limits=report.limits if report.limits is not None else memory.limits,
@@ -210,8 +210,8 @@ def _silent(case: Situation, memory: Memory, asked_at: float) -> Decision:
         testimony = "paused" if paused else "idle" if idle else "busy"
         why = f"it has not answered for {silent_s:.0f} s and its process is {testimony}"
         return _abandon(case, memory, why)
-    takes_turns = case.desired.runs_greenlets and (case.desired.limits or (1, 1))[1] > 1
-    is_held_up = takes_turns and is_silent_for_long and not can_answer
+    shares_thread = case.desired.runs_greenlets and (case.desired.limits or (1, 1))[1] > 1
+    is_held_up = shares_thread and is_silent_for_long and not can_answer
     if not (can_answer or paused or is_held_up):
         return Decision(_working(case, memory))
     if memory.state is InstanceState.UNRESPONSIVE:
@@ -236,13 +236,13 @@ def _mend(case: Situation, memory: Memory) -> Decision:
     """Make the worker's queues and limits what they should be."""
     actions: list[Command] = []
     events: list[PendingEvent] = []
-    if memory.told_at == inf:  # a command is in progress
+    if memory.commanded_at == inf:  # a command is in progress
         return Decision(memory)
     if memory.queues is not None:
         may_have = memory.allowed(case.desired.queues)
         missing = [queue for queue in may_have if queue not in memory.queues]
         # Queues that Cyme did not add are the application's choice, and stay.
-        surplus = sorted((memory.queues & memory.told.keys()) - case.desired.queues.keys())
+        surplus = sorted((memory.queues & memory.declared.keys()) - case.desired.queues.keys())
         if case.desired.source is not None and not case.desired.digest:
             surplus = []  # the queues of its application are not known
         ranked = [queue for queue in case.desired.order if queue in may_have]
@@ -268,17 +268,17 @@ def _mend(case: Situation, memory: Memory) -> Decision:
                 memory,
                 queues=(memory.queues | set(missing)) - set(surplus),
                 order=(*kept, *added),
-                told={**memory.told, **{queue: may_have[queue] for queue in missing}},
+                declared={**memory.declared, **{queue: may_have[queue] for queue in missing}},
                 added=(missing[-1], case.now) if missing else memory.added,
             )
     limits = case.desired.limits
     if limits is not None and memory.limits not in (None, limits):
         actions.append(Autoscale(*limits))
-        told = f"set the worker's concurrency to between {limits[0]} and {limits[1]}"
-        events.append(PendingEvent("instance.autoscale", told))
+        reason = f"set the worker's concurrency to between {limits[0]} and {limits[1]}"
+        events.append(PendingEvent("instance.autoscale", reason))
         memory = replace(memory, limits=limits)
     if actions:
-        memory = replace(memory, told_at=inf)
+        memory = replace(memory, commanded_at=inf)
     return Decision(memory, tuple(actions), tuple(events))
 
 

@@ -1,6 +1,6 @@
 """The supervisor's values: desired state, observed state, memory, action and event.
 
-``decide`` turns a desired state, an observed state and a memory into a new memory, actions and
+``decide`` maps a desired state, an observed state and a memory to a new memory, actions and
 events. Times are monotonic seconds.
 """
 
@@ -166,12 +166,12 @@ class Memory:
     state: InstanceState = InstanceState.PENDING
     since: float = 0.0
     reason: str = "it has not been started yet"
-    #: Why it is to be started or stopped, while ``reason`` says what that waits for.
+    #: Why it is to be started or stopped, while ``reason`` names what that waits for.
     cause: str = ""
     process: Process | None = None
     starts: int = 0  # how often it was started, the adopted start included
     start_took_s: float = 0.0  # from its last start to the first answer, or to the timeout
-    #: The longest start so far with ``preload``. A quick fork says nothing about the next load.
+    #: The longest start so far with ``preload``. A quick fork shows nothing about the next load.
     load_took_s: float = 0.0
     answered_since: float | None = None  # since when it answers without a failure
     ran_before: bool = False  # whether the worker before this one, or before the next, had answered
@@ -185,10 +185,10 @@ class Memory:
     queues: frozenset[str] | None = None  # that it consumes from, if known
     order: tuple[str, ...] = ()  # of ``queues``, while those are known
     limits: tuple[int, int] | None = None  # of its concurrency, if known
-    told: Mapping[str, str] = field(default_factory=dict)  # the declarations that it was given
+    declared: Mapping[str, str] = field(default_factory=dict)  # the declarations that it was given
     #: When it was last started or sent a command; infinite during a command. Answers to earlier
     #: polls are outdated.
-    told_at: float = -inf
+    commanded_at: float = -inf
     added: tuple[str, float] | None = None  # the queue that was added last, and when
     #: Declarations that are withheld from the worker, each with the reason in words.
     quarantined: Mapping[str, tuple[str, str]] = field(default_factory=dict)
@@ -228,8 +228,8 @@ class Memory:
             process=None,
             queues=None,
             limits=None,
-            told={},
-            told_at=-inf,
+            declared={},
+            commanded_at=-inf,
             added=None,
             silent_since=None,
             missed=0,

@@ -58,8 +58,8 @@ def begin_stop(case: Situation, memory: Memory, cause: str) -> Decision:
         cpu_s=status.cpu_s if status is not None else 0.0,
         was_silent=memory.state is InstanceState.UNRESPONSIVE,
     )
-    told = f"{cause}; {_limit_told(limit_s, None)}"
-    begun = memory.in_state(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
+    reason = f"{cause}; {_limit_text(limit_s, None)}"
+    begun = memory.in_state(InstanceState.STOPPING, case.now, reason, cause=cause, stop=stop)
     return Decision(begun, (Signal("TERM"),))
 
 
@@ -67,10 +67,10 @@ def counted(memory: Memory, tasks: RunningTasks) -> Decision:
     """Return the decision after a worker reported its running tasks, just before TERM."""
     if memory.stop is None:
         return Decision(memory)
-    told = f"{memory.cause}; {_limit_told(memory.stop.limit_s, tasks)}"
-    events = (PendingEvent("instance.stopping", told),) if tasks.count else ()
+    reason = f"{memory.cause}; {_limit_text(memory.stop.limit_s, tasks)}"
+    events = (PendingEvent("instance.stopping", reason),) if tasks.count else ()
     return Decision(
-        replace(memory, reason=told, stop=replace(memory.stop, tasks=tasks)), events=events
+        replace(memory, reason=reason, stop=replace(memory.stop, tasks=tasks)), events=events
     )
 
 
@@ -78,9 +78,9 @@ def stopping(case: Situation, memory: Memory) -> Decision:
     """Decide about a stopping worker: wait, then escalate the signal."""
     if memory.stop is None:
         cause, stop = "its worker was already stopping", Stop(signal="TERM", since=case.now)
-        told = f"{cause}; it finishes its tasks first"
+        reason = f"{cause}; it finishes its tasks first"
         return Decision(
-            memory.in_state(InstanceState.STOPPING, case.now, told, cause=cause, stop=stop)
+            memory.in_state(InstanceState.STOPPING, case.now, reason, cause=cause, stop=stop)
         )
     could_leave = _is_out_of_the_way(case, memory.stop)
     if could_leave and len(memory.leaving) < LEAVING_MAX:
@@ -126,7 +126,7 @@ def _limit_s(case: Situation) -> float:
     return next((limit for limit in limits if limit is not None), inf)
 
 
-def _limit_told(limit_s: float, tasks: RunningTasks | None) -> str:
+def _limit_text(limit_s: float, tasks: RunningTasks | None) -> str:
     """Describe a worker's tasks and their time limit."""
     what, have, so_far = "its tasks", "have", ""
     if tasks is not None:

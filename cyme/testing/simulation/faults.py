@@ -35,8 +35,8 @@ class ScheduledEvent:
 
     def __str__(self) -> str:
         lasts = "" if self.lasts_s is None else f" for {self.lasts_s:.1f} s"
-        told = [" ".join(self.others), "/".join(self.name), f"{self.value:.2f}"]
-        return f"{self.at:.1f} {self.kind} {self.who}{lasts} ({', '.join(filter(None, told))})"
+        details = [" ".join(self.others), "/".join(self.name), f"{self.value:.2f}"]
+        return f"{self.at:.1f} {self.kind} {self.who}{lasts} ({', '.join(filter(None, details))})"
 
 
 #: Begins a fault, and returns the function that ends it, if there is one.

@@ -199,7 +199,7 @@ class Life:
             Abandon: lambda action: self.supervisor.abandon(action.instance),
             Settle: self.service.settle,
             Perform: self.service.perform,
-            ReportEvent: self._tell,
+            ReportEvent: self._record_event,
             Halt: self._halt,
             Remember: self._remember,
         }
@@ -207,7 +207,7 @@ class Life:
     def record(self, what: str) -> None:
         self.world.record(self.name, what)
 
-    def _tell(self, action: ReportEvent) -> None:
+    def _record_event(self, action: ReportEvent) -> None:
         self.record(f"{action.kind} {action.instance or ''}: {action.reason}")
 
     def _halt(self, action: Halt) -> None:

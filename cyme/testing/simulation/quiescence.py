@@ -1,6 +1,6 @@
-"""The invariants that must hold once faults have stopped for long enough.
+"""The invariants that must be met once faults have stopped for long enough.
 
-Each rule yields a description of each violation, and nothing if it holds.
+Each rule yields a description of each violation, and nothing if it is met.
 """
 
 from __future__ import annotations
@@ -36,10 +36,10 @@ def views_are_equal(world: World) -> Iterator[str]:
     lives = world.lives()
     digests = {life.node.cluster.table.digest for life in lives}
     if len(digests) > 1:
-        told = ", ".join(
+        listed = ", ".join(
             f"{life.name} {life.node.cluster.table.digest:016x}" for life in lives[:10]
         )
-        yield f"views differ: {told}"
+        yield f"views differ: {listed}"
     for life in lives[1:]:
         if life.machine.disk.records != lives[0].machine.disk.records:
             yield from _differences(lives[0].machine, life.machine)
@@ -67,18 +67,18 @@ def workers_are_where_they_belong(world: World) -> Iterator[str]:
             # A worker is never stopped if its branch does not return.
             if world.is_looked_after(worker) or (owner is not None and worker.machine == owner.name)
         ]
-        told = ", ".join(f"{w.phase} on {w.machine}" for w in workers) or "none"
+        listed = ", ".join(f"{w.phase} on {w.machine}" for w in workers) or "none"
         if instance.deleted or instance.spec.is_enabled is False:
             if any(map(world.is_looked_after, workers)):
-                yield f"{instance.name} is to have no worker, and has: {told}"
+                yield f"{instance.name} is to have no worker, and has: {listed}"
             continue
         runs_there = owner is not None and [w.machine for w in workers] == [owner.name]
         if runs_there and workers[0].phase is Phase.RUNNING:
             continue
         if owner is not None and owner.life is not None:
-            yield f"{instance.name} of {instance.owner} is to have one worker, and has: {told}"
+            yield f"{instance.name} of {instance.owner} is to have one worker, and has: {listed}"
         elif workers or _could_be_taken(world, instance):
-            yield f"{instance.name} of {instance.owner}, which is gone, has workers: {told}"
+            yield f"{instance.name} of {instance.owner}, which is gone, has workers: {listed}"
 
 
 def homes_have_what_is_theirs(world: World) -> Iterator[str]:
@@ -120,7 +120,7 @@ def unrest(world: World, rules: Sequence[Rule] = RULES) -> list[str]:
     for rule in rules:
         for what in rule(world):
             found.append(f"{rule.__name__.replace('_', ' ')}: {what}")
-            if len(found) >= 10:  # noqa: PLR2004 - as the docstring says
+            if len(found) >= 10:  # noqa: PLR2004 - as the docstring states
                 return found
     return found
 

@@ -1,7 +1,7 @@
 """The callers and the code of simulated releases, for both simulators.
 
-Every request sets four settings to one mark, such as ``crashes-7``. The mark's first word says how
-the code behaves. A worker whose settings have different marks would run half of a release.
+Every request sets four settings to one version, such as ``crashes-7``. Its first word defines how
+the code behaves. A worker whose settings have different versions would run half of a release.
 """
 
 from __future__ import annotations
@@ -42,16 +42,18 @@ _TASKS_FAIL = Comparison(has_baseline=True, fault="failed its tasks")
 
 @lru_cache(maxsize=1024)
 def spec_of(behaviour: str, number: int) -> WorkerSpec:
-    mark = f"{behaviour}-{number}"
-    return WorkerSpec(workdir=mark, env=(("MARK", mark),), pool=mark, max_concurrency=number + 1)
+    version = f"{behaviour}-{number}"
+    return WorkerSpec(
+        workdir=version, env=(("MARK", version),), pool=version, max_concurrency=number + 1
+    )
 
 
-def mark_of(spec: WorkerSpec) -> str:
+def version_of(spec: WorkerSpec) -> str:
     return spec.workdir or "good"
 
 
 def behaviour_of(spec: WorkerSpec) -> str:
-    return mark_of(spec).partition("-")[0]
+    return version_of(spec).partition("-")[0]
 
 
 # --- callers, as ``cyme.features.releases.use_cases`` serves them ---------------------------------

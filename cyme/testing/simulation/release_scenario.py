@@ -42,11 +42,11 @@ from cyme.testing.simulation.release_requests import (
     behaviour_of,
     check_of,
     comparison_of,
-    mark_of,
     progress_of,
     requested,
     spec_of,
     started_again,
+    version_of,
 )
 from cyme.testing.simulation.watch import Violation
 
@@ -69,7 +69,7 @@ _SKEW_S = 60.0
 _FIRST_STAMP = Stamp(1, 0, "b1")
 _FIRST_APP = App(name=APP, spec=spec_of("good", 0), stamp=_FIRST_STAMP)
 
-Say = Callable[[str], None]
+Write = Callable[[str], None]
 
 
 class _Branch(RecordIndex):
@@ -110,7 +110,7 @@ class _Branch(RecordIndex):
                 self.known_app = after
             else:
                 before, self.latest = self.latest, self.release(APP)
-                if before and self.latest and _place(self.latest) < _place(before):
+                if before and self.latest and _order(self.latest) < _order(before):
                     what = f"{self.branch_id} went from {before} to {self.latest}"
                     raise Violation("a release only moves forward", what)
         self.is_reconciled = False
@@ -119,9 +119,9 @@ class _Branch(RecordIndex):
 class ReleaseScenario:
     """One seed. ``run`` raises ``Violation`` if a law of releases is broken."""
 
-    def __init__(self, seed: int, say: Say | None = None) -> None:
+    def __init__(self, seed: int, write: Write | None = None) -> None:
         self._random = random = Random(seed)  # noqa: S311 - a seed must be reproducible
-        self._say = say
+        self._write_line = write
         self._now = 100.0
         names = ("b1", "b2", "b3")[: random.choice((2, 3, 3))]
         owners = random.choices(names, k=random.choice((1, 2, 3, 3)))
@@ -135,7 +135,7 @@ class ReleaseScenario:
         self._under_way: list[tuple[_Branch, _Branch, Record]] = []
         self._written: list[Record] = []
         self._requests = 0
-        self._deployed: set[str] = set()  # the marks that came by a deploy
+        self._deployed: set[str] = set()  # the versions that came by a deploy
         self._wanted: WorkerSpec | None = None  # the last request's, if nothing competes with it
         self._wanted_deploy = 0  # its number, if that request is a deploy
         self._is_calm = False
@@ -149,23 +149,23 @@ class ReleaseScenario:
             if branch.is_up:
                 action(self, branch)
             else:
-                self._tell(branch, "starts again")
+                self._log(branch, "starts again")
                 branch.is_up = True
         self._settle()
 
-    def _tell(self, branch: _Branch, what: str) -> None:
-        if self._say is not None:
-            self._say(f"{self._now:9.3f}  {branch.branch_id:<6} {what}")
+    def _log(self, branch: _Branch, what: str) -> None:
+        if self._write_line is not None:
+            self._write_line(f"{self._now:9.3f}  {branch.branch_id:<6} {what}")
 
     # --- faults -----------------------------------------------------------------------------------
 
     def _kill(self, branch: _Branch) -> None:
-        self._tell(branch, "is killed")
+        self._log(branch, "is killed")
         branch.is_up, branch.asked, branch.was_overtaken = False, None, False
 
     def _cut_off(self, branch: _Branch) -> None:
         branch.is_cut_off = not branch.is_cut_off
-        self._tell(branch, "is cut off" if branch.is_cut_off else "is connected again")
+        self._log(branch, "is cut off" if branch.is_cut_off else "is connected again")
 
     def _take_over(self, branch: _Branch) -> None:
         for each in branch.known_instances:
@@ -195,8 +195,8 @@ class ReleaseScenario:
         if self._wanted_deploy and branch.latest and branch.latest.number < self._wanted_deploy:
             self._wanted = None  # an earlier release continues there, and may write the app
         for record in records:
-            if self._say is not None:
-                self._tell(branch, f"writes {_described(record)}")
+            if self._write_line is not None:
+                self._log(branch, f"writes {_described(record)}")
             branch.merge(record)
             self._written.append(record)
             for other in self._ranked:
@@ -206,8 +206,8 @@ class ReleaseScenario:
 
     def _receive(self, branch: _Branch, *records: Record) -> None:
         for record in records:
-            if self._say is not None and branch.same(record) != record:
-                self._tell(branch, f"receives {_described(record)}")
+            if self._write_line is not None and branch.same(record) != record:
+                self._log(branch, f"receives {_described(record)}")
             branch.merge(record)
         if not branch.is_reconciled and (self._is_calm or self._random.random() < _PROMPT):
             self._reconcile(branch)
@@ -231,9 +231,9 @@ class ReleaseScenario:
             each.latest is branch.latest and each.known_app is branch.known_app
             for each in self._ranked
         )
-        self._tell(branch, f"is asked: {kind} {'' if kind == 'rollback' else mark_of(spec)}")
+        self._log(branch, f"is asked: {kind} {'' if kind == 'rollback' else version_of(spec)}")
         if kind == "deploy":
-            self._deployed.add(mark_of(spec))
+            self._deployed.add(version_of(spec))
         known = branch.releases_of(APP)
         self._write(branch, requested(kind, spec, branch.known_app, known, self._writer(branch)))
         if knows_all and branch.latest is not None:
@@ -255,22 +255,24 @@ class ReleaseScenario:
             running, started_at = workers.get(name, (None, 0.0))
             if running is None or (running.workdir, running.env) != (spec.workdir, spec.env):
                 started_at = self._now
-                self._tell(branch, f"starts {name} with {mark_of(spec)}")
+                self._log(branch, f"starts {name} with {version_of(spec)}")
             workers[name] = spec, started_at
             self._check_worker(branch, name, spec)
 
     def _check_worker(self, branch: _Branch, name: str, spec: WorkerSpec) -> None:
-        release, mark = branch.latest, mark_of(spec)
-        if spec.env != (("MARK", mark),):
+        release, version = branch.latest, version_of(spec)
+        if spec.env != (("MARK", version),):
             raise Violation("no worker has half a release", f"{name} runs with {spec}")
         if release is None:
             return
-        if mark not in (mark_of(release.before.spec), mark_of(release.after.spec)):
-            raise Violation("one release runs at a time", f"{name} runs {mark} under {release}")
-        if mark in self._deployed and behaviour_of(spec) != "good":
-            is_on_trial = release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == mark
+        if version not in (version_of(release.before.spec), version_of(release.after.spec)):
+            raise Violation("one release runs at a time", f"{name} runs {version} under {release}")
+        if version in self._deployed and behaviour_of(spec) != "good":
+            is_on_trial = (
+                release.kind is ReleaseKind.DEPLOY and release.after.spec.workdir == version
+            )
             if not (is_on_trial and name == release.first and release.state in OPEN):
-                what = f"{name} runs {mark} under {release}"
+                what = f"{name} runs {version} under {release}"
                 raise Violation("broken code stays with the first worker", what)
 
     def _report(self, branch: _Branch, release: Release) -> BranchReport:
@@ -351,7 +353,7 @@ class ReleaseScenario:
 
     def _settle(self) -> None:
         driver = self._ranked[0]
-        self._tell(driver, "all faults end")
+        self._log(driver, "all faults end")
         self._is_calm = True
         for branch in self._ranked:
             branch.is_up, branch.is_cut_off, branch.asked = True, False, None
@@ -371,7 +373,7 @@ class ReleaseScenario:
 
     def _check_end(self, app: App, release: Release) -> None:
         expected = release.before.spec if releases.is_blocked(release) else app.spec
-        if expected != spec_of(behaviour_of(expected), int(mark_of(expected).partition("-")[2])):
+        if expected != spec_of(behaviour_of(expected), int(version_of(expected).partition("-")[2])):
             raise Violation("no worker keeps half a release", f"the app has {expected}")
         for branch in self._ranked:
             if (branch.known_app, branch.latest) != (app, release):
@@ -381,7 +383,9 @@ class ReleaseScenario:
                     raise Violation("no worker keeps half a release", f"{name} keeps {spec}")
         wanted = self._wanted
         if wanted is not None and behaviour_of(wanted) == "good" and expected != wanted:
-            what = f"{mark_of(wanted)} was asked for last, and the app has {mark_of(expected)}"
+            what = (
+                f"{version_of(wanted)} was asked for last, and the app has {version_of(expected)}"
+            )
             raise Violation("the last request wins", what)
 
     #: What may happen in a step; the more often an action is listed, the likelier it is.
@@ -397,16 +401,16 @@ class ReleaseScenario:
     )
 
 
-def violation_of(seed: int, say: Say | None = None) -> Violation | None:
+def violation_of(seed: int, write: Write | None = None) -> Violation | None:
     """Run one seed, and return the law that it broke."""
     try:
-        ReleaseScenario(seed, say).run()
+        ReleaseScenario(seed, write).run()
     except Violation as broken:
         return broken
     return None
 
 
-def _place(release: Release) -> tuple[int, float, int]:
+def _order(release: Release) -> tuple[int, float, int]:
     return release.number, release.created_at, _STATES.index(release.state)
 
 
@@ -430,10 +434,10 @@ def _joined(mine: Instance, theirs: Instance) -> Instance:
 def _described(record: Record) -> str:
     match record:
         case Release(before=before, after=after):
-            marks = f"{mark_of(before.spec)} to {mark_of(after.spec)}"
+            versions = f"{version_of(before.spec)} to {version_of(after.spec)}"
             where = f"first {record.first!r}, reached {record.reached!r}"
-            return f"{record.kind} {record.number} ({marks}): {record.state}, {where}"
+            return f"{record.kind} {record.number} ({versions}): {record.state}, {where}"
         case App(spec=spec):
-            return f"the app: {mark_of(spec)}, max_concurrency {spec.max_concurrency}"
+            return f"the app: {version_of(spec)}, max_concurrency {spec.max_concurrency}"
     assert isinstance(record, Instance)
     return f"{record.name} on {record.owner}"

@@ -45,7 +45,7 @@ class SimulatedSupervisor:
         self._machine = life.machine
         self._nudged = False
         self._standby: dict[str, Instance] = {}
-        self._told: dict[str, InstanceState] = {}
+        self._reported: dict[str, InstanceState] = {}
 
     def begin(self) -> None:
         self._life.after(RECONCILE_S * self._world.random.random(), self._reconcile_on_time)
@@ -139,7 +139,7 @@ class SimulatedSupervisor:
             self._world.broker.end(worker)
             worker = None
         if worker is not None:
-            self._tell(worker)
+            self._report(worker)
         elif self._world.broker.reached_from(self._machine.name):
             self._start(instance.name)
 
@@ -164,13 +164,13 @@ class SimulatedSupervisor:
 
     def _came_up(self, worker: SimulatedWorker) -> None:
         self._report_standby(worker.instance)
-        self._tell(worker)
+        self._report(worker)
 
     def _stop(self, worker: SimulatedWorker) -> None:
         self._life.record(f"stops {worker.instance}@{worker.branch}")
         self._world.watch.stops(self._life, worker)
         worker.phase = Phase.STOPPING
-        self._tell(worker)
+        self._report(worker)
         self._world.timeline.after(self._world.random.uniform(*_STOP_S), self._down, worker)
 
     def _down(self, worker: SimulatedWorker) -> None:
@@ -200,12 +200,12 @@ class SimulatedSupervisor:
         if instance is not None and worker is not None and worker.phase is Phase.RUNNING:
             self._life.perform(self._life.node.on_standby(self._life.now, instance, running=True))
 
-    def _tell(self, worker: SimulatedWorker) -> None:
+    def _report(self, worker: SimulatedWorker) -> None:
         record = self._machine.disk.instance(worker.instance)
         state = _STATES[worker.phase]
         if record is None or record.owner != self._machine.branch:
             return
-        if self._told.get(worker.instance) is not state:
-            self._told[worker.instance] = state
+        if self._reported.get(worker.instance) is not state:
+            self._reported[worker.instance] = state
             status = InstanceStatus(state=state, reason="the simulation says so")
             self._life.perform(self._life.node.on_status(self._life.now, worker.instance, status))

@@ -38,7 +38,7 @@ class Transcript:
         if self._write is not None:
             self._write(line)
 
-    def mark(self, now: float, who: str, what: str, number: int = 0) -> None:
+    def add_to_digest(self, now: float, who: str, what: str, number: int = 0) -> None:
         """Add an entry to the digest only, without a line."""
         self._hash.update(f"{now!r} {who} {what} {number}".encode())
 

@@ -1,4 +1,4 @@
-"""The invariants that must hold at every step of a run.
+"""The invariants that must be met at every step of a run.
 
 Each rule is a method that is named after its invariant, and raises ``Violation`` with the details.
 ``cyme.testing.simulation.quiescence`` has the invariants of the final state.
@@ -153,7 +153,7 @@ class Watch:
     def performs(self, life: Life, action: ProtocolAction) -> None:
         match action:
             case Publish() | Send() | SendBack():
-                self._says(life, action.message)
+                self._check_message(life, action.message)
             case Write() | Prepare() | Examine() | Abandon():
                 self.a_fenced_branch_does_nothing(life, action)
                 if isinstance(action, Write):
@@ -198,7 +198,7 @@ class Watch:
         world = self._world
         kind = type(message).__name__
         digest = message.digest if isinstance(message, Heartbeat) else 0
-        world.transcript.mark(
+        world.transcript.add_to_digest(
             world.timeline.now, life.name, f"{kind} {message.sender.branch}", digest
         )
         if world.transcript.messages and not isinstance(message, Heartbeat):
@@ -220,7 +220,7 @@ class Watch:
         if messages > MESSAGES_PER_S_MAX + MESSAGES_PER_S_PER_BRANCH_MAX * others:
             raise Violation("nobody floods", f"{life.name} sent {messages} messages in one second")
 
-    def _says(self, life: Life, message: Message) -> None:
+    def _check_message(self, life: Life, message: Message) -> None:
         sender = message.sender
         if sender.branch == life.machine.branch:
             nonce = life.node.cluster.profile.nonce
@@ -231,7 +231,7 @@ class Watch:
             if isinstance(item, Statement):
                 self.only_the_subject_raises_its_incarnation(life, item)
             elif isinstance(item, Instance):
-                self.nothing_is_told_before_it_is_durable(life, item)
+                self.nothing_is_sent_before_it_is_durable(life, item)
 
     def only_the_subject_raises_its_incarnation(self, life: Life, word: Statement) -> None:
         if word.branch == life.machine.branch:
@@ -244,12 +244,12 @@ class Watch:
                 f"incarnation {word.incarnation}; that branch itself has come to {known}",
             )
 
-    def nothing_is_told_before_it_is_durable(self, life: Life, instance: Instance) -> None:
+    def nothing_is_sent_before_it_is_durable(self, life: Life, instance: Instance) -> None:
         if instance.owner != life.machine.branch:
             return
         durable = life.machine.disk.instance(instance.name)
-        said = (instance.generation, instance.epoch)
-        if durable is None or said > (durable.generation, durable.epoch):
+        sent = (instance.generation, instance.epoch)
+        if durable is None or sent > (durable.generation, durable.epoch):
             raise Violation(
                 "nothing is told before it is durable",
                 f"{life.name} tells {instance}, and its disk has {durable}",

@@ -41,7 +41,7 @@ HASTY = OwnershipPolicy(
     write_s=4.0,
 )
 
-#: Once faults have stopped, all rules must hold within the first time, and keep holding for the
+#: Once faults have stopped, all rules must be met within the first time, and stay so for the
 #: second, in seconds.
 SETTLE_S_MAX = 150.0
 SETTLED_S = 6.0
@@ -141,7 +141,7 @@ class World:
         """Run until all rules have held for ``stays_s``; return the seconds until they held.
 
         Raises:
-            Violation: The rules did not hold within ``timeout_s``.
+            Violation: The rules were not met within ``timeout_s``.
         """
         began = self.timeline.now
         since: float | None = None
@@ -281,7 +281,7 @@ class World:
         machine.drained = drained
         self.record(name, "is drained" if drained else "is not drained any more")
         if machine.life is not None:
-            machine.life.after(0.0, self._tell_drained, machine.life)
+            machine.life.after(0.0, self._set_drained, machine.life)
 
     def clone(self, name: str, *, empty: bool = False) -> str:
         """Start a second branch of the same id, from a copy of the directory or an empty one."""
@@ -336,7 +336,7 @@ class World:
         life.record("has stopped")
         life.end()
 
-    def _tell_drained(self, life: Life) -> None:
+    def _set_drained(self, life: Life) -> None:
         profile = replace(life.node.cluster.profile, drained=life.machine.drained)
         life.perform(life.node.change_profile(life.now, profile))
         if not life.machine.drained:

@@ -40,7 +40,7 @@ MANY = 10
 #: A session counts the tasks of at most this many values for that.
 VALUES_MAX = 10_000
 
-#: One turn checks at most this many lines, or tasks of the shared line, without finding room.
+#: One round checks at most this many lines, or tasks of the shared line, without finding room.
 CHECKS_MAX = 10
 #: A blocked line is checked this often, in seconds; many lines share ``CHECKS_A_SECOND``.
 CHECK_S = 0.1
@@ -174,7 +174,7 @@ class AmqpLines(AmqpSession):
             return len(called), Outcome.FULL
         if due:
             return len(called), Outcome.MORE if has_more else Outcome.BLOCKED
-        if not any(lines for (_, its), lines in self._due.items() if its == queue):
+        if not any(lines for (_, name), lines in self._due.items() if name == queue):
             self._backlog_since.pop(queue, None)
         return len(called), Outcome.EMPTY
 
@@ -187,7 +187,7 @@ class AmqpLines(AmqpSession):
         while len(called) < most and checks < CHECKS_MAX:
             now = time.monotonic()
             line = min(
-                (each for each, at in due.items() if at <= now), key=self._place, default=None
+                (each for each, at in due.items() if at <= now), key=self._sort_key, default=None
             )
             if line is None:
                 return called, False
@@ -205,7 +205,7 @@ class AmqpLines(AmqpSession):
             checks += not isinstance(found, _Called)
         return called, True
 
-    def _place(self, line: Line) -> tuple[int, bool]:
+    def _sort_key(self, line: Line) -> tuple[int, bool]:
         """Sort by rank. The shared line stands for many values, so it gets every other turn."""
         return line.rank, (line.key == SHARED) == self._was_shared
 
@@ -260,7 +260,7 @@ class AmqpLines(AmqpSession):
         self._settle([each.raw for each in called], stored)
 
     def _settle(self, taken: Sequence[Any], copied: Sequence[bool]) -> None:
-        """Delete the taken messages that have a copy. The others keep their places."""
+        """Delete the taken messages that have a copy. The others keep their positions."""
         for raw, is_copied in zip(taken, copied):  # noqa: B905 - Python 3.8
             if is_copied:
                 self._messages.basic_ack(raw.delivery_tag)
@@ -354,9 +354,9 @@ def _deliveries_of(message: Any) -> int:
 
 def _call_of(message: Any) -> Call | None:
     """Return the call of a message. A dead letter has the header too, and comes another way."""
-    mark, delivery = (message.headers or {}).get(CALL_HEADER), message.delivery_info
+    header, delivery = (message.headers or {}).get(CALL_HEADER), message.delivery_info
     way = [delivery.get("exchange"), delivery.get("routing_key")]
-    return Call(str(mark[0])) if isinstance(mark, list) and mark[1:] == way else None
+    return Call(str(header[0])) if isinstance(header, list) and header[1:] == way else None
 
 
 def _count_of(key: str, called: Sequence[_Called]) -> int:

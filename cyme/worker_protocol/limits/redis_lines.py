@@ -75,8 +75,8 @@ local function with_call(message, key)
     if task.each then count_call(calls .. key, id) else key = '' end
     local _, at = string.find(message, '^.*"delivery_tag": "')
     if not at then return message end
-    local mark = '{_CALLED}:' .. key .. ':' .. id .. ':'
-    return string.sub(message, 1, at) .. mark .. string.sub(message, at + 1)
+    local call_tag = '{_CALLED}:' .. key .. ':' .. id .. ':'
+    return string.sub(message, 1, at) .. call_tag .. string.sub(message, at + 1)
 end
 
 local function serve(turns, queue, most)
@@ -153,8 +153,8 @@ class RedisLines(RedisSession):
             # With the same tag, this worker's acknowledgement could remove the next one's record.
             copy = {**raw, "properties": {**raw["properties"], "delivery_tag": str(uuid4())}}
             keys = (line.name, list_of(line.limit), self._turns_of(line), *records)
-            place = "first" if waiter.is_first else ""
-            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), tag, place)
+            position = "first" if waiter.is_first else ""
+            self._run(_STORE, keys, line.entry, _turn_of(line), dumps(copy), tag, position)
         return [True] * len(waiters)
 
     def survey(self, limit: Limit, queues: Collection[str]) -> list[str]:

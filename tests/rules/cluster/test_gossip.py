@@ -48,10 +48,10 @@ def test_gossip_is_told_at_once_where_little_went_out_lately_and_else_a_little_l
     outbox = _outbox()
     outbox.receivers = receivers
     for version in range(AT_ONCE_MAX // receivers):
-        outbox.tell(known.app("a", version + 1))
+        outbox.enqueue(known.app("a", version + 1))
         assert outbox.due(NOW)
         outbox.flush(NOW)
-    outbox.tell(known.app("b"))
+    outbox.enqueue(known.app("b"))
     pause_s = receivers / AT_ONCE_PER_S
     assert not outbox.due(NOW + 0.9 * pause_s)
     assert outbox.due(NOW + 1.1 * pause_s)
@@ -63,7 +63,7 @@ def test_gossip_is_told_at_once_where_little_went_out_lately_and_else_a_little_l
 def test_what_is_passed_on_waits_for_company():
     outbox = _outbox()
     assert not outbox.due(NOW)
-    outbox.tell(known.app("a"))
+    outbox.enqueue(known.app("a"))
     outbox.flush(NOW)
     outbox.pass_on(GossipItem("b", 1, 1, known.app("b")))
     assert not outbox.due(NOW + 0.9 * FLUSH_S)
@@ -73,10 +73,10 @@ def test_what_is_passed_on_waits_for_company():
 def test_every_message_and_every_gossip_item_has_its_number():
     outbox = _outbox()
     assert outbox.head == 0
-    outbox.tell(known.app("a"))
-    outbox.tell(known.app("b"))
+    outbox.enqueue(known.app("a"))
+    outbox.enqueue(known.app("b"))
     first = outbox.flush(NOW)
-    outbox.tell(known.app("a", 2))
+    outbox.enqueue(known.app("a", 2))
     second = outbox.flush(NOW)
     assert (first.number, second.number, outbox.head) == (1, 2, 2)
     assert _names(first) + _names(second) == [("me", 1, 1), ("me", 1, 2), ("me", 1, 3)]
@@ -85,9 +85,9 @@ def test_every_message_and_every_gossip_item_has_its_number():
 
 def test_gossip_replaces_older_gossip_of_the_same_thing_that_still_waits():
     outbox = _outbox()
-    outbox.tell(known.app("a", 1))
-    outbox.tell(known.queue("a", 1))
-    outbox.tell(known.app("a", 2))
+    outbox.enqueue(known.app("a", 1))
+    outbox.enqueue(known.queue("a", 1))
+    outbox.enqueue(known.app("a", 2))
     (told,) = _all(outbox)
     assert _items(told) == [known.app("a", 2), known.queue("a", 1)]
 
@@ -95,7 +95,7 @@ def test_gossip_replaces_older_gossip_of_the_same_thing_that_still_waits():
 def test_a_message_holds_so_many_and_the_others_follow_in_order():
     outbox = _outbox()
     for number in range(GOSSIP_ITEMS_MAX + 50):
-        outbox.tell(known.app(f"a{number}"))
+        outbox.enqueue(known.app(f"a{number}"))
     told = _all(outbox)
     assert [len(each.gossip_items) for each in told] == [GOSSIP_ITEMS_MAX, 50]
     assert [name[2] for each in told for name in _names(each)] == list(
@@ -118,7 +118,7 @@ def test_a_message_is_not_larger_than_it_may_be(passed_on):
         if passed_on:
             outbox.pass_on(gossip_item("x", number, item))
         else:
-            outbox.tell(item)
+            outbox.enqueue(item)
     told = _all(outbox)
     assert [len(each.gossip_items) for each in told] == [2, 2, 1]
     assert all(sum(map(weight_of, _items(each))) <= MESSAGE_BYTES_MAX for each in told)
@@ -128,9 +128,9 @@ def test_gossip_that_is_too_much_is_left_to_sync_unless_it_replaces_some(monkeyp
     monkeypatch.setattr(gossip, "WAITING_MAX", 100)
     outbox = _outbox()
     for number in range(100):
-        outbox.tell(known.status_update(f"w{number}"))
-    outbox.tell(known.status_update("late"))
-    outbox.tell(known.status_update("w7", seq=2))
+        outbox.enqueue(known.status_update(f"w{number}"))
+    outbox.enqueue(known.status_update("late"))
+    outbox.enqueue(known.status_update("w7", seq=2))
     told = [item for each in _all(outbox) for item in _items(each)]
     assert len(told) == 100
     assert told[7] == known.status_update("w7", seq=2)
@@ -151,8 +151,8 @@ def test_a_flood_of_others_holds_up_no_gossip_of_ones_own():
     outbox = _outbox()
     for number in range(GOSSIP_ITEMS_MAX * 3):
         outbox.pass_on(gossip_item("x", number, known.app(f"x{number}")))
-    outbox.tell(known.app("a"))
-    outbox.tell(known.app("b"))
+    outbox.enqueue(known.app("a"))
+    outbox.enqueue(known.app("b"))
     first = outbox.flush(NOW)
     assert _names(first)[:4] == [("x", 1, 0), ("me", 1, 1), ("x", 1, 1), ("me", 1, 2)]
     assert len(first.gossip_items) == GOSSIP_ITEMS_MAX

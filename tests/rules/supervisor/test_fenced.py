@@ -112,6 +112,6 @@ def test_a_decision_that_was_not_carried_out_leaves_no_trace_but_what_was_learnt
     refused = decide.queue_refused(walk.desired, walk.memory, "a", "no such type").memory
     commanded = decide.commanded(refused, 200.0, is_sure=False)
     after = decide.withheld(before, commanded)
-    assert after.told_at == commanded.told_at
+    assert after.commanded_at == commanded.commanded_at
     assert (after.queues, after.quarantined["a"][0]) == (None, "v1")
     assert after.state is InstanceState.RUNNING

@@ -21,5 +21,5 @@ messages are lines of JSON:
 FLAG = "--fork-server"
 TITLE_BYTES_MAX = 4096
 
-#: A variable of blanks, which reserves room for the variable that marks a worker.
+#: A variable of blanks, which reserves room for the variable that identifies a worker.
 RESERVE = "CYME_RESERVE"

@@ -1,8 +1,8 @@
-"""Turns the child of a fork server into a worker that differs in nothing from a cold one.
+"""Makes the child of a fork server a worker that differs in nothing from a cold one.
 
 The kernel shows the command line and the environment that a process had at its ``exec``, and reads
 both from the memory of the process. A forked worker overwrites the room that its server reserved
-there. So ``ps`` shows its own command, and every release of Cyme finds it by its mark.
+there. So ``ps`` shows its own command, and every release of Cyme finds it by its marker.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ OUTPUT_BYTES_MAX = 65_536
 
 UUID = re.compile(r"[0-9a-f]{8}(?:-?[0-9a-f]{4}){3}-?[0-9a-f]{12}")
 
-_MARK = "CYME_WORKER"
+_MARKER = "CYME_WORKER"
 #: The positions of ``arg_start`` and ``env_start`` in ``/proc/self/stat``; each end follows.
 _ARGUMENTS, _ENVIRONMENT = 48, 50
 
@@ -43,7 +43,7 @@ class Identity(NamedTuple):
         sys.argv[end:end] = self.options
         set_title(self.title)
         del os.environ[RESERVE]
-        _show_mark(self.variables[_MARK])
+        _show_marker(self.variables[_MARKER])
         os.environ.update(self.variables)
         if self.directory is not None:
             os.chdir(self.directory)
@@ -122,13 +122,13 @@ def set_title(title: str) -> None:
     _overwrite(start, text.ljust(end - start - 1, b"\0") + b" ")
 
 
-def _show_mark(value: str) -> None:
+def _show_marker(value: str) -> None:
     with open("/proc/self/environ", "rb") as file:
         block = b"\0" + file.read()
     reserve = f"\0{RESERVE}=".encode()
     at = block.index(reserve)
     size = block.index(b"\0", at + 1) - at - 1
-    entries = os.fsencode(f"{_MARK}={value}") + reserve
+    entries = os.fsencode(f"{_MARKER}={value}") + reserve
     assert len(entries) <= size
     _overwrite(stat_field(_ENVIRONMENT) + at, entries.ljust(size))
 

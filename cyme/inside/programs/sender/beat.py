@@ -75,7 +75,7 @@ def _entry(app: Any, name: str, fields: Any, last_runs: dict[str, Any]) -> Entry
 
 
 def as_from_beat(task: Any, args: Any, kwargs: Any, options: Any) -> TaskCall:
-    """Return a call with the header that marks its task as periodic."""
+    """Return a call with the header that identifies its task as periodic."""
     if not isinstance(task, str):
         raise TypeError(f"its task is a {type(task).__name__}, not a name")
     headers = {**(options.get("headers") or {}), "celery_beat_task": True}

@@ -24,8 +24,9 @@ Why a limit is not exceeded:
    asking. A new session grants nothing for ``GRACE_S``. So after a restart of the broker, and when
    a limit is new, the running tasks of all workers are counted before another starts.
 
-Points 3 and 4 depend on time, because no broker can tell a dead worker from an unreachable one. The
-tasks that a worker already runs are not counted from the end of its session until its next one.
+Points 3 and 4 depend on time, because no broker can distinguish a dead worker from an unreachable
+one. The tasks that a worker already runs are not counted from the end of its session until its next
+one.
 
 A call grants nothing. The broker counts the calls that are under way, each for at most ``CALL_S``,
 only so that workers call no more tasks than can start. A wrong count costs time, and no safety.

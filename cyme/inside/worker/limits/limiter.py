@@ -18,7 +18,7 @@ from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.limits.lines import POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
-from cyme.inside.worker.limits.turns import Turns, new_alarm
+from cyme.inside.worker.limits.turns import Rounds, new_alarm
 from cyme.inside.worker.slots import FullPrefetch, in_pool
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,
@@ -40,7 +40,7 @@ logger = logging.getLogger(__name__)
 #: The event of a task that a worker has received and then moved to its line.
 PARKED_EVENT = "task-parked"
 
-#: The pause between two turns if the app has no limit, and if no task waits, in seconds.
+#: The pause between two rounds if the app has no limit, and if no task waits, in seconds.
 UNLIMITED_S = 1.0
 QUIET_S = 0.25
 
@@ -82,7 +82,7 @@ class ApplyLimits(bootsteps.StartStopStep):  # type: ignore[misc]
 
 
 class Limiter(Gate):
-    """The worker's gate for limits, and the owner of the turns in which it serves the lines."""
+    """The worker's gate for limits, and the owner of the rounds in which it serves the lines."""
 
     def __init__(self, app: Any, file: LimitsFile) -> None:
         self._app, self._file = app, file
@@ -91,8 +91,8 @@ class Limiter(Gate):
         self._alarm: tuple[int, int] | None = None
         self._consumer: Any = None
         self._sessions: Any = None  # the class of the broker's sessions
-        self._turns: Turns | None = None
-        self._ends = 0  # tasks that have ended since the last turn
+        self._rounds: Rounds | None = None
+        self._ends = 0  # tasks that have ended since the last round
         self._extra_prefetch = 0
         self._forgotten_at: dict[Any, float] = {}
         self._swept_at = 0.0
@@ -106,15 +106,15 @@ class Limiter(Gate):
             self._permits.start()
             self._permits.await_grants()
         self._alarm = self._alarm or new_alarm()
-        self._consumer, self._turns = consumer, Turns(consumer, self._take_turn, self._alarm)
+        self._consumer, self._rounds = consumer, Rounds(consumer, self._run_round, self._alarm)
         self._extra_prefetch = 0
-        self._turns.start()
+        self._rounds.start()
 
     def stop(self) -> None:
-        if self._turns is None:
+        if self._rounds is None:
             return
-        self._turns.stop()
-        self._turns = None
+        self._rounds.stop()
+        self._rounds = None
         if state.should_stop is not None and state.should_stop is not False:
             # The broker would get these back only after the worker's last task.
             with suppress(*self._consumer.connection_errors):
@@ -209,18 +209,18 @@ class Limiter(Gate):
             self._lines.note_end(limit, key_of_request(limit, request))
 
     def on_slot_free(self) -> None:
-        if self._lines.wants_turn:
+        if self._lines.wants_round:
             self._ends += 1
             self._wake()
 
     def _wake(self) -> None:
-        turns = self._turns
-        if turns is not None:
-            turns.soon()
+        rounds = self._rounds
+        if rounds is not None:
+            rounds.soon()
 
     # In the event loop
 
-    def _take_turn(self) -> float:
+    def _run_round(self) -> float:
         self._sweep()
         limits = self._limits_by_name()
         if not limits and not self._lines.is_busy:
@@ -248,9 +248,9 @@ class Limiter(Gate):
     def _limits_by_name(self) -> dict[str, Limit]:
         return {limit.name: limit for limit in self._file.read().values()}
 
-    def _park(self, *turn_s: float) -> bool:
+    def _park(self, *round_s: float) -> bool:
         channel = getattr(self._consumer.task_consumer, "channel", None)
-        return self._lines.park(self._limits_by_name(), channel, *turn_s)
+        return self._lines.park(self._limits_by_name(), channel, *round_s)
 
     def _follow_stuck(self) -> None:
         """Raise the prefetch count for messages that cannot be parked, so that other tasks come."""

@@ -21,8 +21,8 @@ POLL_S = 0.1
 #: The worker looks for new lines this often, in seconds, and for at most this share of the time.
 SURVEY_S = 0.5
 SURVEY_SHARE = 0.05
-#: One turn of parking takes about this long at most, in seconds.
-TURN_S = 0.02
+#: One round of parking takes about this long at most, in seconds.
+ROUND_S = 0.02
 #: The broker confirms this many parked messages at a time.
 BATCH = 20
 #: Refusals of the broker are logged at most this often, in seconds.
@@ -55,7 +55,7 @@ class Lines:
         return bool(self._waiting or self.refused)
 
     @property
-    def wants_turn(self) -> bool:
+    def wants_round(self) -> bool:
         """Whether a limit has got room, or a task waits only for a free worker."""
         return bool(self._ended) or Outcome.MORE in self._waiting.copy().values()
 
@@ -102,9 +102,9 @@ class Lines:
         self._refused_keys.clear()
         self.stuck_since = None
 
-    def park(self, limits: Mapping[str, Limit], channel: Any, turn_s: float = TURN_S) -> bool:
-        """Move refused messages to their lines; return whether another turn is needed at once."""
-        deadline = time.monotonic() + turn_s
+    def park(self, limits: Mapping[str, Limit], channel: Any, round_s: float = ROUND_S) -> bool:
+        """Move refused messages to their lines; return whether another round is needed at once."""
+        deadline = time.monotonic() + round_s
         while self.refused and time.monotonic() < deadline:
             taken = [self.refused.popleft() for _ in range(min(BATCH, len(self.refused)))]
             # The broker has taken back the messages of an earlier connection.
@@ -120,19 +120,19 @@ class Lines:
 
     def _store(self, waiters: list[Waiter], limits: Mapping[str, Limit]) -> list[Waiter]:
         """Park some messages, and return those that stay in this worker."""
-        placed = []
+        parked = []
         for each in waiters:
             limit = limits.get(each.limit.name)
             # A removed limit needs no line, and the next delivery names an unknown queue.
             if not each.queue.name or (self.stuck_since and (limit is None or limit.is_removed)):
                 each.message.requeue()
             else:
-                placed.append(each)
-        stored: Collection[bool] = [False] * len(placed)
+                parked.append(each)
+        stored: Collection[bool] = [False] * len(parked)
         with suppress(NoSession), self._session() as session:
-            stored = session.store(placed)
+            stored = session.store(parked)
         left = []
-        for each, is_stored in zip(placed, stored):  # noqa: B905 - Python 3.8
+        for each, is_stored in zip(parked, stored):  # noqa: B905 - Python 3.8
             if is_stored:
                 each.message.ack()
                 self._waiting.setdefault((each.limit.name, each.queue.name), Outcome.BLOCKED)
@@ -171,7 +171,9 @@ class Lines:
                 del self._waiting[name, queue]
         turns = list(self._waiting)
         due = {name for name, _ in turns if name in ended or self._poll_at <= now}
-        due.update(name for (name, _), its in self._waiting.items() if most and its is Outcome.MORE)
+        due.update(
+            name for (name, _), outcome in self._waiting.items() if most and outcome is Outcome.MORE
+        )
         if self._poll_at <= now:
             self._poll_at = now + POLL_S
         if in_order:

@@ -8,19 +8,19 @@ from contextlib import suppress
 from typing import Any
 
 
-class Turns:
-    """The turns on one connection of a consumer.
+class Rounds:
+    """The rounds on one connection of a consumer.
 
     Args:
-        take_turn: Returns the seconds until its next turn. Two turns never overlap.
+        run_round: Rerounds the seconds until its next round. Two rounds never overlap.
         alarm: A pipe, because Celery's event loop has no call for other threads.
     """
 
     def __init__(
-        self, consumer: Any, take_turn: Callable[[], float], alarm: tuple[int, int]
+        self, consumer: Any, run_round: Callable[[], float], alarm: tuple[int, int]
     ) -> None:
         self._hub, self._timer = consumer.hub, consumer.timer
-        self._take_turn = take_turn
+        self._run_round = run_round
         self._alarm = alarm
         self._pause_s = 1.0
         self._is_stopped = self._is_running = self._is_wanted = False
@@ -62,7 +62,7 @@ class Turns:
             return
         self._is_running, self._is_wanted = True, False
         try:
-            self._pause_s = self._take_turn()
+            self._pause_s = self._run_round()
         finally:
             self._is_running = False
             if self._is_wanted and self._hub is None:  # its greenlet may have come too early
