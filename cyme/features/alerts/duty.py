@@ -23,8 +23,9 @@ from cyme.features.alerts.rules.firing import (
 from cyme.features.alerts.targets import AlertTargets
 from cyme.greenlets.periodic_task import PeriodicTask
 from cyme.models.records import BranchId
+from cyme.timers import timer_s
 
-PERIOD_S: Final = 5.0
+PERIOD_S: Final = timer_s(5.0)
 
 
 class AlertMonitor(PeriodicTask):

@@ -30,9 +30,10 @@ from cyme.models.moments import Moments, app_key
 from cyme.models.records import App, AppName, Broker, Record, Schedule, ScheduleName
 from cyme.monitoring.leader import brokers_in_use, rank_of
 from cyme.store.records import RecordStore
+from cyme.timers import timer_s
 
 #: Seconds between checks of which brokers carry runs.
-JUDGE_S: Final = 5.0
+JUDGE_S: Final = timer_s(5.0)
 SETTLE_S: Final = 0.05
 
 #: Seconds between the first branch's requests for a lease. The second branch asks half as often,
