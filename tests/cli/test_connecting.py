@@ -14,7 +14,7 @@ from cyme.branch import registry
 from cyme.branch.registry import RunningBranch, start_token
 from cyme.cli import discovery
 from cyme.cli.contexts import Config, Context, read_config, write_config
-from cyme.cli.exits import Exit, told
+from cyme.cli.exits import Exit, error_text
 from cyme.errors import _REMEDIES, CymeError, Remedy
 from tests.api.branch import ADMIN, OPERATOR, VIEWER
 from tests.cli.conftest import served
@@ -291,7 +291,7 @@ def in_shell(line, *words, **variables):
 @pytest.mark.parametrize("action", _REMEDIES)
 def test_the_command_has_its_own_words_for_each_remedy(action):
     remedy = Remedy(action, "shop", "orders")
-    worded = told(CymeError(f"It failed; {remedy}.").suggesting(remedy))
+    worded = error_text(CymeError(f"It failed; {remedy}.").suggesting(remedy))
     assert worded.startswith("It failed; ")
     assert worded != f"It failed; {remedy}."
-    assert told(CymeError(f"A task printed {remedy}")) == f"A task printed {remedy}"
+    assert error_text(CymeError(f"A task printed {remedy}")) == f"A task printed {remedy}"

@@ -22,7 +22,7 @@ def test_puts_the_lines_of_several_in_the_order_of_time():
 
 
 def test_lines_cannot_steer_a_terminal(capfd):
-    LogPrinter(Session(Given()), marked=False).line(FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r")
+    LogPrinter(Session(Given()), with_names=False).line(FIRST, "\x1b[31mred\x1b[0m \x1b]0;t\x07\r")
     assert capfd.readouterr().out == "red \\x1b]0;t\\x07\n"
 
 

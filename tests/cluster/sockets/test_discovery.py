@@ -14,7 +14,7 @@ from cyme.cluster.sockets.channel import Traffic
 from cyme.cluster.sockets.curve import Keys
 from cyme.cluster.sockets.discovery import Beacon, Signature
 from cyme.cluster.sockets.endpoints import advertised_host, is_address
-from cyme.cluster.sockets.multicast import DATAGRAM_BYTES_MAX, GROUP, PORT, Multicast, places
+from cyme.cluster.sockets.multicast import DATAGRAM_BYTES_MAX, GROUP, PORT, Multicast, interfaces
 from tests import servers
 from tests.cluster.sockets.ground import SECRET
 from tests.waiting import eventually
@@ -156,7 +156,7 @@ def test_there_is_a_most_to_the_endpoints_that_are_remembered():
 def test_without_multicast_the_branch_goes_on_and_says_so_once(branches, monkeypatch, caplog):
     monkeypatch.setattr(discovery, "PERIOD_S", 0.05)
     with monkeypatch.context() as patched:
-        patched.setattr(multicast, "places", lambda _: set())
+        patched.setattr(multicast, "interfaces", lambda _: set())
         one, other = branches(beacon=True), branches(beacon=True)
         gevent.sleep(discovery.FIRST_S[-1] + 0.3)
         one.links.send(other.links.calls_at, [b"ping", b"1"])
@@ -171,7 +171,7 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
     monkeypatch.setattr(discovery, "PERIOD_S", 0.05)
     monkeypatch.setattr(discovery, "REFRESH_PERIOD_S", 0.1)
     with monkeypatch.context() as patched:
-        patched.setattr(multicast, "places", lambda _: set())
+        patched.setattr(multicast, "interfaces", lambda _: set())
         one, other = beacons("tcp://10.0.0.1:1"), beacons("tcp://10.0.0.2:1")
         eventually(lambda: "--join" in caplog.text)
     eventually(lambda: "works" in caplog.text.replace("does not work", ""))
@@ -181,10 +181,10 @@ def test_a_network_that_comes_later_is_used(beacons, monkeypatch, caplog):
 
 def test_loopback_is_a_place_of_its_own():
     for host in ("127.0.0.1", "127.0.0.5", "::1"):
-        assert {place.address for place in places(host)} == {"127.0.0.1"}
-    assert "127.0.0.1" in {place.address for place in places("0.0.0.0")}
-    assert {place.family for place in places("0.0.0.0")} == {socket.AF_INET}
-    assert places("192.0.2.77") == set()
+        assert {place.address for place in interfaces(host)} == {"127.0.0.1"}
+    assert "127.0.0.1" in {place.address for place in interfaces("0.0.0.0")}
+    assert {place.family for place in interfaces("0.0.0.0")} == {socket.AF_INET}
+    assert interfaces("192.0.2.77") == set()
 
 
 #: As on a machine with many containers; Linux lets one socket join on twenty interfaces.
@@ -214,4 +214,4 @@ def test_an_interface_that_has_gone_meanwhile_is_no_place(monkeypatch):
         "lo": [SimpleNamespace(family=socket.AF_INET, address="127.0.0.1")],
     }
     monkeypatch.setattr(psutil, "net_if_addrs", lambda: interfaces)
-    assert {place.address for place in places("::")} == {"127.0.0.1"}
+    assert {place.address for place in interfaces("::")} == {"127.0.0.1"}
