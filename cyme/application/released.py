@@ -6,7 +6,7 @@ from dataclasses import replace
 from hashlib import sha256
 
 from cyme.application.launch import explicit_spec
-from cyme.application.places import redirected_spec
+from cyme.application.locations import redirected_spec
 from cyme.models import releases
 from cyme.models.records import App, Instance, Release, WorkerSpec
 from cyme.store.records import RecordStore

@@ -11,7 +11,7 @@ from cyme.models.status import InstanceState
 from cyme.store.records import RecordStore
 from cyme.testing import FakeClock, MemoryStore
 from cyme.testing.clock import WALL_S
-from tests.cluster.said import PROFILE
+from tests.cluster.samples import PROFILE
 from tests.rules import records
 
 INSTANCE = records.instance()

@@ -31,7 +31,7 @@ from cyme.models.branches import BranchState
 from cyme.models.names import check_name
 from cyme.models.records import AppName, BranchId, InstanceName, ScheduleName
 from cyme.models.sync_items import ALL_BUCKETS, BUCKETS
-from tests.cluster.said import (
+from tests.cluster.samples import (
     BEAT,
     CALL,
     GOSSIP_ITEM,

@@ -53,7 +53,7 @@ from cyme.models.worker_settings import EXTRA_CONFIG_CHARS_MAX
 from cyme.models.worker_spec import WORKER_PARAMETERS
 from tests.cluster import messages
 from tests.cluster.messages import many
-from tests.cluster.said import (
+from tests.cluster.samples import (
     BEAT,
     CALL,
     PROFILE,

@@ -17,7 +17,7 @@ import gevent
 from gevent.pool import Pool
 
 from cyme.application.launch import broker_of, direct_queue_of, explicit_spec, pool_of, source_of
-from cyme.application.places import redirected_spec
+from cyme.application.locations import redirected_spec
 from cyme.brokers.urls import settled
 from cyme.controller.applications import OWN_PYTHON
 from cyme.errors import Conflict, CymeError, DeadlineExceeded

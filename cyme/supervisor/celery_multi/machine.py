@@ -11,7 +11,7 @@ from pathlib import Path
 
 import psutil
 
-from cyme.application import places
+from cyme.application import locations
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodeLocation
 
@@ -60,10 +60,10 @@ class LocalMachine:
         return ""
 
     def place_of(self, spec: WorkerSpec) -> CodeLocation:
-        return places.location_of(spec.workdir, spec.python)
+        return locations.location_of(spec.workdir, spec.python)
 
     def place_of_worker(self, pid: int) -> CodeLocation | None:
-        return places.location_of_worker(pid)
+        return locations.location_of_worker(pid)
 
 
 def _left_in_container() -> Iterator[int]:

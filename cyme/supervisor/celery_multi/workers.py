@@ -34,7 +34,7 @@ from pathlib import Path
 from gevent.lock import BoundedSemaphore
 
 from cyme.application.environment import MARKER, command_line
-from cyme.application.places import resolved_launch
+from cyme.application.locations import resolved_launch
 from cyme.errors import InvalidRequest, WorkerStartFailed
 from cyme.greenlets.threads import in_thread
 from cyme.interpreter.children import Child, spawn

@@ -18,7 +18,7 @@ from cyme.inside.worker.gate import Gate
 from cyme.inside.worker.hooks import Hooks
 from cyme.inside.worker.limits.lines import POLL_S, Lines
 from cyme.inside.worker.limits.permits import NoSession, Permits, key_of_request
-from cyme.inside.worker.limits.turns import Rounds, new_alarm
+from cyme.inside.worker.limits.rounds import Rounds, new_alarm
 from cyme.inside.worker.slots import FullPrefetch, in_pool
 from cyme.worker_protocol.limits.definitions import (
     VARIABLE,

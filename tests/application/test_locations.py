@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from cyme.application.places import location_of_worker, redirected_spec, resolved_launch
+from cyme.application.locations import location_of_worker, redirected_spec, resolved_launch
 from cyme.models.records import WorkerSpec
 from cyme.models.releases import CodeLocation
 from cyme.models.workers import Launch
