@@ -208,10 +208,10 @@ def test_a_branch_speaks_and_listens_on_all_networks_of_its_machine():
     assert done.stdout.split() == ["25", "25"], done.stderr
 
 
-def test_an_interface_that_has_gone_meanwhile_is_no_place(monkeypatch):
-    interfaces = {
+def test_an_interface_that_has_gone_meanwhile_is_left_out(monkeypatch):
+    cards = {
         "gone": [SimpleNamespace(family=socket.AF_INET6, address="fe80::1%gone")],
         "lo": [SimpleNamespace(family=socket.AF_INET, address="127.0.0.1")],
     }
-    monkeypatch.setattr(psutil, "net_if_addrs", lambda: interfaces)
-    assert {place.address for place in interfaces("::")} == {"127.0.0.1"}
+    monkeypatch.setattr(psutil, "net_if_addrs", lambda: cards)
+    assert {each.address for each in interfaces("::")} == {"127.0.0.1"}
